@@ -19,8 +19,8 @@ use crate::{
     storage::{BackupHeader, StateRecord, state_record::Record},
 };
 
-/// Version of this layout.
-pub const FORMAT: u32 = 1;
+/// The newest format. Format 2 may contain the records of feature level 3.
+pub const FORMAT: u32 = 2;
 /// How a backup begins.
 pub const MAGIC: &[u8; 8] = b"RFBACK\r\n";
 
@@ -54,7 +54,7 @@ impl<R: Read> BackupReader<R> {
         let mut frames = FrameReader::new(Read::chain(Cursor::new(begins), input), MAGIC, "backup")?;
         let header = frames.next_frame()?.ok_or_else(|| frames.damaged("it has no header"))?;
         let header = BackupHeader::decode(header).map_err(|error| frames.damaged(&error.to_string()))?;
-        if header.format != FORMAT {
+        if !(1..=FORMAT).contains(&header.format) {
             let what = format!("it is of format {}, and this version reads format {FORMAT}", header.format);
             return Err(io::Error::new(io::ErrorKind::Unsupported, what));
         }

@@ -44,6 +44,8 @@ fn comparison(compare: &Compare) -> String {
         Target::CreateRevision(revision) => ("creation", revision.to_string()),
         Target::ModRevision(revision) => ("revision", revision.to_string()),
         Target::Version(version) => ("version", version.to_string()),
+        Target::End(end_ms) => ("end", end_ms.to_string()),
+        Target::Clock(clock_ms) => ("clock", clock_ms.to_string()),
         Target::Session(session) => ("session", session.to_string()),
         Target::Holds(token) => return format!("{token} owns {}", span(&compare.span)),
     };
@@ -58,6 +60,7 @@ fn op(op: &Op) -> String {
             format!("delete {}{claims}", span(&delete.span))
         }
         Op::Range(asked) => range(asked),
+        Op::End(end) => format!("end {} after {:?} ms", end.key.escape_ascii(), end.after_ms),
         Op::Txn(inner) => txn(inner),
     }
 }

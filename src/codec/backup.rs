@@ -3,9 +3,9 @@
 use std::io::{self, Read};
 
 use prost::Message;
-use ringfence_core::{State, query::Stats};
+use ringfence_core::{State, levels::file_format, query::Stats};
 use ringfence_proto::{
-    backup::{BackupReader, FORMAT, MAGIC},
+    backup::{BackupReader, MAGIC},
     frames::FrameWriter,
     storage::BackupHeader,
 };
@@ -33,7 +33,7 @@ pub struct Origin {
 pub fn begin(origin: Origin, state: &State) -> io::Result<FrameWriter<Vec<u8>>> {
     let stats = state.read(&Stats).map_err(io::Error::other)?;
     let header = BackupHeader {
-        format: FORMAT,
+        format: file_format(stats.level),
         cluster: origin.cluster,
         cluster_name: origin.cluster_name,
         node: origin.node,

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use ringfence_core::{
-    Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, Relation, Request, RequestId, Revision,
-    SessionId, SessionKind, Span, Target, Txn, Which,
+    Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, Request, RequestId,
+    Revision, SessionId, SessionKind, SetEnd, Span, Target, Txn, Which,
     query::{Filter, Range, Select, Sort},
 };
 use ringfence_proto::storage as pb;
 
-use super::{DecodeError, access, all};
+use super::{DecodeError, access, all, tree};
 
 /// A request as a message.
 pub fn request_to(request: &Request) -> pb::Request {
@@ -37,6 +37,7 @@ fn command_to(command: &Command) -> pb::request::Command {
     use pb::request::Command as Message;
     match command {
         Command::Txn(txn) => Message::Txn(txn_to(txn)),
+        Command::Tree(command) => Message::Tree(tree::command_to(command)),
         Command::Compact { revision } => Message::Compact(pb::Compact { revision: *revision }),
         Command::OpenSession(session) => Message::OpenSession(pb::OpenSession {
             id: session.id.0,
@@ -67,8 +68,8 @@ fn command_to(command: &Command) -> pb::request::Command {
         Command::Release { name, session, which } => {
             Message::Release(pb::Release { name: name.clone(), session: session.0, which: Some(which_to(which)) })
         }
-        Command::ForceRelease { name, token } => {
-            Message::ForceRelease(pb::ForceRelease { name: name.clone(), token: *token })
+        Command::ForceRelease { name, token, reason } => {
+            Message::ForceRelease(pb::ForceRelease { name: name.clone(), token: *token, reason: reason.clone() })
         }
         Command::SetPermits { name, permits } => {
             Message::SetPermits(pb::SetPermits { name: name.clone(), permits: *permits })
@@ -89,6 +90,7 @@ fn command_from(message: pb::request::Command) -> Result<Command, DecodeError> {
     use pb::request::Command as Message;
     Ok(match message {
         Message::Txn(txn) => Command::Txn(txn_from(txn)?),
+        Message::Tree(command) => Command::Tree(tree::command_from(command)?),
         Message::Compact(compact) => Command::Compact { revision: compact.revision },
         Message::OpenSession(open) => Command::OpenSession(OpenSession {
             id: SessionId(open.id),
@@ -120,7 +122,9 @@ fn command_from(message: pb::request::Command) -> Result<Command, DecodeError> {
             session: SessionId(release.session),
             which: which_from(release.which.ok_or(DecodeError::Missing("which claim"))?),
         },
-        Message::ForceRelease(force) => Command::ForceRelease { name: force.name, token: force.token },
+        Message::ForceRelease(pb::ForceRelease { name, token, reason }) => {
+            Command::ForceRelease { name, token, reason }
+        }
         Message::SetPermits(set) => Command::SetPermits { name: set.name, permits: set.permits },
         Message::Proclaim(proclaim) => Command::Proclaim {
             name: proclaim.name,
@@ -219,6 +223,8 @@ fn compare_to(compare: &Compare) -> pb::Compare {
         Target::Version(version) => T::Version(*version),
         Target::Session(session) => T::Session(*session),
         Target::Holds(token) => T::Holds(*token),
+        Target::End(end_ms) => T::EndMs(*end_ms),
+        Target::Clock(clock_ms) => T::ClockMs(*clock_ms),
     };
     let (key, span) = match &compare.span {
         Span::Key(key) => (key.clone(), None),
@@ -244,6 +250,8 @@ fn compare_from(message: pb::Compare) -> Result<Compare, DecodeError> {
         T::Version(version) => Target::Version(version),
         T::Session(session) => Target::Session(session),
         T::Holds(token) => Target::Holds(token),
+        T::EndMs(end_ms) => Target::End(end_ms),
+        T::ClockMs(clock_ms) => Target::Clock(clock_ms),
     };
     let span = message.span.map_or(Ok(Span::Key(message.key)), |span| span_from(Some(span)))?;
     Ok(Compare { span, relation, target, value_required: message.value_required })
@@ -266,7 +274,13 @@ fn op_to(op: &Op) -> pb::Op {
             keep_value: put.keep_value,
             keep_session: put.keep_session,
             anew: put.anew,
+            end: match put.end {
+                PutEnd::Never => None,
+                PutEnd::Keep => Some(pb::put::End::Keep(pb::Blank {})),
+                PutEnd::AfterMs(after_ms) => Some(pb::put::End::AfterMs(after_ms)),
+            },
         }),
+        Op::End(SetEnd { key, after_ms }) => pb::op::Op::End(pb::SetEnd { key: key.clone(), after_ms: *after_ms }),
         Op::Delete(Delete { span, prev, release_claims }) => {
             let (span, prev, release_claims) = (Some(span_to(span)), *prev, *release_claims);
             pb::op::Op::Delete(pb::Delete { span, prev, release_claims })
@@ -293,7 +307,13 @@ fn op_from(message: pb::Op) -> Result<Op, DecodeError> {
             keep_value: put.keep_value,
             keep_session: put.keep_session,
             anew: put.anew,
+            end: match put.end {
+                None => PutEnd::Never,
+                Some(pb::put::End::Keep(_)) => PutEnd::Keep,
+                Some(pb::put::End::AfterMs(after_ms)) => PutEnd::AfterMs(after_ms),
+            },
         }),
+        pb::op::Op::End(pb::SetEnd { key, after_ms }) => Op::End(SetEnd { key, after_ms }),
         pb::op::Op::Delete(delete) => Op::Delete(Delete {
             span: span_from(delete.span)?,
             prev: delete.prev,

@@ -23,6 +23,7 @@ mod record;
 pub mod records;
 mod refusal;
 mod reply;
+mod tree;
 
 pub use command::{request_from, request_to};
 pub use record::{record_from, record_to};

@@ -9,7 +9,7 @@ use ringfence_proto::storage as pb;
 use super::{
     DecodeError, access,
     command::{mode_from, mode_to, session_from, session_kind_from, session_kind_to},
-    own, result_from, result_to,
+    own, result_from, result_to, tree,
 };
 
 /// A record as a message.
@@ -72,6 +72,8 @@ pub fn record_to(record: Record) -> pb::StateRecord {
         }
         Record::Role(role) => Message::Role(access::role_to(&role)),
         Record::User(user) => Message::User(access::user_to(&user)),
+        Record::Node(key, node) => Message::Node(tree::record_to(key, &node)),
+        Record::End(key, end_ms) => Message::End(pb::StateEnd { key, end_ms }),
         Record::Trailer(trailer) => Message::Trailer(pb::StateTrailer { records: trailer.records }),
     };
     pb::StateRecord { record: Some(record) }
@@ -140,6 +142,8 @@ pub fn record_from(message: pb::StateRecord) -> Result<Record, DecodeError> {
         }
         Message::Role(role) => Record::Role(access::role_from(role)?.into()),
         Message::User(user) => Record::User(access::user_from(user).into()),
+        Message::Node(node) => Record::Node(own(&node.key), tree::record_from(node)?),
+        Message::End(end) => Record::End(own(&end.key), end.end_ms),
         Message::Trailer(trailer) => Record::Trailer(Trailer { records: trailer.records }),
     })
 }

@@ -6,13 +6,14 @@ use ringfence_proto::storage as pb;
 use super::{
     DecodeError,
     command::{mode_from, mode_to, session_from},
-    own,
+    own, tree,
 };
 
 pub(super) fn reply_to(reply: &Reply) -> pb::Reply {
     use pb::reply::Reply as Message;
     let reply = match reply {
         Reply::Txn(txn) => Message::Txn(txn_to(txn)),
+        Reply::Tree(reply) => Message::Tree(tree::reply_to(reply)),
         Reply::Compacted => Message::Compacted(pb::Blank {}),
         Reply::SessionOpened { id, ttl_ms } => Message::SessionOpened(pb::SessionOpened { id: id.0, ttl_ms: *ttl_ms }),
         // A TTL is never 0, which says here that the session isn't alive.
@@ -38,6 +39,7 @@ pub(super) fn reply_from(message: pb::Reply) -> Result<Reply, DecodeError> {
     use pb::reply::Reply as Message;
     Ok(match message.reply.ok_or(DecodeError::Missing("reply"))? {
         Message::Txn(txn) => Reply::Txn(txn_from(txn)?),
+        Message::Tree(reply) => Reply::Tree(tree::reply_from(&reply)?),
         Message::Compacted(_) => Reply::Compacted,
         Message::SessionOpened(opened) => Reply::SessionOpened { id: SessionId(opened.id), ttl_ms: opened.ttl_ms },
         Message::SessionsRenewed(renewed) => {

@@ -58,7 +58,7 @@ pub fn commands() -> Vec<Command> {
         Command::RenewSessions { ids: vec![session, SessionId(1)] },
         Command::RenewSessions { ids: Vec::new() },
         Command::CloseSession { id: session },
-        Command::ForceRelease { name: name.clone(), token: 4 },
+        Command::ForceRelease { name: name.clone(), token: 4, reason: String::new() },
         Command::Proclaim { name: name.clone(), session, token: 4, value: bytes("v") },
     ];
     for mode in [Mode::Exclusive, Mode::Shared, Mode::Semaphore(3)] {

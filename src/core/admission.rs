@@ -1,13 +1,13 @@
-//! Whether a request may be done now, whatever it asks for. What is refused here is not remembered
-//! for a retry: it may be asked again under its number. Whatever was done before gets its first
-//! answer again all the same, or its caller would take it for not done.
+//! Decides whether a request may run now, regardless of its command. These refusals aren't
+//! remembered, so the caller may repeat the request under its number. A request that ran before
+//! still gets its first answer, or its caller would take it for not done.
 
-use crate::command::{Command, Op, Request, RequestId, SessionId, SessionKind, Txn};
+use crate::command::{Claim, Command, Op, Request, RequestId, SessionId, SessionKind, Txn};
 use crate::refusal::Refusal;
 use crate::state::State;
 
 impl State {
-    /// Whoever asks may use this request's number.
+    /// Checks the request's level, and that the caller may use its number.
     pub(crate) fn admit_caller(&self, request: &Request) -> Result<(), Refusal> {
         let (needed, level) = (request.level(), self.level);
         if needed > level {
@@ -18,14 +18,13 @@ impl State {
 
     pub(crate) fn admit(&self, request: &Request) -> Result<(), Refusal> {
         self.admit_rules(request)?;
-        // Nearly no cluster has any, and nearly no request names one.
         if request.connection != 0 || self.sessions.attached > 0 {
             self.admit_connection(request)?;
         }
         Ok(())
     }
 
-    /// Whoever acts for an attached session comes over its connection, one write after the other.
+    /// Checks that an attached session's writes come over its connection, and in order.
     fn admit_connection(&self, request: &Request) -> Result<(), Refusal> {
         let elsewhere = |id: &SessionId| {
             let session = self.sessions.get(*id).filter(|session| session.kind == SessionKind::Attached);
@@ -37,11 +36,8 @@ impl State {
             }
             elsewhere
         };
-        let own = request.id.map(|id| id.session);
-        let mut named = Vec::from_iter(own);
-        sessions_of(&request.command, &mut named);
-        if let Some(id) = named.iter().find(|id| elsewhere(id)) {
-            return Err(Refusal::AttachedElsewhere(*id));
+        if let Some(id) = find_session(request, &elsewhere) {
+            return Err(Refusal::AttachedElsewhere(id));
         }
         if request.connection == 0 {
             return Ok(());
@@ -65,24 +61,25 @@ impl State {
     }
 }
 
-/// The sessions that a command acts for. Renewals aren't among them: members make them for all of
-/// their connections together.
-pub(crate) fn sessions_of(command: &Command, named: &mut Vec<SessionId>) {
-    match command {
-        Command::Txn(txn) => sessions_of_txn(txn, named),
-        Command::Claim(claim) => named.push(claim.session),
-        Command::Release { session, .. } | Command::Proclaim { session, .. } => named.push(*session),
-        Command::CloseSession { id } => named.push(*id),
-        _ => {}
-    }
+/// Finds the first matching session among those that a request acts for. Renewals don't count:
+/// members make them for all of their connections together.
+pub(crate) fn find_session(request: &Request, matches: &impl Fn(&SessionId) -> bool) -> Option<SessionId> {
+    let own = request.id.map(|id| id.session).filter(matches);
+    own.or_else(|| match &request.command {
+        Command::Txn(txn) => find_in_txn(txn, matches),
+        Command::Tree(tree) => tree.session.filter(matches),
+        Command::Claim(Claim { session, .. })
+        | Command::Release { session, .. }
+        | Command::Proclaim { session, .. }
+        | Command::CloseSession { id: session } => Some(*session).filter(matches),
+        _ => None,
+    })
 }
 
-fn sessions_of_txn(txn: &Txn, named: &mut Vec<SessionId>) {
-    for op in txn.then.iter().chain(&txn.otherwise) {
-        match op {
-            Op::Put(put) => named.extend(put.session),
-            Op::Txn(inner) => sessions_of_txn(inner, named),
-            Op::Delete(_) | Op::Range(_) => {}
-        }
-    }
+fn find_in_txn(txn: &Txn, matches: &impl Fn(&SessionId) -> bool) -> Option<SessionId> {
+    txn.then.iter().chain(&txn.otherwise).find_map(|op| match op {
+        Op::Put(put) => put.session.filter(matches),
+        Op::Txn(inner) => find_in_txn(inner, matches),
+        Op::Delete(_) | Op::Range(_) | Op::End(_) => None,
+    })
 }

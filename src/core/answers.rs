@@ -10,8 +10,9 @@ use crate::hash;
 use crate::limits::{HISTORY_VERSIONS_MAX, RANGE_BYTES_MAX};
 use crate::outcome::{ClaimView, Reply};
 use crate::query::{
-    Changes, ChangesAnswer, ClaimByKey, Excess, FirstAnswer, HistoryAnswer, KeyHistory, Memory, MemoryAnswer, Owner,
-    OwnerAnswer, Query, Queue, QueueAnswer, QueueSummary, Queues, Session, SessionView, Sessions, Stats, StatsAnswer,
+    Changes, ChangesAnswer, ClaimByKey, EndOf, Excess, FirstAnswer, HistoryAnswer, KeyHistory, Memory, MemoryAnswer,
+    Owner, OwnerAnswer, Query, Queue, QueueAnswer, QueueSummary, Queues, Session, SessionView, Sessions, Stats,
+    StatsAnswer,
 };
 use crate::refusal::Refusal;
 use crate::span::Interval;
@@ -34,6 +35,14 @@ impl Query for KeyHistory {
             answer.versions.push(state.keyspace.read(&version, version.mod_revision())?.unpack());
         }
         Ok(answer)
+    }
+}
+
+impl Query for EndOf {
+    type Answer = Option<u64>;
+
+    fn answer(&self, state: &State) -> Result<Option<u64>, Refusal> {
+        Ok(state.ends.get(&self.0))
     }
 }
 
@@ -179,7 +188,8 @@ impl Query for Memory {
     type Answer = MemoryAnswer;
 
     fn answer(&self, state: &State) -> Result<MemoryAnswer, Refusal> {
-        Ok(MemoryAnswer { keys: state.keyspace.live_memory, sessions: state.sessions.memory })
+        let keys = state.keyspace.live_memory + state.ends.memory + state.nodes.memory;
+        Ok(MemoryAnswer { keys, sessions: state.sessions.memory })
     }
 }
 
@@ -190,7 +200,7 @@ impl Query for FirstAnswer<'_> {
         let Request { id: Some(RequestId { session, sequence }), command, .. } = self.0 else { return Ok(None) };
         state.admit_caller(self.0)?;
         let session = state.sessions.alive(*session, state.clock_ms)?;
-        let first = session.retries.recall(*sequence, hash::command(command))?;
+        let first = session.recall(*sequence, hash::command(command), state.level)?;
         Ok(first.map(|first| Result::clone(&first.result)))
     }
 }
@@ -199,11 +209,14 @@ impl Query for Stats {
     type Answer = StatsAnswer;
 
     fn answer(&self, state: &State) -> Result<StatsAnswer, Refusal> {
+        let session_ms = state.sessions.next_deadline().map(|(deadline_ms, _)| deadline_ms);
+        let key_ms = state.ends.first().map(|(end_ms, _)| *end_ms);
         Ok(StatsAnswer {
             revision: state.keyspace.revision,
             compacted: state.keyspace.compacted,
             clock_ms: state.clock_ms,
-            next_deadline_ms: state.sessions.next_deadline().map(|(deadline_ms, _)| deadline_ms),
+            next_deadline_ms: session_ms.into_iter().chain(key_ms).min(),
+            ends: state.ends.len() as u64,
             ttl_min_ms: state.sessions.ttl_ms_min(),
             keys: state.keyspace.len() as u64,
             sessions: state.sessions.len() as u64,

@@ -1,25 +1,27 @@
-//! The state that a new cluster begins with, out of the state in a backup.
+//! Turns the state in a backup into the first state of a new cluster.
 //!
-//! The old cluster went on after the backup was taken: it gave out tokens and revisions that the backup doesn't know. A new
-//! cluster must give none of them out a second time, and nobody may take the old history for its own. So:
+//! The old cluster went on after the backup, and gave out tokens and revisions that the backup
+//! doesn't know. The new cluster must not repeat them. So:
 //!
 //! - *The revision jumps ahead*, further than the old cluster can have come since.
-//! - *History up to the new revision is compacted.* Who watches from an old revision hears that, and never misses
-//!   anything without a word. The keys themselves keep their revisions, and so do claims their tokens.
-//! - *Claims that wait are taken out.* Granted later, they would own their names under tokens that are smaller than some
-//!   that the old cluster granted after the backup. Whoever still waits asks again, and gets a token above all of them.
-//! - *Sessions have their whole TTL before them*: their clients could not renew while there was no cluster. One that was
-//!   over already stays over.
+//! - *History up to the new revision is compacted*, so a watcher of an old revision gets an error
+//!   rather than a silent gap. Keys keep their revisions and ends, and claims their tokens.
+//! - *Waiting claims are removed.* Granted later, they would have smaller tokens than some that the
+//!   old cluster granted. Their clients claim again, and get greater ones.
+//! - *Attached sessions end*, for the same reason: their nodes may wait in the queues of recipes.
+//! - *Other sessions get their whole TTL*, since their clients couldn't renew them without a
+//!   cluster. An expired one stays expired.
 
-use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::ops::Bound;
 
-use crate::command::{Revision, Token};
+use crate::command::{Revision, SessionKind};
 use crate::hash::Digest;
-use crate::queues::Queue;
 use crate::restore::REVISION_MAX;
 use crate::state::State;
+use crate::step::Step;
 
-/// The greatest revision to begin with: what the cluster writes then has room up to [`REVISION_MAX`].
+/// The greatest revision to begin with. It leaves room for writes below [`REVISION_MAX`].
 const FIRST_REVISION_MAX: Revision = REVISION_MAX - (1 << 32);
 
 /// The revision can't jump so.
@@ -39,8 +41,7 @@ pub enum BadJump {
 }
 
 impl State {
-    /// What a new cluster begins with, if this is the state in a backup; see the module. The new revision is `jump` above
-    /// the backup's.
+    /// Returns a new cluster's first state, with a revision `jump` above this backup's.
     ///
     /// # Errors
     /// See [`BadJump`].
@@ -52,7 +53,7 @@ impl State {
         let newest = revision.checked_add(jump).filter(|newest| *newest <= FIRST_REVISION_MAX);
         let newest = newest.ok_or(BadJump::TooFar { revision, jump })?;
         self.keyspace.revision = newest - 1;
-        self.drop_waiters();
+        self.drop_waiters_and_attached();
         self.keyspace.revision = newest;
         self.keyspace.compact(newest);
         let ids: Vec<_> = self.sessions.iter().map(|(id, _)| id).collect();
@@ -64,26 +65,19 @@ impl State {
         Ok(self)
     }
 
-    /// Takes all claims out that wait, in one revision.
-    fn drop_waiters(&mut self) {
-        let names = self.queues.from(std::ops::Bound::Unbounded).filter(|(_, queue)| queue.waiting() > 0);
-        let waiting: Vec<(Bytes, Vec<Token>)> = names.map(|(name, queue)| (name.clone(), waiters(queue))).collect();
-        let mut draft = self.keyspace.draft(0);
-        for (name, tokens) in waiting {
-            for token in tokens {
-                let Some((queued, _)) = self.queues.leave(&name, token) else { continue };
-                self.keyspace.delete(&mut draft, &queued.key);
-                if let Some(session) = self.sessions.get_mut(queued.session) {
-                    session.keys.remove(&queued.key);
-                }
-            }
-            // Nobody waits any more, so that nothing is granted.
-            self.queues.settle(&name, 0);
+    /// Removes waiting claims and attached sessions, in one revision.
+    fn drop_waiters_and_attached(&mut self) {
+        let before = self.clone();
+        let attached = || before.sessions.iter().filter(|(_, session)| session.kind == SessionKind::Attached);
+        let waiting = before.queues.from(Bound::Unbounded).flat_map(|(_, queue)| queue.waiters());
+        let mut step = Step::new(self, 0);
+        let (mut draft, mut queues) = (step.draft(), BTreeSet::new());
+        for key in waiting.map(|(_, claim)| &claim.key).chain(attached().flat_map(|(_, session)| &session.keys)) {
+            step.delete_or_release(&mut draft, key, &mut queues);
         }
-        self.keyspace.commit(draft);
+        // No claim waits any more, so this grants nothing.
+        queues.iter().for_each(|name| step.settle(name));
+        step.commit(draft);
+        attached().for_each(|(id, _)| self.sessions.remove(id));
     }
-}
-
-fn waiters(queue: &Queue) -> Vec<Token> {
-    queue.waiters().map(|(token, _)| token).collect()
 }

@@ -6,7 +6,8 @@ use crate::command::{Claim, Command, Mode, OpenSession, SessionId, SessionKind, 
 use crate::levels::LEVEL_DOORS;
 use crate::limits::{
     self, CLAIM_VALUE_BYTES_MAX, KEY_BYTES_MAX, NAME_BYTES_MAX, OWNER_BYTES_MAX, PASSWORD_HASH_BYTES_MAX, PERMITS_MAX,
-    PRINCIPAL_BYTES_MAX, RANGE_ENTRIES_MAX, RENEWALS_MAX, REVISION_ADVANCE_MAX, SUFFIX_BYTES_MAX, TTL_MS_MIN,
+    PRINCIPAL_BYTES_MAX, RANGE_ENTRIES_MAX, REASON_BYTES_MAX, RENEWALS_MAX, REVISION_ADVANCE_MAX, SUFFIX_BYTES_MAX,
+    TTL_MS_MIN,
 };
 use crate::query::{Filter, Range, Select, Sort};
 use crate::refusal::Refusal;
@@ -24,6 +25,7 @@ impl Command {
     pub fn check(&self, level: u32) -> Result<(), Refusal> {
         match self {
             Self::Txn(txn) => check_txn(txn, level, false),
+            Self::Tree(tree) => tree.check(level),
             Self::Compact { revision: 0 } => Err(Refusal::InvalidArgument("revisions begin at 1".to_owned())),
             Self::Compact { .. } | Self::RaiseLevel { .. } => Ok(()),
             Self::OpenSession(OpenSession { id, ttl_ms, owner, principal, kind, password, connection }) => {
@@ -68,7 +70,10 @@ impl Command {
                     Which::Suffix(suffix) | Which::Attempt { suffix, .. } => check_suffix(suffix),
                 }
             }
-            Self::ForceRelease { name, .. } => check_name(name, level),
+            Self::ForceRelease { name, reason, .. } => {
+                check_name(name, level)?;
+                check_limit("reason bytes", reason.len(), REASON_BYTES_MAX)
+            }
             Self::SetPermits { name, permits } => {
                 check_name(name, level)?;
                 check_limit("permits", *permits as usize, PERMITS_MAX as usize)
@@ -118,6 +123,15 @@ pub(crate) fn check_key(key: &[u8]) -> Result<(), Refusal> {
         return Err(Refusal::InvalidKey("it is empty".to_owned()));
     }
     check_limit("key bytes", key.len(), KEY_BYTES_MAX)
+}
+
+pub(crate) fn check_end(after_ms: u64, level: u32) -> Result<(), Refusal> {
+    let max_ms = limits::at(level).ttl_ms_max;
+    if (1..=max_ms).contains(&after_ms) {
+        Ok(())
+    } else {
+        Err(Refusal::TtlOutOfRange { min_ms: 1, max_ms, actual_ms: after_ms })
+    }
 }
 
 pub(crate) fn check_session(id: SessionId) -> Result<(), Refusal> {

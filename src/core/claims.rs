@@ -16,7 +16,7 @@ use crate::limits::{PERMITS_SET_MAX, SESSION_KEYS_MAX};
 use crate::outcome::{ClaimView, Reply};
 use crate::queues::QueuedClaim;
 use crate::refusal::Refusal;
-use crate::span::Interval;
+use crate::span::{Interval, below};
 use crate::state::State;
 use crate::step::Step;
 
@@ -42,6 +42,7 @@ impl Step<'_> {
             let token = version.create_revision();
             return self.claim_again(claim, token);
         }
+        self.state.refuse_node(&key)?;
         self.admit(claim)?;
         check_limit("session keys", keys + 1, SESSION_KEYS_MAX)?;
         let token = self.join(claim, &key);
@@ -288,11 +289,6 @@ impl State {
 pub(crate) fn split_claim_key(key: &[u8]) -> Option<(&[u8], &[u8])> {
     let slash = key.iter().rposition(|&byte| byte == b'/')?;
     Some((&key[..slash], &key[slash + 1..])).filter(|(_, own)| !own.is_empty())
-}
-
-/// All keys below a name, its claims among them.
-pub(crate) fn below(name: &[u8]) -> Interval {
-    Interval::prefix(&[name, b"/"].concat().into())
 }
 
 /// The name below which these are all keys, if there is one.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::access::{AccessChange, Caller};
 use crate::selection::Range;
+use crate::tree::command::Tree;
 
 pub use crate::ids::{Revision, SessionId, Token};
 pub use crate::selection::Span;
@@ -60,6 +61,8 @@ pub enum Command {
     /// Compare, then do one list of operations or the other. A plain put or delete is a transaction
     /// of one.
     Txn(Txn),
+    /// Change nodes of the [tree](crate::tree).
+    Tree(Tree),
     /// Forget versions that are not the newest at this revision.
     Compact {
         /// 1 to the newest revision.
@@ -104,6 +107,8 @@ pub enum Command {
         name: Bytes,
         /// The claim's token.
         token: Token,
+        /// The operator's reason, for the lock's history. May be empty.
+        reason: String,
     },
     /// Set a semaphore's number of permits, overriding the number in its claims. The setting
     /// persists even without claims. If the number shrinks, excess owners stay until they leave.
@@ -255,7 +260,7 @@ impl Txn {
         self.then.iter().chain(&self.otherwise).any(|op| match op {
             Op::Put(put) => put.claim == PutClaim::Join,
             Op::Txn(inner) => inner.joins_queue(),
-            Op::Delete(_) | Op::Range(_) => false,
+            Op::Delete(_) | Op::Range(_) | Op::End(_) => false,
         })
     }
 }
@@ -312,6 +317,10 @@ pub enum Target {
     Session(u64),
     /// This token is a current owner of the queue.
     Holds(Token),
+    /// The key's end by the state's clock, in milliseconds; 0 for none.
+    End(u64),
+    /// The state's clock in milliseconds, regardless of the key.
+    Clock(u64),
 }
 
 /// An operation of a transaction.
@@ -325,6 +334,30 @@ pub enum Op {
     Range(Range),
     /// Run a nested transaction.
     Txn(Txn),
+    /// Move or clear a key's end, without a revision or an event.
+    End(SetEnd),
+}
+
+/// Moves or clears the end of a key, which must exist and have no session. A transaction can't also
+/// put or delete that key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetEnd {
+    /// The key.
+    pub key: Bytes,
+    /// Milliseconds from the state's clock, at least 1; `None` clears the end.
+    pub after_ms: Option<u64>,
+}
+
+/// When a key expires. Claims and keys with a session can't have an end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PutEnd {
+    /// Never: the put clears an earlier end.
+    #[default]
+    Never,
+    /// At its earlier end, if it has one.
+    Keep,
+    /// So many milliseconds from the state's clock, at least 1.
+    AfterMs(u64),
 }
 
 /// Writes one key.
@@ -349,6 +382,8 @@ pub struct Put {
     /// The key begins anew, as if it had been deleted just before: this revision creates it, and
     /// its version is 1.
     pub anew: bool,
+    /// When the key expires.
+    pub end: PutEnd,
 }
 
 /// How a put treats claims.
@@ -377,6 +412,7 @@ impl Put {
             keep_session: false,
             claim: PutClaim::Refuse,
             anew: false,
+            end: PutEnd::Never,
         }
     }
 }

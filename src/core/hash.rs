@@ -6,8 +6,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::access::{AccessChange, Rights, Role, Rule, User};
 use crate::command::{
-    Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, Relation, SessionId, SessionKind, Span,
-    Target, Txn, Which,
+    Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, SessionId, SessionKind,
+    SetEnd, Span, Target, Txn, Which,
 };
 use crate::query::{Filter, Range, Select, Sort};
 
@@ -118,6 +118,7 @@ pub(crate) fn command(command: &Command) -> u64 {
 fn feed_command(digest: &mut Digest, command: &Command) {
     match command {
         Command::Txn(txn) => feed_txn(digest.tag(0), txn),
+        Command::Tree(tree) => digest.tag(14).tree(tree),
         Command::Compact { revision } => {
             digest.tag(1).number(*revision);
         }
@@ -147,8 +148,11 @@ fn feed_command(digest: &mut Digest, command: &Command) {
                 Which::Attempt { suffix, attempt } => digest.tag(2).bytes(suffix).number(*attempt),
             };
         }
-        Command::ForceRelease { name, token } => {
+        Command::ForceRelease { name, token, reason } => {
             digest.tag(7).bytes(name).number(*token);
+            if !reason.is_empty() {
+                digest.more().bytes(reason.as_bytes());
+            }
         }
         Command::SetPermits { name, permits } => {
             digest.tag(12).bytes(name).number((*permits).into());
@@ -209,12 +213,14 @@ fn feed_compare(digest: &mut Digest, compare: &Compare) {
         Target::Version(version) => digest.tag(3).number(*version),
         Target::Session(session) => digest.tag(4).number(*session),
         Target::Holds(token) => digest.tag(5).number(*token),
+        Target::End(end_ms) => digest.tag(6).number(*end_ms),
+        Target::Clock(clock_ms) => digest.tag(7).number(*clock_ms),
     };
 }
 
 fn feed_op(digest: &mut Digest, op: &Op) {
     match op {
-        Op::Put(Put { key, value, session, sequential, prev, keep_value, keep_session, claim, anew }) => {
+        Op::Put(Put { key, value, session, sequential, prev, keep_value, keep_session, claim, anew, end }) => {
             digest.tag(0).bytes(key).bytes(value).session(*session).flag(*sequential).flag(*prev);
             if (*keep_value, *keep_session, *claim, *anew) != (false, false, PutClaim::Refuse, false) {
                 let claim = match claim {
@@ -224,6 +230,14 @@ fn feed_op(digest: &mut Digest, op: &Op) {
                 };
                 digest.more().flag(*keep_value).flag(*keep_session).tag(claim).flag(*anew);
             }
+            match end {
+                PutEnd::Never => {}
+                PutEnd::Keep => drop(digest.more().tag(2)),
+                PutEnd::AfterMs(after_ms) => drop(digest.more().tag(3).number(*after_ms)),
+            }
+        }
+        Op::End(SetEnd { key, after_ms }) => {
+            digest.tag(4).bytes(key).flag(after_ms.is_some()).number(after_ms.unwrap_or(0));
         }
         Op::Delete(Delete { span, prev, release_claims }) => {
             feed_span(digest.tag(1).flag(*prev), span);

@@ -1,29 +1,38 @@
-//! Feature levels: what all members of the cluster understand.
+//! Feature levels: the commands and records that all members of the cluster support.
 //!
-//! Members of neighbouring versions run side by side while a cluster is upgraded. What only the newer ones understand (a command, a
-//! record) must not come into the log before all are new. So the state has a level, the leader raises it when every
-//! member has said that it understands it, and whatever is new asks the level first. The way is that of ZooKeeper's and Kafka's
-//! rolling upgrades. The level never goes back: a member that understands less than the state needs can't follow any more, and
-//! stops.
+//! Members of two versions run side by side during an upgrade, and a new command must not enter the
+//! log while an old member would apply it. So the state has a level, which the leader raises once
+//! every member supports more. It never falls. See `docs/decisions/feature-level.md`.
 //!
-//! | level | |
+//! | level | adds |
 //! |---|---|
-//! | 0 | what the first version understood |
 //! | 1 | the level itself |
-//! | 2 | what doors for other protocols need: see `docs/decisions/feature-level.md` |
+//! | 2 | nested transactions, attached sessions, users and roles |
+//! | 3 | the tree of nodes, keys that expire |
 
-use crate::command::{Command, Compare, Delete, Op, OpenSession, Put, PutClaim, Request, SessionKind, Span, Txn};
+use crate::command::{
+    Command, Compare, Delete, Op, OpenSession, Put, PutClaim, PutEnd, Request, SessionKind, Span, Target, Txn,
+};
 use crate::outcome::Reply;
 use crate::query::{Filter, Range, Select, Sort};
 use crate::step::Step;
 
 /// The newest level that this version understands.
-pub const LEVEL_NEWEST: u32 = 2;
+pub const LEVEL_NEWEST: u32 = 3;
 
 /// The level of nested transactions, of claims by transaction, and of what came with them.
 pub const LEVEL_DOORS: u32 = 2;
 
-/// What the digest says, beside the tags of the other rooms.
+/// The level of the [tree](crate::tree) and of keys that expire.
+pub const LEVEL_TREE: u32 = 3;
+
+/// Returns the format of snapshots, backups and data directories at a level. An older version then
+/// asks for a newer one, rather than taking unknown records for damage.
+pub const fn file_format(level: u32) -> u32 {
+    if level < LEVEL_TREE { 1 } else { 2 }
+}
+
+/// The tag in the digest.
 const TAG_LEVEL: u8 = 23;
 
 impl Step<'_> {
@@ -47,43 +56,61 @@ impl Step<'_> {
 impl Request {
     /// The least level at which it may be proposed: members that understand less can't read it.
     pub fn level(&self) -> u32 {
-        let is_new = self.by.is_some()
-            || self.connection != 0
-            || match &self.command {
-                Command::Txn(txn) => is_new_txn(txn),
-                Command::OpenSession(OpenSession { principal, kind, .. }) => {
-                    !principal.is_empty() || *kind != SessionKind::Own
-                }
-                Command::AdvanceRevision { .. }
-                | Command::AttachSession { .. }
-                | Command::SetPermits { .. }
-                | Command::ChangeAccess(_) => true,
-                _ => false,
-            };
-        if is_new { LEVEL_DOORS } else { 0 }
+        let level = command_level(&self.command);
+        level.max(doors_if(self.by.is_some() || self.connection != 0))
     }
 }
 
-fn is_new_txn(Txn { compare, then, otherwise }: &Txn) -> bool {
-    compare.iter().any(is_new_compare) || then.iter().chain(otherwise).any(is_new_op)
+fn doors_if(is_needed: bool) -> u32 {
+    if is_needed { LEVEL_DOORS } else { 0 }
 }
 
-fn is_new_compare(compare: &Compare) -> bool {
-    !matches!(compare.span, Span::Key(_)) || compare.value_required
+fn command_level(command: &Command) -> u32 {
+    match command {
+        Command::Txn(txn) => txn_level(txn),
+        Command::Tree(_) => LEVEL_TREE,
+        Command::ForceRelease { reason, .. } if !reason.is_empty() => LEVEL_TREE,
+        Command::OpenSession(OpenSession { principal, kind, .. }) => {
+            doors_if(!principal.is_empty() || *kind != SessionKind::Own)
+        }
+        Command::AdvanceRevision { .. }
+        | Command::AttachSession { .. }
+        | Command::SetPermits { .. }
+        | Command::ChangeAccess(_) => LEVEL_DOORS,
+        Command::Compact { .. }
+        | Command::RenewSessions { .. }
+        | Command::CloseSession { .. }
+        | Command::Claim(_)
+        | Command::Release { .. }
+        | Command::ForceRelease { .. }
+        | Command::Proclaim { .. }
+        | Command::RaiseLevel { .. } => 0,
+    }
 }
 
-fn is_new_op(op: &Op) -> bool {
+fn txn_level(Txn { compare, then, otherwise }: &Txn) -> u32 {
+    let compared = compare.iter().map(compare_level).fold(0, u32::max);
+    then.iter().chain(otherwise).map(op_level).fold(compared, u32::max)
+}
+
+fn compare_level(compare: &Compare) -> u32 {
+    match compare.target {
+        Target::End(_) | Target::Clock(_) => LEVEL_TREE,
+        _ => doors_if(!matches!(compare.span, Span::Key(_)) || compare.value_required),
+    }
+}
+
+fn op_level(op: &Op) -> u32 {
     match op {
-        Op::Put(Put { keep_value, keep_session, claim, anew, .. }) => {
-            *keep_value || *keep_session || *claim != PutClaim::Refuse || *anew
+        Op::Put(Put { keep_value, keep_session, claim, anew, end: PutEnd::Never, .. }) => {
+            doors_if(*keep_value || *keep_session || *claim != PutClaim::Refuse || *anew)
         }
-        Op::Delete(Delete { span, release_claims, .. }) => *release_claims || matches!(span, Span::From(_)),
+        Op::Put(_) | Op::End(_) => LEVEL_TREE,
+        Op::Delete(Delete { span, release_claims, .. }) => doors_if(*release_claims || matches!(span, Span::From(_))),
         Op::Range(Range { select, sort, filter, whole, .. }) => {
-            *whole
-                || *sort != Sort::Key
-                || *filter != Filter::default()
-                || matches!(select, Select::Span(Span::From(_)))
+            let is_open_ended = matches!(select, Select::Span(Span::From(_)));
+            doors_if(*whole || *sort != Sort::Key || *filter != Filter::default() || is_open_ended)
         }
-        Op::Txn(_) => true,
+        Op::Txn(inner) => txn_level(inner).max(LEVEL_DOORS),
     }
 }

@@ -18,6 +18,8 @@
 //!   claims of a queue are its **owners**. Locks, elections and semaphores are all this.
 //! - A **token** is the revision that created a claim. Since revisions only grow, a later owner has
 //!   the greater one.
+//! - An **end** is the time at which a key without a session expires.
+//! - A **node** is a key in the [`tree`], with a parent, counters and an ACL.
 //! - A **refusal** says why a request may not be done. It is part of the reply, the same on every
 //!   replica, and a refused request changes nothing.
 //!
@@ -39,8 +41,8 @@
 //!
 //! Read in this order: [`command`], [`outcome`], [`refusal`], [`query`], [`limits`]; `state`,
 //! `step`, `admission`; `keyspace`, `transaction`, `range`; `sessions`, `retry`, `lifecycle`,
-//! [`levels`], [`access`]; `queues`, `claims`; `snapshot`, `restore`, [`backup`], [`spill`]. The
-//! scripts in `testscripts/` show the behaviour by example.
+//! [`levels`], [`access`]; `queues`, `claims`; `ends`, [`tree`]; `snapshot`, `restore`, [`backup`],
+//! [`spill`]. The scripts in `testscripts/` show the behaviour by example.
 
 pub mod access;
 mod admission;
@@ -49,6 +51,7 @@ pub mod backup;
 mod check;
 mod claims;
 pub mod command;
+mod ends;
 mod export;
 mod hash;
 mod ids;
@@ -73,6 +76,7 @@ pub mod spill;
 pub mod state;
 mod step;
 mod transaction;
+pub mod tree;
 mod verify;
 mod version;
 

@@ -81,6 +81,18 @@ pub const RETRY_REPLIES_MAX: usize = 64;
 pub const RETRY_BYTES_MAX: usize = VALUE_BYTES_MAX + 512 * 1024;
 /// Replies up to this are never given up: all of them together are less than what [`RETRY_BYTES_MAX`] has beside the value.
 pub const RETRY_REPLY_BYTES_SMALL: usize = 4 * 1024;
+/// Bytes of a node's path: its key has two more.
+pub const PATH_BYTES_MAX: usize = KEY_BYTES_MAX - 2;
+/// Operations of one command on the tree: bounds the time of one `apply`.
+pub const TREE_OPS_MAX: usize = 10_000;
+/// Entries of a node's ACL. Each operation compares them with the caller's identities.
+pub const ACL_ENTRIES_MAX: usize = 256;
+/// Identities of one caller of the tree.
+pub const IDENTITIES_MAX: usize = 32;
+/// How long a container outlives its last child. ZooKeeper looks for empty ones once a minute.
+pub const CONTAINER_END_MS: u64 = 60_000;
+/// Bytes of the reason for a forced release: a few sentences.
+pub const REASON_BYTES_MAX: usize = 1024;
 
 /// The limits that levels changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::command::{Mode, Revision, SessionId, Token};
 use crate::keyspace::PackedVersion;
 use crate::refusal::Refusal;
+use crate::tree::command::TreeReply;
 use crate::version::KeyVersion;
 
 /// The result of one [`crate::Entry`].
@@ -60,6 +61,8 @@ pub struct Grant {
 pub enum Reply {
     /// To [`crate::Command::Txn`].
     Txn(TxnReply),
+    /// To [`crate::Command::Tree`].
+    Tree(TreeReply),
     /// To [`crate::Command::Compact`].
     Compacted,
     /// To [`crate::Command::OpenSession`].
@@ -123,7 +126,7 @@ pub struct TxnReply {
 /// The answer of one operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpReply {
-    /// To [`crate::Op::Put`].
+    /// To [`crate::Op::Put`] and [`crate::Op::End`].
     Put {
         /// The key that was written.
         key: Bytes,
@@ -198,6 +201,11 @@ impl Event {
     /// The key.
     pub fn key(&self) -> &[u8] {
         self.version.key()
+    }
+
+    /// Whether this put created the key. If the key existed, it begins anew.
+    pub fn creates(&self) -> bool {
+        self.version.version() == 1
     }
 
     /// Bytes of the new value.

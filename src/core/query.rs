@@ -93,6 +93,10 @@ pub struct HistoryAnswer {
     pub more: bool,
 }
 
+/// A key's end by the state's clock, in milliseconds. Answer: `Option<u64>`.
+#[derive(Clone, Debug)]
+pub struct EndOf(pub Bytes);
+
 /// One session. Refused with [`Refusal::SessionUnknown`].
 #[derive(Clone, Copy, Debug)]
 pub struct Session(pub SessionId);
@@ -239,7 +243,7 @@ pub struct Memory;
 /// Answers [`Memory`], in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryAnswer {
-    /// Live keys, claims included.
+    /// Live keys, claims included, with their ends and the records of nodes.
     pub keys: u64,
     /// Sessions, and what they remember for retries.
     pub sessions: u64,
@@ -271,8 +275,10 @@ pub struct StatsAnswer {
     pub compacted: Revision,
     /// The state's clock in milliseconds.
     pub clock_ms: u64,
-    /// The earliest deadline of a session, if there is one.
+    /// The earliest deadline of a session or end of a key, if there is one.
     pub next_deadline_ms: Option<u64>,
+    /// Keys with an end.
+    pub ends: u64,
     /// The smallest TTL among the sessions.
     pub ttl_min_ms: Option<u64>,
     /// Live keys, claims included.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::access::{AccessChange, Role, Rules, User};
-use crate::claims::{below, claim_key, split_claim_key};
+use crate::claims::{claim_key, split_claim_key};
 use crate::command::{Command, Mode, OpenSession, Revision, SessionId};
 use crate::keyspace::{Keyspace, PackedVersion, name as readable};
 use crate::limits;
@@ -18,7 +18,9 @@ use crate::queues::QueuedClaim;
 use crate::retry::{FirstReply, Retries};
 use crate::sessions;
 use crate::snapshot::{Claim, FORMAT, Header, Permits, Record, Remembered, Session};
+use crate::span::below;
 use crate::state::State;
+use crate::tree::records::Counted;
 use crate::version::KeyVersion;
 
 /// A snapshot that can't be right.
@@ -78,7 +80,9 @@ impl Restoring {
             Record::Claim(_) => 4,
             Record::Role(_) => 5,
             Record::User(_) => 6,
-            Record::Trailer(_) => 7,
+            Record::Node(..) => 7,
+            Record::End(..) => 8,
+            Record::Trailer(_) => 9,
         };
         if (kind == 0) != (self.records == 0) || kind < self.kind {
             return Err(format!("record {} is out of order", self.records));
@@ -94,6 +98,15 @@ impl Restoring {
             Record::Claim(claim) => self.claim(&claim),
             Record::Role(role) => self.access(AccessChange::PutRole(Role::clone(&role))),
             Record::User(user) => self.access(AccessChange::PutUser(User::clone(&user))),
+            Record::Node(key, record) if self.state.nodes.get(&key).is_none() => {
+                self.state.nodes.set(&key, Counted { record, children: 0 });
+                Ok(())
+            }
+            Record::End(key, end_ms) if self.state.ends.get(&key).is_none() => {
+                self.state.ends.set(&key, Some(end_ms));
+                Ok(())
+            }
+            Record::Node(key, _) | Record::End(key, _) => Err(format!("node or end {} is there twice", readable(&key))),
             Record::Trailer(_) => Ok(()),
         }
     }
@@ -255,6 +268,7 @@ impl Restoring {
             let is_mixed = state.keyspace.scan(&below(&name)).any(|version| !is_own(version));
             state.queues.set_mixed(&name, is_mixed);
         }
+        state.nodes = state.nodes.recounted(&state.keyspace)?;
         state.verify_invariants()?;
         #[cfg(madsim)]
         state.keyspace.forget_revision_by_mistake();

@@ -6,7 +6,8 @@
 //! - The remembered numbers are within the last [`RETRY_REPLIES_MAX`] up to the highest one used.
 //!   Below that window nothing is remembered and nothing is taken: what could have been done before
 //!   is never done twice.
-//! - Within the window a number that isn't remembered was never used.
+//! - Within the window a number that isn't remembered was never used, except for a session that
+//!   keeps only its last entry's answers: that one uses every number.
 //! - The replies have at most as many bytes as the level lets them: see
 //!   [`crate::limits::RETRY_BYTES_MAX`]. To stay below it a reply is given up, and its number is
 //!   remembered with [`Refusal::ReplyNotKept`] in its place: the number itself never goes, so that
@@ -74,12 +75,12 @@ impl Retries {
         }
     }
 
-    /// Remembers an answer, forgets what is now too old, and gives replies up that are too large.
-    pub fn remember(&mut self, sequence: u64, first: FirstReply, bytes_max: usize) {
+    /// Remembers an answer. Drops those below the window or `keeps_from`, and those too large.
+    pub fn remember(&mut self, sequence: u64, first: FirstReply, keeps_from: u64, bytes_max: usize) {
         debug_assert!(sequence >= self.oldest() && sequence > 0, "recall would have refused it");
         self.highest = self.highest.max(sequence);
         self.insert(sequence, first);
-        let oldest = self.oldest();
+        let oldest = self.oldest().max(keeps_from);
         while let Some((gone, _)) = self.replies.get_min().filter(|(sequence, _)| *sequence < oldest) {
             let gone = *gone;
             self.remove(gone);
@@ -179,6 +180,7 @@ impl Retries {
 fn not_kept(reply: &Reply) -> Refusal {
     let (revision, succeeded) = match reply {
         Reply::Txn(reply) => (reply.revision, reply.succeeded),
+        Reply::Tree(reply) => (reply.revision, reply.results.is_ok()),
         Reply::Claimed(view) => (view.mod_revision, true),
         _ => (0, true),
     };
@@ -190,6 +192,7 @@ fn reply_bytes(reply: &Reply) -> usize {
     PART_BYTES
         + match reply {
             Reply::Txn(reply) => reply.results.iter().map(op_bytes).sum(),
+            Reply::Tree(reply) => reply.results.iter().flatten().map(|done| PART_BYTES + done.path.len()).sum(),
             Reply::SessionsRenewed(ttls) => ttls.len() * 16,
             Reply::Claimed(view) | Reply::Released(view) => claim_bytes(view),
             Reply::Compacted

@@ -12,8 +12,9 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 
 use crate::command::{SessionId, SessionKind};
+use crate::levels::LEVEL_TREE;
 use crate::refusal::Refusal;
-use crate::retry::Retries;
+use crate::retry::{FirstReply, Retries};
 
 /// See the module.
 #[derive(Clone, Debug, Default)]
@@ -50,6 +51,22 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    /// Whether it keeps only the answers of its last entry. That suffices for a connection, which
+    /// has one group of writes in flight.
+    pub fn keeps_last_entry(&self, level: u32) -> bool {
+        self.kind == SessionKind::Attached && level >= LEVEL_TREE
+    }
+
+    /// As [`Retries::recall`], and refuses a number whose answer was dropped with its entry's.
+    pub fn recall(&self, sequence: u64, command: u64, level: u32) -> Result<Option<&FirstReply>, Refusal> {
+        let first = self.retries.recall(sequence, command)?;
+        if first.is_none() && self.keeps_last_entry(level) && sequence <= self.retries.highest {
+            let oldest = self.retries.iter().next().map_or(self.retries.highest, |(oldest, _)| oldest);
+            return Err(Refusal::SequenceTooOld { sequence, oldest });
+        }
+        Ok(first)
+    }
+
     /// About the memory that it takes without its keys, which count what a bond takes.
     fn memory(&self) -> u64 {
         (SESSION_BYTES + self.owner.len() + self.principal.len() + self.password.len()) as u64 + self.retries.memory()

@@ -5,8 +5,8 @@
 //! how the order of the events within a revision survives), then each session followed by its
 //! remembered replies in the order of their sequence, then the permits that were set in the order
 //! of names, then the claims in the order of names and tokens, then roles and users in the order of
-//! their names, then one [`Trailer`]. Everything else (indexes, owners, figures) follows from
-//! these.
+//! their names, then nodes and ends in the order of their keys, then one [`Trailer`]. Everything
+//! else (indexes, owners, figures) follows from these.
 //!
 //! Records are plain values. The server encodes them, so that this crate depends on no format, and
 //! one by one, so that a snapshot is never in memory as a whole a second time.
@@ -25,6 +25,7 @@ use crate::command::{Mode, Revision, SessionId, SessionKind, Token};
 use crate::outcome::Reply;
 use crate::refusal::Refusal;
 use crate::state::State;
+use crate::tree::records::NodeRecord;
 use crate::version::KeyVersion;
 use crate::{queues, sessions};
 
@@ -50,6 +51,10 @@ pub enum Record {
     Role(Arc<Role>),
     /// One user, whose roles stand before it.
     User(Arc<User>),
+    /// A node's key, and the parts of the node that the key doesn't store.
+    Node(Bytes, NodeRecord),
+    /// A key, and its end by the state's clock in milliseconds.
+    End(Bytes, u64),
     /// The last one: without it the sequence was cut off.
     Trailer(Trailer),
 }
@@ -195,10 +200,12 @@ impl State {
         let claims = crate::mistakes::forgotten(ringfence_probes::Bug::QueueMissingInSnapshot, claims);
         let roles = self.rules.roles.values().map(|role| Record::Role(role.clone()));
         let users = self.rules.users.values().map(|user| Record::User(user.clone()));
+        let nodes = self.nodes.iter().map(|(key, node)| Record::Node(key.clone(), node.record.clone()));
+        let ends = self.ends.iter().map(|(key, end_ms)| Record::End(key.clone(), end_ms));
         let mut records = 0;
         let counted = std::iter::once(Ok(header))
             .chain(versions)
-            .chain(sessions.chain(permits).chain(claims).chain(roles).chain(users).map(Ok))
+            .chain(sessions.chain(permits).chain(claims).chain(roles).chain(users).chain(nodes).chain(ends).map(Ok))
             .map(Some);
         // The end marker is asked for last, when all others were counted.
         Box::new(counted.chain(std::iter::once(None)).map(move |record| match record {

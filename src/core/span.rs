@@ -38,6 +38,11 @@ impl Interval {
     }
 }
 
+/// All keys that begin with this name and a slash.
+pub(crate) fn below(name: &[u8]) -> Interval {
+    Interval::prefix(&[name, b"/"].concat().into())
+}
+
 impl Span {
     /// The least key above all that begin with `prefix`; `None` if there is no such key.
     pub fn end_of_prefix(prefix: &[u8]) -> Option<Bytes> {

@@ -8,12 +8,14 @@
 
 use crate::access::Rules;
 use crate::command::Entry;
+use crate::ends::Ends;
 use crate::keyspace::Keyspace;
 use crate::outcome::Outcome;
 use crate::queues::Queues;
 use crate::refusal::Refusal;
 use crate::sessions::Sessions;
 use crate::step::Step;
+use crate::tree::records::Records;
 
 /// The replicated state. Cloning is cheap: the maps share structure.
 #[derive(Clone, Debug, Default)]
@@ -32,10 +34,12 @@ pub struct State {
     pub(crate) sessions: Sessions,
     pub(crate) queues: Queues,
     pub(crate) rules: Rules,
+    pub(crate) ends: Ends,
+    pub(crate) nodes: Records,
 }
 
 impl State {
-    /// Applies one entry: moves the clock, ends sessions that are over, then does the requests in
+    /// Applies one entry: moves the clock, expires sessions and keys, then does the requests in
     /// order. The outcome, and the state afterwards, depend on nothing but the state before and the
     /// entry.
     pub fn apply(&mut self, entry: &Entry) -> Outcome {

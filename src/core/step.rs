@@ -1,9 +1,9 @@
-//! One entry while it is applied: what it has done so far, and the helpers that every command shares.
+//! One entry while it is applied: its effects so far, and the helpers that all commands share.
 //!
-//! All effects on the state go through here, so that each is in the outcome and in the running hash, and so that
-//! keys, sessions and queues change together.
+//! All effects on the state go through here, so that each is in the outcome and in the running
+//! hash, and so that keys, sessions, queues, ends and nodes change together.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -25,10 +25,12 @@ pub(crate) struct Step<'a> {
     pub outcome: Outcome,
     /// Queues whose owners or whose owners' values changed.
     queues: BTreeSet<Bytes>,
+    /// The first number that each attached session used in this entry.
+    first_numbers: BTreeMap<SessionId, u64>,
     pub digest: Digest,
 }
 
-/// What each part of the digest says.
+/// Tags in the digest.
 mod tag {
     pub const CLOCK: u8 = 1;
     pub const PUT: u8 = 2;
@@ -36,11 +38,19 @@ mod tag {
     pub const GRANT: u8 = 4;
     pub const SESSION_END: u8 = 5;
     pub const REMEMBER: u8 = 6;
+    pub const END: u8 = 60;
 }
 
 impl<'a> Step<'a> {
     pub fn new(state: &'a mut State, wall_ms: u64) -> Self {
-        Self { state, wall_ms, outcome: Outcome::default(), queues: BTreeSet::new(), digest: Digest::default() }
+        Self {
+            state,
+            wall_ms,
+            outcome: Outcome::default(),
+            queues: BTreeSet::new(),
+            first_numbers: BTreeMap::new(),
+            digest: Digest::default(),
+        }
     }
 
     /// Moves the clock, never back.
@@ -49,9 +59,8 @@ impl<'a> Step<'a> {
         self.digest.tag(tag::CLOCK).number(self.state.clock_ms);
     }
 
-    /// Ends the sessions that are over, oldest deadline first. Stops at a number of sessions and of keys, so that a storm of
-    /// expiries never stalls the log: the next entry goes on with it, and the leader sees in the next deadline that it must
-    /// send one.
+    /// Ends due sessions, oldest deadline first, then deletes due keys. Stops at a limit, so that
+    /// many expiries never stall the log: the leader sees the next deadline and sends another entry.
     pub fn expire(&mut self) {
         let (mut sessions, mut keys) = (0, 0);
         while let Some((deadline_ms, id)) = self.state.sessions.next_deadline() {
@@ -68,6 +77,31 @@ impl<'a> Step<'a> {
                 ringfence_probes::hit(ringfence_probes::marks::WAITER_GRANTED_AFTER_EXPIRY);
             }
         }
+        if self.state.ends.len() > 0 {
+            self.expire_keys(DELETE_KEYS_MAX.saturating_sub(keys));
+        }
+    }
+
+    fn expire_keys(&mut self, keys_max: usize) {
+        let mut draft = self.draft();
+        for _ in 0..keys_max {
+            let due = self.state.ends.first().filter(|(end_ms, _)| *end_ms <= self.state.clock_ms);
+            let Some((_, key)) = due.cloned() else { break };
+            self.delete(&mut draft, &key);
+        }
+        self.commit(draft);
+    }
+
+    /// Lets a key expire so long after the state's clock, or never.
+    #[inline]
+    pub fn set_end(&mut self, key: &[u8], after_ms: Option<u64>) {
+        if after_ms.is_none() && self.state.ends.len() == 0 {
+            return;
+        }
+        let end_ms = after_ms.map(|after_ms| self.state.clock_ms.saturating_add(after_ms));
+        if self.state.ends.set(key, end_ms) != end_ms {
+            self.digest.tag(tag::END).bytes(key).number(end_ms.unwrap_or(0));
+        }
     }
 
     /// Does one request and files its reply.
@@ -79,7 +113,7 @@ impl<'a> Step<'a> {
         self.outcome.replies.push(reply);
     }
 
-    /// Does a command, unless it was done under this number before; then gives the first answer again.
+    /// Runs a command, or repeats the first answer if it ran under this number before.
     fn once(&mut self, id: RequestId, request: &Request) -> Result<Reply, Refusal> {
         let hash = hash::command(&request.command);
         let session = self.state.sessions.alive(id.session, self.state.clock_ms)?;
@@ -87,7 +121,12 @@ impl<'a> Step<'a> {
         if ringfence_probes::on(ringfence_probes::Bug::NoRetryTable) {
             return self.command(request);
         }
-        if let Some(first) = session.retries.recall(id.sequence, hash)? {
+        let first = session.recall(id.sequence, hash, self.state.level)?;
+        let keeps_from = match session.keeps_last_entry(self.state.level) {
+            true => *self.first_numbers.entry(id.session).or_insert(id.sequence),
+            false => 0,
+        };
+        if let Some(first) = first {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::RETRY_REMEMBERED);
             return Result::clone(&first.result);
@@ -98,7 +137,7 @@ impl<'a> Step<'a> {
         let first = FirstReply { command: hash, result: Arc::new(result.clone()) };
         let bytes_max = limits::at(self.state.level).retry_bytes_max;
         let remembered = self.state.sessions.retries(id.session, |retries| {
-            retries.remember(id.sequence, first, bytes_max);
+            retries.remember(id.sequence, first, keeps_from.min(id.sequence), bytes_max);
         });
         if remembered.is_some() {
             self.digest.tag(tag::REMEMBER).number(id.session.0).number(id.sequence).number(hash).flag(result.is_ok());
@@ -115,6 +154,7 @@ impl<'a> Step<'a> {
         command.check(self.state.level)?;
         match command {
             Command::Txn(txn) => self.txn(txn),
+            Command::Tree(tree) => self.tree(tree),
             Command::Compact { revision } => self.compact(*revision),
             Command::OpenSession(session) => self.open_session(session),
             Command::RenewSessions { ids } => Ok(self.renew_sessions(ids)),
@@ -122,7 +162,7 @@ impl<'a> Step<'a> {
             Command::CloseSession { id } => self.close_session(*id),
             Command::Claim(claim) => self.claim(claim),
             Command::Release { name, session, which } => self.release(name, *session, which),
-            Command::ForceRelease { name, token } => self.force_release(name, *token),
+            Command::ForceRelease { name, token, .. } => self.force_release(name, *token),
             Command::SetPermits { name, permits } => self.set_permits(name, *permits),
             Command::Proclaim { name, session, token, value } => self.proclaim(name, *session, *token, value),
             Command::AdvanceRevision { to } => Ok(self.advance_revision(*to)),
@@ -168,10 +208,14 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Deletes a key and keeps the bonds to sessions right.
+    /// Deletes a key, with its bond to a session, its end and its place in the tree.
     pub fn delete(&mut self, draft: &mut Draft, key: &[u8]) -> Option<PackedVersion> {
         let before = self.state.keyspace.delete(draft, key)?;
         self.unbind(before.session(), key);
+        self.set_end(key, None);
+        if self.state.nodes.reserves(key) {
+            self.node_deleted(key, draft.revision);
+        }
         Some(before)
     }
 
@@ -262,7 +306,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Ends a session, deletes in one revision all that is bound to it, and gives how many keys that were.
+    /// Ends a session, deletes its keys in one revision, and returns their number.
     pub fn end_session(&mut self, id: SessionId) -> usize {
         let Some(session) = self.state.sessions.get(id) else {
             return 0;

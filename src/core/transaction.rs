@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::command::{Op, Revision, Txn};
+use crate::command::{Op, PutEnd, Revision, Txn};
 use crate::keyspace::{Draft, KeyWrite, PackedVersion};
 use crate::limits::RANGE_BYTES_MAX;
 use crate::outcome::{OpReply, Reply, TxnReply};
@@ -138,6 +138,10 @@ impl Step<'_> {
                     let prev = if *prev { gone.iter().map(PackedVersion::unpack).collect() } else { Vec::new() };
                     OpReply::Delete { deleted, prev }
                 }
+                Planned::End(end) => {
+                    self.set_end(&end.key, end.after_ms);
+                    OpReply::Put { key: Bytes::copy_from_slice(&end.key), prev: None }
+                }
                 Planned::Range(range) => OpReply::Range(read(self.state, range, true, &mut budget)?),
             });
         }
@@ -160,6 +164,11 @@ impl Step<'_> {
         let anew = anew && !ringfence_probes::on(ringfence_probes::Bug::AnewKeepsCreation);
         let written = KeyWrite { key, value: planned.value(), session, claim: joins || changes_claim, anew };
         self.put_over(draft, &written, before.as_ref());
+        match put.end {
+            PutEnd::Never => self.set_end(key, None),
+            PutEnd::Keep => {}
+            PutEnd::AfterMs(after_ms) => self.set_end(key, Some(after_ms)),
+        }
         // A copy of its own: the reply may be remembered, and the request's key keeps its whole
         // entry in memory.
         let key = draft.last_key().unwrap_or_else(|| key.clone());

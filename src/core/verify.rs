@@ -2,9 +2,9 @@
 
 use std::ops::Bound;
 
-use crate::claims::below;
 use crate::keyspace::name as readable;
 use crate::limits;
+use crate::span::below;
 use crate::state::State;
 
 impl State {
@@ -17,11 +17,28 @@ impl State {
         self.sessions.verify(self.clock_ms, limits::at(self.level).retry_bytes_max)?;
         self.queues.verify()?;
         self.verify_bonds()?;
+        self.nodes.verify(&self.keyspace)?;
+        self.verify_ends()?;
         #[cfg(madsim)]
         if ringfence_probes::on(ringfence_probes::Bug::QueueMissingInSnapshot) {
             return Ok(());
         }
         self.verify_claims()
+    }
+
+    /// Only live keys without a session have ends; among nodes, exactly those that are due to end.
+    fn verify_ends(&self) -> Result<(), String> {
+        let node_ends = |key: &[u8]| self.nodes.get(key).is_some_and(|node| node.ends_after_ms().is_some());
+        for (key, _) in self.ends.iter() {
+            let is_unbound = self.keyspace.get(key).is_some_and(|version| version.session().is_none());
+            if !is_unbound || (self.nodes.reserves(key) && !node_ends(key)) {
+                return Err(format!("key {} can't have an end", readable(key)));
+            }
+        }
+        match self.nodes.iter().find(|(key, node)| node.ends_after_ms().is_some() && self.ends.get(key).is_none()) {
+            Some((key, _)) => Err(format!("node {} has no end", readable(key))),
+            None => Ok(()),
+        }
     }
 
     /// Every key that is bound to a session is among that session's keys, and the reverse.

@@ -8,6 +8,7 @@ use std::{
 };
 
 use prost::Message;
+use ringfence_core::levels::{LEVEL_NEWEST, file_format};
 use ringfence_proto::storage as pb;
 
 use super::{
@@ -16,6 +17,7 @@ use super::{
     failure::Failure,
     free_space::FreeSpace,
     growth::Growth,
+    identity::StoredIdentity,
     log_store::{LogStore, record},
     snapshots::{
         Snapshots,
@@ -26,12 +28,13 @@ use super::{
 
 pub mod directory;
 
-/// Version of the layout of the data directory.
-pub const FORMAT: u32 = 1;
+/// The newest format of a data directory.
+pub const FORMAT: u32 = file_format(LEVEL_NEWEST);
+
 /// An open disk.
 pub struct Disk {
     /// The cluster and node that own the data.
-    pub identity: pb::Identity,
+    pub identity: StoredIdentity,
     /// The log.
     pub log: LogStore,
     /// The snapshots.
@@ -89,6 +92,7 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
     for refused in refused {
         tracing::warn!(%refused, "a snapshot is refused; the one before it and the log after that are used");
     }
+    let identity = StoredIdentity::new(identity, log.clone());
     Ok(Disk { identity, log, snapshots, free_space, stall, growth, lock })
 }
 
@@ -110,8 +114,12 @@ pub fn lock(directory: &Path) -> Result<File, StartError> {
 fn identify(engine: &dyn LogEngine, settings: &NodeSettings, path: &Path) -> Result<pb::Identity, StartError> {
     let at = |error| start_error(path, error);
     let Some(found) = engine.mark(Mark::Identity).map_err(at)? else {
-        let identity =
-            pb::Identity { format: FORMAT, cluster: settings.cluster, node: settings.id, ..pb::Identity::default() };
+        let identity = pb::Identity {
+            format: file_format(0),
+            cluster: settings.cluster,
+            node: settings.id,
+            ..pb::Identity::default()
+        };
         let value = record::seal_mark(Mark::Identity, &identity.encode_to_vec());
         engine.write(&[Write::Mark { mark: Mark::Identity, value }]).map_err(at)?;
         engine.sync().map_err(at)?;

@@ -18,6 +18,7 @@ mod founding;
 pub mod free_space;
 mod growth;
 mod handle;
+mod identity;
 #[cfg(not(madsim))]
 pub mod inlets;
 mod log_store;

@@ -35,7 +35,7 @@ use ringfence_codec::{
     backup_etcd::{self, Restored as Found},
 };
 use ringfence_consensus::Member;
-use ringfence_core::{State, backup::BadJump, query::Stats};
+use ringfence_core::{State, backup::BadJump, levels::file_format, query::Stats};
 use ringfence_proto::storage::{self as pb, BackupHeader};
 
 use super::{
@@ -313,8 +313,8 @@ fn write(directory: &Path, founding: &Founding, state: &State) -> io::Result<()>
         return Err(io::Error::other("the snapshot that was written can't be read back"));
     }
     let engine = DiskEngine::open(&directory.join("log"), 0)?;
-    let identity =
-        pb::Identity { format: disk::FORMAT, cluster: *cluster, node: founder.id, founding: false, takes_part: true };
+    let format = file_format(state.read(&Stats).map_err(io::Error::other)?.level);
+    let identity = pb::Identity { format, cluster: *cluster, node: founder.id, founding: false, takes_part: true };
     let place = codec::log_id_to(&first).encode_to_vec();
     let vote = codec::vote_to(&Vote::new_committed(FIRST, founder.id)).encode_to_vec();
     let marks = [

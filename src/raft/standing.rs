@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use ringfence_proto::{peer as pb, storage::Identity};
 use tonic::Status;
 
-use super::{disk::Disk, log_store::LogStore, runtime::Runtime};
+use super::{disk::Disk, identity::StoredIdentity, runtime::Runtime};
 
 /// The polling interval of a caller that waits for the member to take part.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
@@ -77,8 +77,7 @@ struct Inner {
     waits_for: Mutex<Option<String>>,
     /// A raft message arrived while this member took no part, so a cluster exists.
     contacted: AtomicBool,
-    identity: Identity,
-    log: LogStore,
+    identity: StoredIdentity,
 }
 
 impl Standing {
@@ -88,7 +87,8 @@ impl Standing {
     /// Any I/O error from the disk.
     pub async fn open(disk: &Disk, joins: bool) -> io::Result<Self> {
         let is_empty = disk.log.is_empty() && disk.snapshots.current().is_none();
-        let stage = match disk.identity {
+        let identity = disk.identity.get().await;
+        let stage = match identity {
             Identity { takes_part: true, .. } => Stage::TakesPart,
             Identity { founding: true, .. } if !is_empty => Stage::Founding,
             Identity { founding: false, .. } if !is_empty => Stage::TakesPart,
@@ -100,12 +100,11 @@ impl Standing {
             joins,
             waits_for: Mutex::default(),
             contacted: AtomicBool::default(),
-            identity: disk.identity,
-            log: disk.log.clone(),
+            identity: disk.identity.clone(),
         };
         let standing = Self { inner: Arc::new(inner) };
         match stage {
-            Stage::TakesPart if !disk.identity.takes_part => standing.take_part().await?,
+            Stage::TakesPart if !identity.takes_part => standing.take_part().await?,
             // A stored vote is for the member itself, or from an interrupted readmission. It would
             // keep raft from founding a cluster.
             Stage::Blank => disk.log.forget_vote(),
@@ -237,7 +236,7 @@ impl Standing {
     }
 
     async fn save(&self, founding: bool, takes_part: bool) -> io::Result<()> {
-        self.inner.log.save_identity(Identity { founding, takes_part, ..self.inner.identity }).await
+        self.inner.identity.change(|identity| (identity.founding, identity.takes_part) = (founding, takes_part)).await
     }
 
     fn set(&self, stage: Stage) {

@@ -12,7 +12,7 @@ use openraft::{
     storage::{EntryResponder, RaftStateMachine},
     type_config::alias::SnapshotOf,
 };
-use ringfence_core::{State, query::Stats};
+use ringfence_core::{State, levels::file_format, query::Stats};
 use ringfence_replica::{Replica, blocking};
 use tokio::time::Instant;
 
@@ -20,6 +20,7 @@ use super::{
     disk::Disk,
     free_space::FreeSpace,
     growth::Growth,
+    identity::StoredIdentity,
     log_store::LogStore,
     snapshots::{SnapshotFile, Snapshots},
     types::{Applied, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig},
@@ -35,6 +36,7 @@ pub struct StateMachine {
     log: LogStore,
     growth: Arc<Growth>,
     free_space: FreeSpace,
+    identity: StoredIdentity,
     last_applied: Option<LogId>,
     membership: StoredMembership,
     /// The newest feature level that this node understands.
@@ -51,22 +53,26 @@ impl StateMachine {
             log: disk.log.clone(),
             growth: disk.growth.clone(),
             free_space: disk.free_space.clone(),
+            identity: disk.identity.clone(),
             last_applied: None,
             membership: StoredMembership::default(),
             level,
         }
     }
 
-    /// Checks that this node supports the cluster's feature level. Otherwise its state would
-    /// diverge.
-    fn understands(&self, level: u32) -> io::Result<()> {
-        if level <= self.level {
-            return Ok(());
+    /// Checks that this node supports the cluster's feature level, or its state would diverge. Then
+    /// marks the data directory, so that older versions refuse it rather than report damage.
+    async fn enter_level(&self, level: u32) -> io::Result<()> {
+        let (own, format) = (self.level, file_format(level));
+        if level > own {
+            return Err(io::Error::other(format!(
+                "the cluster uses feature level {level}, and this version understands {own}: install the version that the other members have"
+            )));
         }
-        let own = self.level;
-        Err(io::Error::other(format!(
-            "the cluster uses feature level {level}, and this version understands {own}: install the version that the other members have"
-        )))
+        if self.identity.get().await.format < format {
+            self.identity.change(|identity| identity.format = format).await?;
+        }
+        Ok(())
     }
 }
 
@@ -120,7 +126,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 }
             };
             self.last_applied = Some(entry.log_id);
-            outcome.level.map_or(Ok(()), |level| self.understands(level))?;
+            if let Some(level) = outcome.level {
+                self.enter_level(level).await?;
+            }
             if let Some(responder) = responder {
                 responder.send(Applied { unblocked: outcome.unblocked_callers(), replies: outcome.replies });
             }
@@ -154,7 +162,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, file: Box<SnapshotFile>) -> Result<(), io::Error> {
         let (snapshots, installed) = (self.snapshots.clone(), meta.clone());
         let state = blocking(move || snapshots.install(&installed, file)).await??;
-        self.understands(state.read(&Stats).map_or(0, |stats| stats.level))?;
+        self.enter_level(state.read(&Stats).map_or(0, |stats| stats.level)).await?;
         #[cfg(madsim)]
         self.log.file_written().await;
         #[cfg(madsim)]

@@ -109,6 +109,7 @@ fn ms(time: Duration) -> u64 {
 fn subject(command: &Command) -> (&'static str, &[u8]) {
     match command {
         Command::Txn(txn) => of_txn(txn),
+        Command::Tree(tree) => ("change nodes", tree.ops.first().map_or(&[], |op| &op.path)),
         Command::Claim(claim) => ("claim", &claim.name),
         Command::Release { name, .. } | Command::ForceRelease { name, .. } => ("release", name),
         Command::SetPermits { name, .. } => ("permits", name),

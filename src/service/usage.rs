@@ -22,6 +22,7 @@ use ringfence_core::{
     access::{Access, Rule},
     limits::RANGE_BYTES_MAX,
     query::{Page, Range, Select, Stats},
+    tree::{ROOT_KEY, Tree},
 };
 use ringfence_replica::{Observer, Replica, Stopping, blocking};
 use tokio::time::{Instant, sleep};
@@ -67,10 +68,15 @@ impl Amount {
                     Self { keys: 1, bytes: (key.len() + value.len()) as i64 + NUMBER_BYTES }
                 }
                 Op::Txn(inner) => Self::at_most_by(inner),
-                Op::Delete(_) | Op::Range(_) => Self::default(),
+                Op::Delete(_) | Op::Range(_) | Op::End(_) => Self::default(),
             };
         }
         most
+    }
+
+    fn at_most_by_tree(tree: &Tree) -> Self {
+        let keys = tree.ops.len() as i64;
+        Self { keys, bytes: tree.bytes() as i64 + keys * (ROOT_KEY.len() as i64 + NUMBER_BYTES) }
     }
 
     /// What a request adds to this state.
@@ -261,7 +267,11 @@ impl Usage {
 
     /// The bound that a request would pass, if it makes more where its caller may write.
     pub fn excess(&self, most: Amount, replica: &Replica, principal: &Principal, request: &Request) -> Option<Excess> {
-        let Command::Txn(txn) = &request.command else { return None };
+        let at_most = match &request.command {
+            Command::Txn(txn) => Amount::at_most_by(txn),
+            Command::Tree(tree) => Amount::at_most_by_tree(tree),
+            _ => return None,
+        };
         if principal.has(replica, &Need::Write(everything())) {
             return None;
         }
@@ -272,7 +282,7 @@ impl Usage {
                 each.into_iter().find(|(_, has, added, most)| *added > 0 && has.saturating_add(*added) > *most);
             passed.map(|(what, has, _, most)| Excess { what, limit: most.unsigned_abs(), actual: has.unsigned_abs() })
         };
-        excess(Amount::at_most_by(txn))?;
+        excess(at_most)?;
         // Only the state knows what is overwritten, and what comparisons keep from being done.
         excess(Amount::added_to(&replica.state().1, request))
     }

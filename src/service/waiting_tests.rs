@@ -126,7 +126,9 @@ async fn a_cancelled_wait_withdraws_its_claim() {
     until("the claim waits", || held.waiting() == 1).await;
     asking.abort();
     until("the claim is withdrawn", || held.waiting() == 0).await;
-    let Reply::Released(owner) = held.done(Command::ForceRelease { name: NAME.into(), token: 1 }).await else {
+    let Reply::Released(owner) =
+        held.done(Command::ForceRelease { name: NAME.into(), token: 1, reason: String::new() }).await
+    else {
         panic!("not released")
     };
     assert_eq!(owner.session, SessionId(1), "the owner was left alone");

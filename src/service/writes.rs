@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ringfence_core::{
     ClaimView, Command, Compare, Delete, KeyVersion, Op, OpReply, Put, Reply, Revision, SessionId, Token, Txn,
     TxnReply, Which,
+    tree::{Tree, TreeReply},
 };
 
 /// A command whose reply has a known type. A plain [`Command`] serves where the reply is empty.
@@ -22,8 +23,8 @@ pub trait Write {
 pub struct CloseSession(pub SessionId);
 /// Releases a session's claim on a name. Replies with the claim as it was.
 pub struct Release(pub Bytes, pub SessionId, pub Which);
-/// Releases any session's claim on a name. Replies with the claim as it was.
-pub struct ForceRelease(pub Bytes, pub Token);
+/// Releases any session's claim on a name, with a reason. Replies with the claim as it was.
+pub struct ForceRelease(pub Bytes, pub Token, pub String);
 /// A put or a deletion that is done only if all comparisons hold. Replies with `None` otherwise.
 pub struct If<W>(pub Vec<Compare>, pub W);
 
@@ -68,6 +69,7 @@ macro_rules! writes {
 writes! {
     Command => Reply: command => command, reply => reply;
     Txn => TxnReply: txn => Command::Txn(txn), Reply::Txn(reply) => reply;
+    Tree => TreeReply: tree => Command::Tree(tree), Reply::Tree(reply) => reply;
     Put => Written: put => single(Vec::new(), Op::Put(put)), Reply::Txn(reply) => written(reply)?;
     Delete => Deleted: delete => single(Vec::new(), Op::Delete(delete)), Reply::Txn(reply) => deleted(reply)?;
     If<Put> => Option<Written>: If(all, put) => single(all, Op::Put(put)), Reply::Txn(reply) => written(reply);
@@ -76,7 +78,8 @@ writes! {
     Release => ClaimView:
         Release(name, session, which) => Command::Release { name, session, which }, Reply::Released(claim) => claim;
     ForceRelease => ClaimView:
-        ForceRelease(name, token) => Command::ForceRelease { name, token }, Reply::Released(claim) => claim;
+        ForceRelease(name, token, reason) => Command::ForceRelease { name, token, reason },
+        Reply::Released(claim) => claim;
 }
 
 fn single(compare: Vec<Compare>, op: Op) -> Command {

@@ -176,6 +176,7 @@ fn holds(keys: &Keys, compare: &Compare) -> bool {
         Target::CreateRevision(revision) => relates(*relation, &version.create_revision, revision),
         Target::ModRevision(revision) => relates(*relation, &version.mod_revision, revision),
         Target::Version(count) => relates(*relation, &version.version, count),
+        Target::End(_) | Target::Clock(_) => unreachable!("no simulated transaction compares times"),
         Target::Session(id) => relates(*relation, &version.session.map_or(0, |id| id.0), id),
         // Those are held against the log where locks are.
         Target::Holds(_) => false,

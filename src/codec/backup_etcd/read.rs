@@ -12,12 +12,12 @@ use ringfence_bolt::{Database, Layout};
 use ringfence_core::{
     Command, KeyVersion, Mode, Revision, SessionId, SessionKind, State,
     access::{Role, User},
-    levels::LEVEL_DOORS,
+    levels::{LEVEL_DOORS, file_format},
     limits,
     snapshot::{self, Claim, Header, Record, Session, Trailer},
 };
 use ringfence_proto::{
-    backup::{BackupReader, Digested, FORMAT},
+    backup::{BackupReader, Digested},
     storage::BackupHeader,
 };
 
@@ -156,7 +156,9 @@ impl Keys {
         for stored in self.living.values().filter(|stored| stored.lease > 0) {
             let Some(slash) = stored.key.iter().rposition(|byte| *byte == b'/') else { continue };
             let name = stored.key.slice(..slash);
-            let is_name = || Command::ForceRelease { name: name.clone(), token: 1 }.check(LEVEL_DOORS).is_ok();
+            let is_name = || {
+                Command::ForceRelease { name: name.clone(), token: 1, reason: String::new() }.check(LEVEL_DOORS).is_ok()
+            };
             if stored.key[slash + 1..] == *format!("{:x}", stored.lease).as_bytes() && is_name() {
                 // Two claims of one name differ in their revisions. What doesn't is no claim.
                 claims.entry((name, stored.create_revision)).or_insert(stored);
@@ -226,7 +228,7 @@ fn of_etcd(database: &mut Database<impl Read + Seek>, mut keys: Keys) -> io::Res
     records.extend(sessions);
     records.extend(keys.claims(wall_ms));
     records.extend(access.records);
-    let header = BackupHeader { format: FORMAT, revision: keys.revision, ..BackupHeader::default() };
+    let header = BackupHeader { format: file_format(LEVEL_DOORS), revision: keys.revision, ..BackupHeader::default() };
     let state = keys.with(records, wall_ms)?;
     Ok(Restored { header, state, without_password: access.without_password })
 }

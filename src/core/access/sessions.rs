@@ -1,10 +1,11 @@
-//! Who may act for which session. Its id gives no right, since everybody who reads sees it.
+//! Decides which callers may act for a session. Its id gives no right, since every reader sees it.
 
 use std::sync::Arc;
 
 use super::{Caller, Rights};
-use crate::admission::sessions_of;
+use crate::admission::find_session;
 use crate::command::{Command, Request, SessionId, SessionKind, Span, Which};
+use crate::levels::LEVEL_TREE;
 use crate::query::Query;
 use crate::refusal::Refusal;
 use crate::state::State;
@@ -12,7 +13,7 @@ use crate::state::State;
 /// May this principal renew and close the session? Refused with [`Refusal::SessionUnknown`].
 #[derive(Clone, Copy, Debug)]
 pub struct ActsFor<'a> {
-    /// Who.
+    /// The caller's name.
     pub principal: &'a str,
     /// The session.
     pub session: SessionId,
@@ -36,7 +37,7 @@ pub struct SessionOwner(pub SessionId);
 pub struct SessionOwnerAnswer {
     /// Empty for nobody in particular.
     pub principal: Arc<str>,
-    /// Who may act for it.
+    /// Determines which callers may act for it.
     pub kind: SessionKind,
 }
 
@@ -50,17 +51,15 @@ impl Query for SessionOwner {
 }
 
 impl State {
-    /// Whoever asks may act for the sessions that the request is about.
+    /// Checks that the caller may act for the sessions that the request names.
     pub(crate) fn admit_principal(&self, request: &Request) -> Result<(), Refusal> {
         let Some(Caller { principal, .. }) = &request.by else {
             // A member proposed it that doesn't know yet that rules are enforced.
             let rules = self.rules.revision;
             return if is_members_own(&request.command) { Ok(()) } else { Err(Refusal::RulesChanged { rules }) };
         };
-        let mut named = Vec::from_iter(request.id.map(|id| id.session));
-        sessions_of(&request.command, &mut named);
         let ends = matches!(request.command, Command::CloseSession { .. });
-        match named.into_iter().find(|id| !self.acts_for(principal, *id, ends)) {
+        match find_session(request, &|id| !self.acts_for(principal, *id, ends)) {
             Some(foreign) => Err(Refusal::SessionForeign(foreign)),
             None => Ok(()),
         }
@@ -81,11 +80,14 @@ impl State {
         Err(Refusal::RulesChanged { rules })
     }
 
-    /// `lasts`: it decides how long the session lives. Otherwise it only binds keys to it.
+    /// `lasts`: the caller decides how long the session lives, rather than only binding keys to it.
+    /// From level 3 on, both need the same right for another user's lease.
     fn acts_for(&self, principal: &str, id: SessionId, lasts: bool) -> bool {
         let Some(session) = self.sessions.get(id) else { return true };
+        let is_foreign = self.level >= LEVEL_TREE && *session.principal != *principal;
         match session.kind {
-            SessionKind::Lease if !lasts || session.keys.is_empty() => true,
+            SessionKind::Lease if is_foreign && principal.is_empty() => false,
+            SessionKind::Lease if !(lasts || is_foreign) || session.keys.is_empty() => true,
             SessionKind::Lease => {
                 let (grants, rights) = (self.rules.grants(principal), Rights { write: true, ..Rights::default() });
                 session.keys.iter().all(|key| grants.allow(&Span::Key(key.clone()), rights))
@@ -97,7 +99,7 @@ impl State {
     }
 }
 
-/// What members do of themselves, and whoever has the machine through its member.
+/// Whether members send this command without a caller, for themselves or for the machine's token.
 fn is_members_own(command: &Command) -> bool {
     match command {
         Command::RaiseLevel { .. } | Command::ChangeAccess(_) => true,

@@ -126,7 +126,7 @@ fn who_waits_asks_again_and_gets_a_greater_token() {
     assert_eq!((queue(&state).owning, queue(&state).waiting), (1, 0));
     assert!(state.read(&Session(TWO)).unwrap().keys.is_empty());
     apply(&mut state, 0, vec![claim("lock", TWO)]);
-    apply(&mut state, 0, vec![Command::ForceRelease { name: "lock".into(), token: 3 }]);
+    apply(&mut state, 0, vec![Command::ForceRelease { name: "lock".into(), token: 3, reason: String::new() }]);
     assert!(queue(&state).owners[0].token > newest);
 }
 

@@ -123,7 +123,7 @@ fn a_revision_may_jump_ahead() {
     }
     let mut state = State::restore(records).unwrap();
     let before = state.read(&Stats).unwrap();
-    let release = Command::ForceRelease { name: "lock".into(), token: 1 };
+    let release = Command::ForceRelease { name: "lock".into(), token: 1, reason: String::new() };
     let outcome = state.apply(&Entry { requests: vec![release.into()], ..Entry::default() });
     assert!(outcome.replies[0].is_ok());
     assert_eq!(outcome.changes[0].revision, before.revision + 1);

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::check::{
-    SEQUENTIAL_DIGITS, check_key, check_limit, check_name, check_session, check_span, duplicate, span_bytes,
+    SEQUENTIAL_DIGITS, check_end, check_key, check_limit, check_name, check_session, check_span, duplicate, span_bytes,
 };
 use crate::claims::split_claim_key;
-use crate::command::{Compare, Delete, Op, Put, PutClaim, Span, Target, Txn};
+use crate::command::{Compare, Delete, Op, Put, PutClaim, PutEnd, SetEnd, Span, Target, Txn};
 use crate::levels::LEVEL_DOORS;
 use crate::limits::{self, KEY_BYTES_MAX, REQUEST_BYTES_MAX, TXN_DEPTH_MAX, TXN_NESTED_MAX, TXN_OPS_MAX};
 use crate::query::Select;
@@ -60,7 +60,7 @@ impl Checking {
     }
 
     fn op(&mut self, op: &Op, depth: usize) -> Result<(), Refusal> {
-        if self.only_reads && matches!(op, Op::Put(_) | Op::Delete(_)) {
+        if self.only_reads && matches!(op, Op::Put(_) | Op::Delete(_) | Op::End(_)) {
             return Err(Refusal::InvalidArgument("a transaction that only reads can't write".to_owned()));
         }
         self.bytes += match op {
@@ -81,6 +81,11 @@ impl Checking {
                     Select::Span(span) => span_bytes(span),
                     Select::Children(path) => path.len(),
                 }
+            }
+            Op::End(SetEnd { key, after_ms }) => {
+                check_key(key)?;
+                after_ms.map_or(Ok(()), |after_ms| check_end(after_ms, self.level))?;
+                key.len()
             }
             Op::Txn(inner) => return self.txn(inner, depth + 1),
         };
@@ -113,6 +118,9 @@ fn check_put(put: &Put, level: u32) -> Result<(), Refusal> {
     }
     check_limit("value bytes", put.value.len(), limits::at(level).value_bytes_max)?;
     put.session.map_or(Ok(()), check_session)?;
+    if let PutEnd::AfterMs(after_ms) = put.end {
+        check_end(after_ms, level)?;
+    }
     let refuse = |why: &str| Err(Refusal::InvalidArgument(why.to_owned()));
     let Put { sequential, keep_value, keep_session, claim, anew, .. } = *put;
     if anew && (keep_value || keep_session || claim != PutClaim::Refuse) {
@@ -147,7 +155,7 @@ fn check_distinct(list: &[Op]) -> Result<(), Refusal> {
         .filter_map(|op| match op {
             Op::Delete(Delete { span, .. }) => Some(Interval::from(span)),
             Op::Put(put) if !put.sequential => Some(Interval::from(&Span::Key(put.key.clone()))),
-            Op::Put(_) | Op::Range(_) | Op::Txn(_) => None,
+            Op::Put(_) | Op::Range(_) | Op::Txn(_) | Op::End(_) => None,
         })
         .collect();
     spans.sort_by(|one, other| one.start.cmp(&other.start));
@@ -178,6 +186,7 @@ impl Writes {
             match op {
                 Op::Put(put) if !put.sequential => drop(one.puts.insert(put.key.clone())),
                 Op::Delete(Delete { span, .. }) => drop(one.deletes.add(&span.into())),
+                Op::End(end) => drop(one.puts.insert(end.key.clone())),
                 Op::Txn(txn) => one = Self::of_list(&txn.then)?.joined(Self::of_list(&txn.otherwise)?),
                 Op::Put(_) | Op::Range(_) => continue,
             }

@@ -39,18 +39,18 @@ impl<'a> Comparing<'a> {
             }
             return Ok(self.state.is_owner(key, *token));
         }
-        Ok(satisfies(self.state.keyspace.get(key), compare))
+        Ok(satisfies(self.state, self.state.keyspace.get(key), compare))
     }
 
     fn holds_for_all(&mut self, compare: &Compare) -> Result<bool, Refusal> {
         let mut found = self.state.keyspace.scan(&Interval::from(&compare.span)).peekable();
         if found.peek().is_none() {
-            return Ok(satisfies(None, compare));
+            return Ok(satisfies(self.state, None, compare));
         }
         for version in found {
             self.looked_at += 1;
             check_limit("compared keys", self.looked_at, COMPARE_KEYS_MAX)?;
-            if !satisfies(Some(version), compare) {
+            if !satisfies(self.state, Some(version), compare) {
                 return Ok(false);
             }
             #[cfg(madsim)]
@@ -62,7 +62,7 @@ impl<'a> Comparing<'a> {
     }
 }
 
-fn satisfies(version: Option<&PackedVersion>, compare: &Compare) -> bool {
+fn satisfies(state: &State, version: Option<&PackedVersion>, compare: &Compare) -> bool {
     let relation = compare.relation;
     let number = |of: fn(&PackedVersion) -> u64, operand: u64| relates(relation, &version.map_or(0, of), &operand);
     match &compare.target {
@@ -74,6 +74,10 @@ fn satisfies(version: Option<&PackedVersion>, compare: &Compare) -> bool {
         Target::ModRevision(revision) => number(PackedVersion::mod_revision, *revision),
         Target::Version(count) => number(PackedVersion::version, *count),
         Target::Session(id) => number(|version| version.session().map_or(0, |id| id.0), *id),
+        Target::End(end_ms) => {
+            relates(relation, &version.and_then(|version| state.ends.get(version.key())).unwrap_or(0), end_ms)
+        }
+        Target::Clock(clock_ms) => relates(relation, &state.clock_ms, clock_ms),
         // Of a range: it was refused.
         Target::Holds(_) => false,
     }

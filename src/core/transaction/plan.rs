@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::check::{SEQUENTIAL_DIGITS, check_limit, duplicate};
 use crate::claims::split_claim_key;
-use crate::command::{Delete, Op, Put, PutClaim, SessionId, Span};
+use crate::command::{Delete, Op, Put, PutClaim, PutEnd, SessionId, SetEnd, Span};
 use crate::keyspace::{PackedVersion, name as readable};
 use crate::limits::{
     self, CLAIM_VALUE_BYTES_MAX, DELETE_KEYS_MAX, KEY_BYTES_MAX, RANGE_BYTES_MAX, RANGE_ENTRIES_MAX, SESSION_KEYS_MAX,
@@ -33,6 +33,7 @@ pub(super) enum Planned<'a> {
     Put(PlannedPut<'a>),
     Delete { keys: Vec<Bytes>, prev: bool },
     Range(&'a Range),
+    End(&'a SetEnd),
 }
 
 #[derive(Debug)]
@@ -91,11 +92,20 @@ impl<'a> Plan<'a> {
                     check_sortable(state, range)?;
                     Planned::Range(range)
                 }
+                Op::End(end) => {
+                    check_may_end(state, &end.key)?;
+                    Planned::End(end)
+                }
                 // Its operations are in the list themselves.
                 Op::Txn(_) => continue,
             });
         }
         planning.check_bonds()?;
+        if planning.deleted > 0 && state.nodes.is_founded() {
+            let deleted =
+                ops.iter().filter_map(|op| if let Planned::Delete { keys, .. } = op { Some(keys) } else { None });
+            state.refuse_orphans(deleted.flatten())?;
+        }
         let prev_bytes = usize::try_from(planning.prev_bytes).unwrap_or(usize::MAX);
         check_limit("bytes of previous versions", prev_bytes, RANGE_BYTES_MAX)?;
         Ok(Plan { ops, sequential: planning.sequential, range_bytes_max: RANGE_BYTES_MAX - prev_bytes })
@@ -142,13 +152,14 @@ impl PlannedPut<'_> {
 fn deleted(op: &Op) -> Option<Interval> {
     match op {
         Op::Delete(Delete { span, .. }) => Some(Interval::from(span)),
-        Op::Put(_) | Op::Range(_) | Op::Txn(_) => None,
+        Op::Put(_) | Op::Range(_) | Op::Txn(_) | Op::End(_) => None,
     }
 }
 
 fn plainly_put(op: &Op) -> Option<&Bytes> {
     match op {
         Op::Put(put) if !put.sequential => Some(&put.key),
+        Op::End(end) => Some(&end.key),
         Op::Put(_) | Op::Delete(_) | Op::Range(_) | Op::Txn(_) => None,
     }
 }
@@ -159,12 +170,16 @@ impl<'a, I: Iterator<Item = &'a Op> + Clone> Planning<'_, 'a, I> {
             self.state.sessions.alive(session, self.state.clock_ms)?;
         }
         let key = if put.sequential { self.next_sequential(&put.key)? } else { put.key.clone() };
+        self.state.refuse_node(&key)?;
         let before = self.state.keyspace.get(&key).cloned();
         if before.is_none() && (put.keep_value || put.keep_session) {
             return Err(Refusal::KeyAbsent(readable(&key)));
         }
         let kept = before.as_ref().filter(|_| put.keep_session).and_then(PackedVersion::session);
         let session = put.session.or(kept);
+        if session.is_some() && put.end != PutEnd::Never {
+            return Err(ends_with_session(&key));
+        }
         let joins = put.claim == PutClaim::Join && before.is_none();
         match &before {
             Some(before) => {
@@ -242,6 +257,16 @@ impl<'a, I: Iterator<Item = &'a Op> + Clone> Planning<'_, 'a, I> {
         }
         Ok(())
     }
+}
+
+fn check_may_end(state: &State, key: &[u8]) -> Result<(), Refusal> {
+    state.refuse_node(key)?;
+    let version = state.keyspace.get(key).ok_or_else(|| Refusal::KeyAbsent(readable(key)))?;
+    if version.session().is_some() { Err(ends_with_session(key)) } else { Ok(()) }
+}
+
+fn ends_with_session(key: &[u8]) -> Refusal {
+    Refusal::InvalidArgument(format!("key {} ends with its session, and can't have an end of its own", readable(key)))
 }
 
 /// Whether a put may write over a key, if one of the two is a claim.

@@ -152,7 +152,7 @@ impl lock_server::Lock for Lock {
         request: Request<v1::LockForceReleaseRequest>,
     ) -> Result<Response<v1::LockReleaseResponse>, Status> {
         let v1::LockForceReleaseRequest { name, token } = request.into_inner();
-        self.released(ForceRelease(name, token)).await
+        self.released(ForceRelease(name, token, String::new())).await
     }
 
     async fn set_permits(

@@ -7,7 +7,11 @@ use std::io::{self, Read, Write};
 
 use prost::Message;
 use ringfence_codec::records;
-use ringfence_core::State;
+use ringfence_core::{
+    State,
+    levels::{LEVEL_NEWEST, file_format},
+    query::Stats,
+};
 use ringfence_proto::{
     frames::{FrameReader, FrameWriter},
     storage as pb,
@@ -18,8 +22,8 @@ use crate::{
     types::{LogId, SnapshotMeta},
 };
 
-/// Version of this layout.
-pub const FORMAT: u32 = 1;
+/// The newest format.
+pub const FORMAT: u32 = file_format(LEVEL_NEWEST);
 
 /// With what such a file begins.
 pub const MAGIC: &[u8; 8] = b"RFSNAP\r\n";
@@ -30,7 +34,7 @@ pub const MAGIC: &[u8; 8] = b"RFSNAP\r\n";
 /// What the disk says.
 pub fn write(out: &mut dyn Write, cluster: u64, meta: &SnapshotMeta, state: &State) -> io::Result<()> {
     let header = pb::SnapshotHeader {
-        format: FORMAT,
+        format: file_format(state.read(&Stats).map_err(io::Error::other)?.level),
         cluster,
         last: meta.last_log_id.as_ref().map(codec::log_id_to),
         membership: Some(codec::stored_membership_to(&meta.last_membership)),
@@ -67,7 +71,7 @@ fn open(input: &mut dyn Read) -> io::Result<(pb::SnapshotHeader, FrameReader<&mu
     let mut frames = FrameReader::new(input, MAGIC, "snapshot")?;
     let header = frames.next_frame()?.ok_or_else(|| frames.damaged("it has no header"))?;
     let header: pb::SnapshotHeader = codec::decode("snapshot header", &header)?;
-    if header.format != FORMAT {
+    if !(1..=FORMAT).contains(&header.format) {
         let what = format!("it is of format {}, and this version reads format {FORMAT}", header.format);
         return Err(io::Error::new(io::ErrorKind::Unsupported, what));
     }

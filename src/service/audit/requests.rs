@@ -104,7 +104,11 @@ fn of_command(command: &Command) -> Option<Event> {
     Some(match command {
         Command::Claim(claim) => Event { what: Some("claim".to_owned()), ..of_lock(LOCK_ASKED, &claim.name) },
         Command::Release { name, .. } => Event { what: Some("release".to_owned()), ..of_lock(LOCK_ASKED, name) },
-        Command::ForceRelease { name, token } => Event { token: Some(*token), ..of_lock("lock.forced", name) },
+        Command::ForceRelease { name, token, reason } => Event {
+            token: Some(*token),
+            what: (!reason.is_empty()).then(|| reason.clone()),
+            ..of_lock("lock.forced", name)
+        },
         Command::SetPermits { name, permits } => {
             let what = if *permits == 0 { "as claims say".to_owned() } else { permits.to_string() };
             Event { what: Some(what), ..of_lock("lock.permits", name) }
@@ -115,6 +119,7 @@ fn of_command(command: &Command) -> Option<Event> {
         }
         Command::ChangeAccess(change) => of_access(change),
         Command::Txn(_)
+        | Command::Tree(_)
         | Command::OpenSession(_)
         | Command::RenewSessions { .. }
         | Command::AttachSession { .. }

@@ -133,7 +133,7 @@ async fn whoever_changes_something_or_is_refused_is_told_with_the_trace() {
     let user = User { name: "bob".to_owned(), password: Bytes::from_static(b"a record"), roles: Vec::new() };
     alice.change_access(|_| Ok(AccessChange::PutUser(user.clone()))).await.unwrap();
     crate::gate::tests::enforce(&world, Vec::new());
-    let refused = alice.write(Command::ForceRelease { name: "l".into(), token: 1 }, None).await;
+    let refused = alice.write(Command::ForceRelease { name: "l".into(), token: 1, reason: String::new() }, None).await;
     assert!(matches!(refused, Err(ServiceError::Forbidden { .. })), "{refused:?}");
     let events = trail.queue().next_now().unwrap().events;
     assert!(events.iter().all(|event| event.principal.as_deref() == Some("alice") && event.trace == trace));

@@ -1,15 +1,15 @@
 //! Which leases a caller may act for.
 //!
 //! A lease is a session that a client of etcd opened. A caller may renew it, end it and bind keys
-//! to it if it may write all keys that are bound to it. The state checks that for the end of a
-//! lease, and lets everybody bind keys. So the gate checks the rest before the log. It also refuses
-//! a key that the lease's owner may not write, since the owner couldn't renew the lease any more.
+//! to it if it may write all keys that are bound to it. Below feature level 3 the state lets every
+//! caller bind keys, so the gate checks that before the log. The gate also refuses a key that the
+//! lease's owner may not write, since the owner couldn't renew the lease any more.
 //!
 //! The owner of a lease never changes, and the state refuses a request if the rules have changed
-//! since the check. So what the gate found out about the owner still holds when the request is
-//! applied. Its findings about the keys may not: if two other users bind keys to the same lease at
-//! the same moment, both are let through, and then neither may renew it. The owner still may. Only
-//! leases that were opened before there were any roles have no owner.
+//! since the check. So the gate's findings about the owner still hold when the request is applied.
+//! Those about the keys may not: below level 3, two other users can bind keys to the same lease at
+//! the same moment, and then only the owner may renew it. Only leases that were opened before there
+//! were any roles have no owner.
 
 use ringfence_core::{
     Claim, Command, Op, Put, Refusal, Request, SessionId, SessionKind, Span, State, Txn,
@@ -48,6 +48,7 @@ fn each_session(request: &Request, check: &mut Check<'_>) -> Result<(), ServiceE
     }
     match &request.command {
         Command::Txn(txn) => each_session_of(txn, check),
+        Command::Tree(tree) => tree.session.map_or(Ok(()), |session| check(session, Binds::Nothing)),
         Command::Claim(claim) => check(claim.session, Binds::Claim(claim)),
         Command::Release { session, .. } | Command::Proclaim { session, .. } | Command::CloseSession { id: session } => {
             check(*session, Binds::Nothing)
@@ -70,7 +71,7 @@ fn each_session_of(txn: &Txn, check: &mut Check<'_>) -> Result<(), ServiceError>
     txn.then.iter().chain(&txn.otherwise).try_for_each(|op| match op {
         Op::Put(put) => put.session.map_or(Ok(()), |session| check(session, Binds::Key(put))),
         Op::Txn(inner) => each_session_of(inner, check),
-        Op::Delete(_) | Op::Range(_) => Ok(()),
+        Op::Delete(_) | Op::Range(_) | Op::End(_) => Ok(()),
     })
 }
 

@@ -7,9 +7,10 @@ use ringfence_core::{
     Command, Compare, Delete, Op, Put, PutClaim, Span, Target, Txn,
     access::{Access, Grants, Rights},
     query::{
-        KeyHistory, LargerThan, Owner, Page, Queue, Queues, Range, ReadTxn, Select, Session, Sessions, Stats,
+        EndOf, KeyHistory, LargerThan, Owner, Page, Queue, Queues, Range, ReadTxn, Select, Session, Sessions, Stats,
         WholeRange,
     },
+    tree::{Action, ROOT_KEY, TreeOp, key_of},
 };
 
 /// A right that is needed.
@@ -103,6 +104,7 @@ impl Guarded for Command {
                 txn_needs(txn, &mut needs);
                 needs
             }
+            Self::Tree(tree) => tree.ops.iter().map(node_need).collect(),
             Self::OpenSession(_) => vec![Need::Role],
             // The state knows whose sessions they are, and by which password they are attached.
             Self::RenewSessions { .. } | Self::CloseSession { .. } | Self::AttachSession { .. } => Vec::new(),
@@ -116,6 +118,17 @@ impl Guarded for Command {
             | Self::AdvanceRevision { .. }
             | Self::ChangeAccess(_)
             | Self::RaiseLevel { .. } => vec![Need::Admin],
+        }
+    }
+}
+
+fn node_need(TreeOp { path, action }: &TreeOp) -> Need {
+    match action {
+        Action::Found | Action::Import(_) => Need::Admin,
+        Action::Check { .. } => Need::Read(Span::Key(key_of(path))),
+        Action::Create { sequential: true, .. } => Need::Write(Span::Prefix([ROOT_KEY, path].concat().into())),
+        Action::Create { .. } | Action::Delete { .. } | Action::SetData { .. } | Action::SetAcl { .. } => {
+            Need::Write(Span::Key(key_of(path)))
         }
     }
 }
@@ -136,6 +149,7 @@ fn txn_needs(Txn { compare, then, otherwise }: &Txn, needs: &mut Vec<Need>) {
                 needs.extend(prev.then(|| Need::Read(span.clone())));
             }
             Op::Range(range) => needs.push(Need::Read(selected(&range.select))),
+            Op::End(end) => needs.push(Need::Write(Span::Key(end.key.clone()))),
             Op::Txn(inner) => txn_needs(inner, needs),
         }
     }
@@ -185,6 +199,7 @@ questions! {
     Page: page => page.range.needs(),
     LargerThan: larger => vec![Need::Read(selected(&larger.select))],
     KeyHistory: history => vec![Need::Read(Span::Key(history.key.clone()))],
+    EndOf: EndOf(key) => vec![Need::Read(Span::Key(key.clone()))],
     ReadTxn: ReadTxn(txn) => {
         let mut needs = Vec::new();
         txn_needs(txn, &mut needs);

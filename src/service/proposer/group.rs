@@ -185,13 +185,13 @@ pub fn weight(request: &Request) -> usize {
     const FIXED: usize = 48;
     let command = match &request.command {
         Command::Txn(txn) => txn_weight(txn),
+        Command::Tree(tree) => tree.bytes() + 2 * FIXED * tree.ops.len(),
+        Command::ForceRelease { name, reason, .. } => name.len() + reason.len(),
         Command::RenewSessions { ids } => 8 * ids.len(),
         Command::OpenSession(session) => session.owner.len() + session.principal.len() + session.password.len(),
         Command::AttachSession { password, .. } => password.len(),
         Command::Claim(claim) => claim.name.len() + claim.suffix.len() + claim.value.len(),
-        Command::Release { name, .. } | Command::ForceRelease { name, .. } | Command::SetPermits { name, .. } => {
-            name.len()
-        }
+        Command::Release { name, .. } | Command::SetPermits { name, .. } => name.len(),
         Command::Proclaim { name, value, .. } => name.len() + value.len(),
         Command::ChangeAccess(change) => access_weight(change),
         Command::AdvanceRevision { .. }
@@ -237,6 +237,7 @@ fn txn_weight(txn: &Txn) -> usize {
                 Op::Put(put) => put.key.len() + put.value.len(),
                 Op::Delete(delete) => span_weight(&delete.span),
                 Op::Range(_) => 64,
+                Op::End(end) => end.key.len(),
                 Op::Txn(txn) => txn_weight(txn),
             };
             FIXED + size

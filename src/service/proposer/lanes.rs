@@ -45,6 +45,7 @@ impl Kind {
             // Clients of other protocols take locks so.
             Command::Txn(txn) if txn.joins_queue() => Self::Claim,
             Command::Txn(_)
+            | Command::Tree(_)
             | Command::ChangeAccess(_)
             | Command::AdvanceRevision { .. }
             | Command::Compact { .. }

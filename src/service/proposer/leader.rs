@@ -20,6 +20,8 @@ const TICK_MS_MAX: u64 = 1000;
 /// Longest time between two looks at the deadlines: half of the shortest TTL, so that no new
 /// session is missed.
 const LOOK_MS_MAX: u64 = 250;
+/// The same while keys have ends, which may be much shorter than a TTL.
+const LOOK_MS_MAX_WITH_ENDS: u64 = 25;
 /// How long is waited after a failure, unless the leader changes sooner.
 const BACK_OFF: Duration = Duration::from_millis(50);
 
@@ -115,7 +117,7 @@ async fn pulse(clock: &Clock) {
     }
 }
 
-/// Proposes an empty entry whenever a session is due, or the clock in the log is old, and has
+/// Proposes an empty entry when a session or key is due, or the clock in the log is old, and has
 /// history compacted. Never ends.
 async fn ticks(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, clock: &Clock) {
     loop {
@@ -134,7 +136,8 @@ async fn ticks(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, clock: &Clock) {
             }
             _ => {
                 let left_ms = due_ms.map_or(LOOK_MS_MAX, |due_ms| due_ms - now_ms + 1);
-                sleep(Duration::from_millis(left_ms.min(LOOK_MS_MAX))).await;
+                let look_ms = if stats.ends > 0 { LOOK_MS_MAX_WITH_ENDS } else { LOOK_MS_MAX };
+                sleep(Duration::from_millis(left_ms.min(look_ms))).await;
             }
         }
     }

@@ -19,7 +19,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use ringfence_core::{Command, Entry, Refusal, Request, SessionId, State, query::Memory};
+use ringfence_core::{
+    Command, Entry, Refusal, Request, SessionId, State,
+    query::Memory,
+    tree::{Action, Lifetime, TreeOp},
+};
 use ringfence_replica::Replica;
 use tokio::time::sleep;
 
@@ -171,7 +175,16 @@ impl Growth {
 
     /// Maximum size of the state after this command.
     fn limit(&self, command: &Command, bound: u64) -> u64 {
-        let is_key = matches!(command, Command::Txn(_)) && self.keys.is_gt();
+        let is_key = self.keys.is_gt()
+            && match command {
+                Command::Txn(_) => true,
+                // Ephemeral nodes are the claims of ZooKeeper's recipes.
+                Command::Tree(tree) => !matches!(
+                    tree.ops[..],
+                    [TreeOp { action: Action::Create { lifetime: Lifetime::Ephemeral, .. }, .. }]
+                ),
+                _ => false,
+            };
         if is_key { bound } else { bound.saturating_add(bound / 8) }
     }
 }

@@ -135,7 +135,7 @@ pub fn command() -> impl Strategy<Value = Command> {
         1 => (0..4_u32).prop_map(|level| Command::RaiseLevel { level }),
         6 => claim(),
         3 => release(),
-        1 => (name(), number(20)).prop_map(|(name, token)| Command::ForceRelease { name, token }),
+        1 => (name(), number(20)).prop_map(|(name, token)| Command::ForceRelease { name, token, reason: String::new() }),
         1 => proclaim.prop_map(|(name, session, token, value)| Command::Proclaim { name, session, token, value }),
     ]
 }

@@ -256,7 +256,9 @@ fn command(name: &str, args: &mut Words<'_>) -> Parsed<Command> {
         "claim" => Command::Claim(claim(args, false)?),
         "try" => Command::Claim(claim(args, true)?),
         "release" => release(args)?,
-        "force-release" => Command::ForceRelease { name: bytes(word(args)?), token: number(args)? },
+        "force-release" => {
+            Command::ForceRelease { name: bytes(word(args)?), token: number(args)?, reason: String::new() }
+        }
         "set-permits" => Command::SetPermits { name: bytes(word(args)?), permits: u32::try_from(number(args)?)? },
         "proclaim" => {
             let session = session(args)?;

@@ -138,7 +138,7 @@ fn takes_lock(put: &pb::PutRequest, compare: &[pb::Compare]) -> bool {
 /// Whether a lock can have this name. Otherwise its keys are ordinary ones, which clients of etcd
 /// queue by all the same.
 fn is_name(name: Bytes) -> bool {
-    Command::ForceRelease { name, token: 1 }.check(LEVEL_DOORS).is_ok()
+    Command::ForceRelease { name, token: 1, reason: String::new() }.check(LEVEL_DOORS).is_ok()
 }
 
 /// A deletion, which releases the locks whose keys it takes.
@@ -226,7 +226,7 @@ pub fn only_reads(txn: &Txn) -> bool {
     txn.then.iter().chain(&txn.otherwise).all(|op| match op {
         Op::Range(_) => true,
         Op::Txn(inner) => only_reads(inner),
-        Op::Put(_) | Op::Delete(_) => false,
+        Op::Put(_) | Op::Delete(_) | Op::End(_) => false,
     })
 }
 

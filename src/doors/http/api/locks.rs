@@ -155,7 +155,7 @@ async fn release(ask: Ask) -> Answer {
 
 async fn force_release(ask: Ask) -> Answer {
     let token = ask.params.number(&TOKEN).ok_or_else(Problem::unexpected)?;
-    let released = ask.service.write(ForceRelease(ask.name.clone(), token), None).await?;
+    let released = ask.service.write(ForceRelease(ask.name.clone(), token, String::new()), None).await?;
     let object = format!("{} token {token}", ask.name.escape_ascii());
     ask.note("a lock was released by force", &object, ask.params.text(&REASON));
     done(&Claim::from(&released))

@@ -1,0 +1,59 @@
+//! The times at which keys expire, by the state's clock.
+//!
+//! Invariants:
+//!
+//! - Each end is in both maps.
+//! - Only a live key without a session has an end. A due key lives until an entry deletes it.
+
+use bytes::Bytes;
+use imbl::{OrdMap, OrdSet};
+
+/// Approximate memory of an end beside its key.
+const END_BYTES: usize = 160;
+
+/// See the module.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Ends {
+    by_key: OrdMap<Bytes, u64>,
+    by_time: OrdSet<(u64, Bytes)>,
+    /// Approximate bytes.
+    pub memory: u64,
+}
+
+impl Ends {
+    pub fn get(&self, key: &[u8]) -> Option<u64> {
+        self.by_key.get(key).copied()
+    }
+
+    pub fn len(&self) -> usize {
+        self.by_key.len()
+    }
+
+    /// Returns the earliest end, with its key.
+    pub fn first(&self) -> Option<&(u64, Bytes)> {
+        self.by_time.get_min()
+    }
+
+    /// Returns all ends in the order of their keys.
+    pub fn iter(&self) -> impl Iterator<Item = (&Bytes, u64)> + Send {
+        self.by_key.iter().map(|(key, end_ms)| (key, *end_ms))
+    }
+
+    /// Sets or clears a key's end, and returns the previous one.
+    pub fn set(&mut self, key: &[u8], end_ms: Option<u64>) -> Option<u64> {
+        let bytes = (END_BYTES + key.len()) as u64;
+        let before = self.by_key.remove_with_key(key).map(|(key, before_ms)| {
+            self.by_time.remove(&(before_ms, key));
+            self.memory -= bytes;
+            before_ms
+        });
+        if let Some(end_ms) = end_ms {
+            // A copy: a slice of a message would keep the whole message in memory.
+            let key = Bytes::copy_from_slice(key);
+            self.by_key.insert(key.clone(), end_ms);
+            self.by_time.insert((end_ms, key));
+            self.memory += bytes;
+        }
+        before
+    }
+}

@@ -1,0 +1,91 @@
+//! Access control lists of nodes.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The bits of [`AclEntry::permissions`].
+pub mod permission {
+    /// Read the node's data and list its children.
+    pub const READ: u32 = 1;
+    /// Set the node's data.
+    pub const WRITE: u32 = 2;
+    /// Create children.
+    pub const CREATE: u32 = 4;
+    /// Delete children.
+    pub const DELETE: u32 = 8;
+    /// Set the node's ACL.
+    pub const ADMIN: u32 = 16;
+    /// All of them.
+    pub const ALL: u32 = 31;
+}
+
+/// An identity of a caller, or the callers that an [`AclEntry`] applies to.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Identity {
+    /// Every caller.
+    Anyone,
+    /// An address, or with a number of leading bits, a network.
+    Network(IpAddr, Option<u8>),
+    /// A name with its scheme, such as `digest:alice:HASH`. It matches only itself.
+    Named(String),
+}
+
+impl Identity {
+    fn includes(&self, caller: &Self) -> bool {
+        let (Self::Network(network, bits), Self::Network(address, _)) = (self, caller) else { return self == caller };
+        let (common, all) = match (network, address) {
+            (IpAddr::V4(one), IpAddr::V4(other)) => ((one.to_bits() ^ other.to_bits()).leading_zeros(), u32::BITS),
+            (IpAddr::V6(one), IpAddr::V6(other)) => ((one.to_bits() ^ other.to_bits()).leading_zeros(), u128::BITS),
+            _ => return false,
+        };
+        common >= bits.map_or(all, u32::from)
+    }
+
+    /// Approximate bytes in memory, the same on every machine.
+    pub(crate) fn bytes(&self) -> usize {
+        32 + if let Self::Named(name) = self { name.len() } else { 0 }
+    }
+}
+
+/// Grants permissions to callers with an identity.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AclEntry {
+    /// Bits of [`permission`].
+    pub permissions: u32,
+    /// The callers that have them.
+    pub identity: Identity,
+}
+
+static OPEN: [AclEntry; 1] = [AclEntry { permissions: permission::ALL, identity: Identity::Anyone }];
+
+/// A node's access control list. The default grants everything to everyone, and takes no memory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Acl(Option<Arc<[AclEntry]>>);
+
+impl From<Vec<AclEntry>> for Acl {
+    fn from(entries: Vec<AclEntry>) -> Self {
+        Self((entries != OPEN).then(|| entries.into()))
+    }
+}
+
+impl Acl {
+    /// Returns the entries in their original order.
+    pub fn entries(&self) -> &[AclEntry] {
+        self.0.as_deref().unwrap_or(&OPEN)
+    }
+
+    /// Whether this is the default.
+    pub fn is_open(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Whether a caller with these identities has at least one of these permissions.
+    pub fn allows(&self, ids: &[Identity], permissions: u32) -> bool {
+        let mut granting = self.entries().iter().filter(|entry| entry.permissions & permissions != 0);
+        granting.any(|entry| entry.identity == Identity::Anyone || ids.iter().any(|id| entry.identity.includes(id)))
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.iter().flat_map(|entries| entries.iter()).map(|entry| entry.identity.bytes()).sum()
+    }
+}

@@ -1,0 +1,217 @@
+//! The command that changes the tree, and its reply.
+
+use bytes::Bytes;
+
+use super::acl::{Acl, Identity};
+use crate::ids::{Revision, SessionId};
+
+/// Operations on nodes, done in one revision or not at all. Each sees the effects of those before.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tree {
+    /// The owner of the ephemeral nodes that the operations create.
+    pub session: Option<SessionId>,
+    /// The caller's identities, for ACLs.
+    pub ids: Vec<Identity>,
+    /// The operations, in order.
+    pub ops: Vec<TreeOp>,
+}
+
+impl Tree {
+    /// Approximate bytes of paths, data, identities and ACLs.
+    pub fn bytes(&self) -> usize {
+        let op_bytes = |op: &TreeOp| {
+            op.path.len() + op.action.data().map_or(0, Bytes::len) + op.action.acl().map_or(0, Acl::bytes)
+        };
+        self.ids.iter().map(Identity::bytes).chain(self.ops.iter().map(op_bytes)).sum()
+    }
+}
+
+/// An operation on one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TreeOp {
+    /// The node's path, such as `/a/b`; for a sequential node, the part before its number.
+    pub path: Bytes,
+    /// The change to make.
+    pub action: Action,
+}
+
+/// A change to a node. Data of `None` is null, which clients distinguish from empty data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Creates the root, `/`. Fails with [`NodeError::Exists`] if the tree is founded, and with
+    /// [`NodeError::HasChildren`] if ordinary keys are in its place.
+    Found,
+    /// Creates a node. Needs CREATE on the parent.
+    Create {
+        /// Its data.
+        data: Option<Bytes>,
+        /// Its ACL.
+        acl: Acl,
+        /// How it ends.
+        lifetime: Lifetime,
+        /// Append the parent's number of creates, with at least ten digits.
+        sequential: bool,
+    },
+    /// Deletes a node without children. Needs DELETE on the parent.
+    Delete {
+        /// The expected [`Stat::version`], or any.
+        version: Option<u32>,
+    },
+    /// Sets the data. Needs WRITE.
+    SetData {
+        /// The new data.
+        data: Option<Bytes>,
+        /// The expected [`Stat::version`], or any.
+        version: Option<u32>,
+    },
+    /// Sets the ACL. Needs ADMIN.
+    SetAcl {
+        /// The new ACL.
+        acl: Acl,
+        /// The expected [`Stat::acl_version`], or any.
+        version: Option<u32>,
+    },
+    /// Fails unless the node exists. Needs READ.
+    Check {
+        /// The expected [`Stat::version`], or any.
+        version: Option<u32>,
+    },
+    /// Creates or overwrites a node with its counters, regardless of ACLs. The parent's number of
+    /// creates stays, since it is imported too. An unchanged node causes no event.
+    Import(Box<Imported>),
+}
+
+impl Action {
+    /// Returns the data that the action writes.
+    pub fn data(&self) -> Option<&Bytes> {
+        match self {
+            Self::Create { data, .. } | Self::SetData { data, .. } => data.as_ref(),
+            Self::Import(node) => node.data.as_ref(),
+            Self::Found | Self::Delete { .. } | Self::SetAcl { .. } | Self::Check { .. } => None,
+        }
+    }
+
+    pub(crate) fn acl(&self) -> Option<&Acl> {
+        match self {
+            Self::Create { acl, .. } | Self::SetAcl { acl, .. } => Some(acl),
+            Self::Import(node) => Some(&node.acl),
+            Self::Found | Self::Delete { .. } | Self::SetData { .. } | Self::Check { .. } => None,
+        }
+    }
+}
+
+/// How a node ends, unless a caller deletes it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Lifetime {
+    /// Never.
+    #[default]
+    Persistent,
+    /// With [`Tree::session`]. It can't have children.
+    Ephemeral,
+    /// [`crate::limits::CONTAINER_END_MS`] after its last child.
+    Container,
+    /// After so many milliseconds without children and without new data.
+    TtlMs(u64),
+}
+
+/// A node of another system. See [`Stat`] for the counters and times.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Imported {
+    /// Its data.
+    pub data: Option<Bytes>,
+    /// Its ACL.
+    pub acl: Acl,
+    /// Not ephemeral: sessions can't be imported.
+    pub lifetime: Lifetime,
+    /// The data's version.
+    pub version: u32,
+    /// The ACL's version.
+    pub acl_version: u32,
+    /// The number of its next sequential child.
+    pub creates: u64,
+    /// The time of its creation.
+    pub created_wall_ms: u64,
+    /// The time at which its data was set.
+    pub modified_wall_ms: u64,
+}
+
+/// A node's counters and times.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stat {
+    /// The revision that created it; 0 for the root.
+    pub create_revision: Revision,
+    /// The revision that last set its data.
+    pub mod_revision: Revision,
+    /// The revision that last created or deleted a child; at first, the one that created the node.
+    pub children_revision: Revision,
+    /// The leader's wall clock at its creation, in milliseconds since 1970.
+    pub created_wall_ms: u64,
+    /// The same when its data was last set.
+    pub modified_wall_ms: u64,
+    /// How often its data was set. Wraps around.
+    pub version: u32,
+    /// How often its ACL was set. Wraps around.
+    pub acl_version: u32,
+    /// How many children were ever created.
+    pub creates: u64,
+    /// How many children it has.
+    pub children: u64,
+    /// The length of its data.
+    pub data_bytes: u64,
+    /// The owner of an ephemeral node.
+    pub session: Option<SessionId>,
+}
+
+/// The reply to a [`Tree`]. A failure is a reply, not a refusal, since it tells the caller about
+/// the state: the caller's next read must be at least as new.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TreeReply {
+    /// The revision that the command made, or at which it failed.
+    pub revision: Revision,
+    /// A result for each operation, or the first failure.
+    pub results: Result<Vec<Done>, Failure>,
+}
+
+/// The result of an operation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Done {
+    /// The path of a created node; empty for other operations.
+    pub path: Bytes,
+    /// The node right after it was created or set; zeros for other operations.
+    pub stat: Stat,
+}
+
+/// The first operation that failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// Its index.
+    pub op: usize,
+    /// The cause.
+    pub error: NodeError,
+}
+
+/// Why an operation failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NodeError {
+    /// See [`super::is_valid_path`]. Also a path that is too long, and the root for a deletion.
+    #[error("the path is invalid or too long")]
+    BadPath,
+    /// Every node is missing until the tree is founded.
+    #[error("the node or its parent doesn't exist")]
+    Missing,
+    /// See [`Action`] for the permissions.
+    #[error("the ACL forbids it")]
+    Forbidden,
+    /// The operation expected another version.
+    #[error("the version doesn't match")]
+    BadVersion,
+    /// An import fails so on an ephemeral node.
+    #[error("the node exists")]
+    Exists,
+    /// The node can't be deleted, or the tree can't be founded.
+    #[error("the node has children")]
+    HasChildren,
+    /// Ephemeral nodes can't have children.
+    #[error("the parent is ephemeral")]
+    ParentEphemeral,
+}

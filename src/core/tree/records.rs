@@ -1,0 +1,191 @@
+//! Stores the parts of nodes that their keys can't.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use imbl::OrdMap;
+
+use super::acl::Acl;
+use super::command::Lifetime;
+use super::path::{ROOT_KEY, before_last_slash, is_valid_path, path_of};
+use crate::ids::Revision;
+use crate::keyspace::{Keyspace, name as readable};
+use crate::limits::CONTAINER_END_MS;
+use crate::span::below;
+use crate::version::KeyVersion;
+
+/// Approximate memory of a record, or of a shared ACL, beside its key or entries.
+const RECORD_BYTES: usize = 192;
+
+/// The parts of a node that its key doesn't store. See [`super::Stat`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeRecord {
+    /// How many children were ever created.
+    pub creates: u64,
+    /// The revision that last created or deleted a child.
+    pub children_revision: Revision,
+    /// The time of its creation. The key has only that of its last change.
+    pub created_wall_ms: u64,
+    /// The time at which imported data was set in its source; 0 if the key's time holds.
+    pub imported_wall_ms: u64,
+    /// How much more often the data was set than the key was overwritten. Wraps around.
+    pub version_ahead: u32,
+    /// How often the ACL was set.
+    pub acl_version: u32,
+    /// The ACL.
+    pub acl: Acl,
+    /// How the node ends.
+    pub lifetime: Lifetime,
+    /// The data is null.
+    pub is_null: bool,
+}
+
+impl NodeRecord {
+    /// Returns the record of a node that has none stored.
+    pub(super) fn implied<B>(key: &KeyVersion<B>) -> Self {
+        let lifetime = if key.session.is_some() { Lifetime::Ephemeral } else { Lifetime::Persistent };
+        Self { children_revision: key.create_revision, created_wall_ms: key.wall_ms, lifetime, ..Self::default() }
+    }
+}
+
+/// A record with the node's number of children, which a restore counts anew.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Counted {
+    pub record: NodeRecord,
+    pub children: u64,
+}
+
+impl Counted {
+    /// Returns how long the node lives if nothing changes, or `None` if it stays.
+    pub fn ends_after_ms(&self) -> Option<u64> {
+        match self.record.lifetime {
+            _ if self.children > 0 => None,
+            Lifetime::Container if self.record.creates > 0 => Some(CONTAINER_END_MS),
+            Lifetime::TtlMs(ttl_ms) => Some(ttl_ms),
+            _ => None,
+        }
+    }
+}
+
+/// All records, by key.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Records {
+    by_key: OrdMap<Bytes, Arc<Counted>>,
+    /// Equal ACLs share memory. The number says how many records have each.
+    acls: OrdMap<Acl, u64>,
+    /// All nodes but the root.
+    pub descendants: u64,
+    /// Approximate bytes.
+    pub memory: u64,
+}
+
+impl Records {
+    pub fn is_founded(&self) -> bool {
+        !self.by_key.is_empty()
+    }
+
+    /// Whether the key is reserved for a node.
+    #[inline]
+    pub fn reserves(&self, key: &[u8]) -> bool {
+        self.is_founded() && path_of(key).is_some()
+    }
+
+    pub fn get(&self, key: &[u8]) -> Option<&Counted> {
+        self.by_key.get(key).map(|counted| &**counted)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&Bytes, &Counted)> + Send {
+        self.by_key.iter().map(|(key, counted)| (key, &**counted))
+    }
+
+    pub fn set(&mut self, key: &[u8], mut counted: Counted) {
+        self.share(&mut counted.record.acl);
+        self.descendants += counted.children;
+        if let Some(stored) = self.by_key.get_mut(key) {
+            let before = std::mem::replace(Arc::make_mut(stored), counted);
+            self.release(&before);
+        } else {
+            self.memory += (RECORD_BYTES + key.len()) as u64;
+            self.by_key.insert(Bytes::copy_from_slice(key), Arc::new(counted));
+        }
+    }
+
+    pub fn remove(&mut self, key: &[u8]) {
+        if let Some(before) = self.by_key.remove(key) {
+            self.memory -= (RECORD_BYTES + key.len()) as u64;
+            self.release(&before);
+        }
+    }
+
+    /// Counts a deleted child. Returns `None` if the parent was deleted first.
+    pub fn child_deleted(&mut self, parent: &[u8], revision: Revision) -> Option<&Counted> {
+        let parent = Arc::make_mut(self.by_key.get_mut(parent)?);
+        parent.children -= 1;
+        parent.record.children_revision = revision;
+        self.descendants -= 1;
+        Some(parent)
+    }
+
+    fn share(&mut self, acl: &mut Acl) {
+        if acl.is_open() {
+            return;
+        }
+        match self.acls.get_key_value(acl) {
+            Some((shared, _)) => *acl = shared.clone(),
+            None => self.memory += (RECORD_BYTES + acl.bytes()) as u64,
+        }
+        *self.acls.entry(acl.clone()).or_insert(0) += 1;
+    }
+
+    fn release(&mut self, Counted { record, children }: &Counted) {
+        self.descendants -= children;
+        let Some(users) = self.acls.get_mut(&record.acl) else { return };
+        *users -= 1;
+        if *users == 0 {
+            self.acls.remove(&record.acl);
+            self.memory -= (RECORD_BYTES + record.acl.bytes()) as u64;
+        }
+    }
+
+    /// Returns the same records, with the children counted from the keys.
+    ///
+    /// # Errors
+    /// The records and keys aren't a tree.
+    pub fn recounted(&self, keyspace: &Keyspace) -> Result<Self, String> {
+        let mut recounted = Self::default();
+        if !self.is_founded() {
+            return Ok(recounted);
+        }
+        let wrong = |key: &[u8], what: &str| Err(format!("node {} {what}", readable(key)));
+        let mut parents = BTreeMap::from([(ROOT_KEY, 0)]);
+        for version in keyspace.scan(&below(ROOT_KEY)) {
+            if version.is_claim() || !path_of(version.key()).is_some_and(|path| path != b"/" && is_valid_path(path)) {
+                return wrong(version.key(), "is a claim, or has an invalid path");
+            }
+            *parents.entry(before_last_slash(version.key()).unwrap_or_default()).or_insert(0) += 1;
+        }
+        for (key, Counted { record, .. }) in self.iter() {
+            let (version, children) = (keyspace.get(key), parents.remove(&key[..]).unwrap_or(0));
+            let is_bound = version.is_some_and(|version| version.session().is_some());
+            if path_of(key).is_none() || (version.is_none() && key != ROOT_KEY) {
+                return wrong(key, "has no key in the tree");
+            }
+            if is_bound != (record.lifetime == Lifetime::Ephemeral) || (is_bound && children > 0) {
+                return wrong(key, "has a session, lifetime and children that contradict each other");
+            }
+            recounted.set(key, Counted { record: record.clone(), children });
+        }
+        parents.into_keys().next().map_or(Ok(recounted), |key| wrong(key, "has no record"))
+    }
+
+    /// Checks the invariants of the tree, except for ends.
+    pub fn verify(&self, keyspace: &Keyspace) -> Result<(), String> {
+        let Self { by_key, acls, descendants, memory } = self.recounted(keyspace)?;
+        let is_same = by_key.iter().eq(&self.by_key) && acls.iter().eq(&self.acls);
+        if is_same && (descendants, memory) == (self.descendants, self.memory) {
+            return Ok(());
+        }
+        Err("the tree's children, ACLs or memory are miscounted".to_owned())
+    }
+}
