@@ -63,6 +63,7 @@ const ROOMS: &[Room] = &[
     room("src/doors/etcd/proto", &[]),
     room("src/doors/etcd", &["codec", "consensus", "core", "etcd-proto", "listen", "replica", "service"]),
     room("src/doors/http", &["consensus", "core", "input", "metrics", "proto", "service"]),
+    room("src/doors/zookeeper/wire", &[]),
     room(
         "src/server",
         &[
