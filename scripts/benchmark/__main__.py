@@ -4,7 +4,7 @@ import argparse
 import sys
 from pathlib import Path
 
-from . import curves, page, results, rounds, same_client, table
+from . import curves, java_client, page, results, rounds, same_client, table
 from .measuring import disk_sync_ms
 from .publish import DOCUMENT, publish
 from .systems import SYSTEMS
@@ -22,6 +22,7 @@ def arguments():
     parser.add_argument("--seconds", type=int)
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--same-client", action="store_true")
+    parser.add_argument("--java-client", action="store_true")
     parser.add_argument("--curves", nargs="?", const=",".join(curves.NAMES))
     parser.add_argument("--hours", type=float, default=1)
     parser.add_argument("--minutes", type=float)
@@ -31,6 +32,8 @@ def arguments():
     parser.add_argument("--publish", action="store_true")
     parser.add_argument("--note")
     given = parser.parse_args(sys.argv[3:])
+    if given.java_client and (given.same_client or given.curves or given.workloads):
+        parser.error("--java-client can't be combined with --same-client, --curves or --workloads")
     given.programs, given.versus = Path(sys.argv[1]), Path(sys.argv[2])
     given.rounds = given.rounds or (1 if given.quick else 3)
     given.seconds = given.seconds or (3 if given.quick else 10)
@@ -53,6 +56,11 @@ def arguments():
 def measure(given):
     """Curves, or what etcd's client gets, if that is asked for; else workloads. What was measured is saved as it comes, so that what is broken off isn't lost."""
     sync_ms = disk_sync_ms()
+    if given.java_client:
+        run = java_client.measure(given.programs, given.clients, given.rounds, given.seconds)
+        # This part names its own machine, so that it can be published beside older results.
+        results.save({"java_client": {**run, "machine": results.machine(sync_ms)}}, given.json)
+        return
     # `scripts/release` leaves its programs in a directory of this name.
     settings = {"rounds": given.rounds, "seconds": given.seconds, "shipped": given.programs.name == "shipped"}
     found = {"machine": results.machine(sync_ms), "settings": settings}
@@ -93,6 +101,8 @@ def main():
         print(table.workloads(everything["workloads"]))
     if everything["same_client"]:
         print("Both asked by etcd's client in Rust:\n" + table.workloads(everything["same_client"]["workloads"]))
+    if everything["java_client"]:
+        print(table.java_client(everything["java_client"]))
     if everything["curves"]:
         print(table.curves(everything["curves"]))
     print("\n" + table.targets(everything))

@@ -45,7 +45,8 @@ NOTES = {
 def summary(results: dict) -> tuple[list[str], list[list[str]]]:
     """Returns the head and rows of the table of Ringfence's throughput divided by each peer's."""
     head, columns = ["Workload"], []
-    for run, how in [(results["same_client"], "same client"), (results, "own clients")]:
+    fair = [(results[part], "same client") for part in ("same_client", "java_client")]
+    for run, how in [*fair, (results, "own clients")]:
         for peer, version in run.get("versions", {}).items():
             if peer != "ringfence":
                 head.append(f"{TITLES[peer]} {version}, {how}")

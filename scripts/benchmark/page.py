@@ -2,7 +2,7 @@
 
 from html import escape
 
-from . import words
+from . import java_client_report, words
 from .charts import DARK, LIGHT, STYLE
 from .curves import STEADY
 from .pictures import of_curve, of_failover, of_workloads
@@ -56,6 +56,11 @@ def sections(results):
         yield f"<h3>Where a peer is better</h3>\n<ul>{''.join(f'<li>{escape(one)}</li>' for one in losses)}</ul>\n" if losses else ""
         yield "".join(chart.svg(alone=False) for chart in of_workloads(results))
         yield table(words.WORKLOAD_HEAD, words.workload_rows(results))
+    if results["java_client"]:
+        yield f"<h2>{escape(java_client_report.TITLE)}</h2>\n"
+        for introduction, head, rows in java_client_report.tables(results["java_client"]):
+            plain = [[text.replace("**", "") for text in row] for row in rows]
+            yield f"<p>{escape(introduction)}</p>\n{table(head, plain)}"
     waits = of_failover(results)
     if waits:
         yield "<h2>When the leader is lost</h2>\n" + "".join(chart.svg(alone=False) for chart in waits)

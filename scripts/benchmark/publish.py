@@ -5,7 +5,7 @@ import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 
-from . import comparison, results, words
+from . import comparison, java_client_report, results, words
 from .charts import Chart
 from .curves import STEADY
 from .failover import LOOK_S
@@ -64,6 +64,11 @@ def parts(everything: dict) -> Iterator[str]:
         )
         measured = everything["same_client"]["workloads"]
         yield table(["Workload", "Ringfence", "etcd"], comparison.same_client(measured))
+    if everything["java_client"]:
+        yield f"## {java_client_report.TITLE}"
+        for introduction, head, rows in java_client_report.tables(everything["java_client"]):
+            yield introduction
+            yield table(head, rows)
     if everything["workloads"]:
         yield "## With their own clients"
         usual = {case: of for case, of in everything["workloads"].items() if "," not in case}

@@ -40,7 +40,7 @@ def commit():
 
 
 # What is measured, of which a later file counts instead of an earlier one.
-PARTS = ["workloads", "rounds", "curves", "same_client", "versions", "failover", "undisturbed", "overload", "snapshots"]
+PARTS = ["workloads", "rounds", "curves", "same_client", "java_client", "versions", "failover", "undisturbed", "overload", "snapshots"]
 
 
 def joined(files):
@@ -69,7 +69,7 @@ def read(file):
     text = Path(file).read_text()
     with contextlib.suppress(json.JSONDecodeError):
         whole = json.loads(text)
-        if "curves" in whole:
+        if "curves" in whole or "java_client" in whole:
             return whole
     failover, undisturbed, overload, snapshots = {}, {}, {}, {}
     for line in text.splitlines():

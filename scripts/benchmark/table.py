@@ -31,6 +31,13 @@ def workloads(medians):
     return "\n".join(lines)
 
 
+def java_client(run: dict) -> str:
+    lines = ["Both called through ZooKeeper's Java client:", workloads(run["workloads"])]
+    for name, sizes in run["sizes"].items():
+        lines += [f"{f'{size} {name}':<{CASE}}{'Ringfence':<11}{row(of)}" for size, of in sizes.items()]
+    return "\n".join(lines)
+
+
 def row(figures):
     if "failed" in figures:
         return f"  no result: {figures['failed']}"

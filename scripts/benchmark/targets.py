@@ -1,5 +1,6 @@
-"""What is wanted, and whether it is met. Ratios are of our figure to that of etcd in the same run."""
+"""What is wanted, and whether it is met. Ratios are of our figure to that of a peer in the same run."""
 
+from collections.abc import Iterator
 from statistics import median
 
 from .curves import WORK_RATE
@@ -26,6 +27,7 @@ def judge(results):
         *many(workloads, ", 1 connection", f", {CLIENTS} clients on one connection"),
         *alone(results, "put"),
         *by_etcds_client(results["same_client"].get("workloads", {})),
+        *by_java_client(results["java_client"]),
         # To take a lock is a write, and to release it another.
         *alone(results, "lock", writes=2),
         watchers(curves),
@@ -68,16 +70,35 @@ def by_etcds_client(workloads):
         yield ratio(workloads, workload, "cpu_us_per_op", f"etcd's client, {workload}, servers' processor time", at_most=1 / 3)
 
 
-def figures(workloads, case):
+def by_java_client(run: dict) -> Iterator[Row]:
+    """Compares with ZooKeeper, and large parents and sessions with small ones."""
+    wanted = [
+        ("ops_per_s", "a second", {"at_least": 4}),
+        ("cpu_us_per_op", "servers' processor time", {"at_most": 1 / 4}),
+        ("resident_mib", "memory", {"at_most": 1 / 5}),
+        ("p99_ms", "p99", {"at_most": 1}),
+    ]
+    for workload in run.get("workloads", {}):
+        for figure, words, bound in wanted:
+            what = f"ZooKeeper's client, {workload}, {words}"
+            yield ratio(run["workloads"], workload, figure, what, peer="zookeeper", **bound)
+    for name, sizes in run.get("sizes", {}).items():
+        small, large = sorted(sizes, key=int)
+        cost = sizes[large]["cpu_us_per_op"] / sizes[small]["cpu_us_per_op"]
+        what = f"{large} {name} against {small}, servers' processor time"
+        yield Row(what, "≤ 1", f"{cost:.2f}×", cost <= 1)
+
+
+def figures(workloads, case, peer=PEER):
     """Ours and the peer's, or None."""
     systems = workloads.get(case, {})
-    pair = systems.get("ringfence"), systems.get(PEER)
+    pair = systems.get("ringfence"), systems.get(peer)
     return pair if all(one and "failed" not in one for one in pair) else None
 
 
-def ratio(workloads, case, figure, what, at_least=None, at_most=None):
+def ratio(workloads, case, figure, what, at_least=None, at_most=None, peer=PEER):
     target = f"≥ {at_least}×" if at_least else f"≤ {fraction(at_most)}"
-    pair = figures(workloads, case)
+    pair = figures(workloads, case, peer)
     if not pair or not pair[1].get(figure):
         return Row(what, target)
     measured = pair[0][figure] / pair[1][figure]
@@ -107,7 +128,7 @@ def same_work(workloads):
 
 
 def fraction(number):
-    return f"1/{round(1 / number)}"
+    return "1" if number == 1 else f"1/{round(1 / number)}"
 
 
 def point(curves, name, system, size):

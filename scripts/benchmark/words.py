@@ -50,6 +50,9 @@ def rounds(results: dict) -> str:
 
 def method(results: dict) -> list[str]:
     """How it was measured, a few sentences for each point."""
+    if results["java_client"] and "machine" not in results:
+        # That part describes its own method.
+        return []
     built = " Ringfence is built by `scripts/release`." if results.get("settings", {}).get("shipped") else ""
     points = [
         f"{systems(results)}.{built}",

@@ -1,4 +1,4 @@
-"""ZooKeeper, as of the Debian package: the settings of its sample, with every write synced (`forceSync`, its default)."""
+"""ZooKeeper with its sample's settings, which sync every write. Debian's, unless given jars."""
 
 import os
 import re
@@ -10,6 +10,7 @@ from .common import Processes, free_ports, until
 JAR = os.environ.get("ZOOKEEPER_JAR", "/usr/share/java/zookeeper.jar")
 # As its own start script sets.
 HEAP = "-Xmx1000m"
+QUIET = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
 LOGGING = """\
 log4j.rootLogger=WARN, console
 log4j.appender.console=org.apache.log4j.ConsoleAppender
@@ -23,7 +24,8 @@ class ZooKeeper:
     # Its client renews sessions by itself, each on a connection of its own.
     workloads = {"put", "get", "stale-get", "mixed", "lock", "handoff", "semaphore", "elect", "watch"}
 
-    def __init__(self, _programs, versus):
+    def __init__(self, _programs, versus, jars=JAR):
+        self.jars = jars
         self.versus = versus
         self.processes = Processes("zookeeper")
         self.home = self.processes.home
@@ -45,8 +47,8 @@ class ZooKeeper:
             settings += f"maxClientCnxns=0\nadmin.enableServer=false\n{everybody if nodes > 1 else ''}"
             (self.home / f"n{i}.cfg").write_text(settings)
             main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-            classes = f"{self.home.resolve()}:{JAR}"
-            self.processes.begin(f"n{i}", ["java", HEAP, "-cp", classes, main, str(self.home / f"n{i}.cfg")])
+            classes = f"{self.home.resolve()}:{self.jars}"
+            self.processes.begin(f"n{i}", ["java", HEAP, QUIET, "-cp", classes, main, str(self.home / f"n{i}.cfg")])
         self.pids = self.processes.pids()
         self.endpoints = ",".join(f"127.0.0.1:{port}" for port in self.ports)
         until("ZooKeeper", lambda: all("Mode: " in asked(port) for port in self.ports))
@@ -63,6 +65,9 @@ class ZooKeeper:
 
     def command(self, workload):
         return [self.versus / "ringfence-versus", "zookeeper", workload, "--endpoints", self.endpoints]
+
+    def running_version(self) -> str:
+        return re.findall(r"version: ([\d.]+)", asked(self.ports[0]))[0]
 
     def version(self):
         found = subprocess.run(["dpkg-query", "-W", "-f", "${Version}", "zookeeper"], capture_output=True, text=True).stdout
