@@ -9,13 +9,16 @@ import sys
 from pathlib import Path
 from shlex import quote
 
-from workshop import Unavailable, Workshop
+from page import FENCED
+from workshop import Broken, Unavailable, Workshop
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 HOME = (ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "zookeeper").resolve()
 # Short-lived programs use less processor time without the optimising compiler.
 QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+# Each test's profile in pom.xml.
+JAVA_TESTS = {"Recipes": "zookeeper", "Broker": "kafka"}
 
 
 def need(*tools: str) -> None:
@@ -60,6 +63,35 @@ def compiled(profile: str, *sources: Path) -> str:
     words += ["-encoding", "UTF-8", "-cp", libraries, *map(str, sources)]
     inputs = "".join(file.read_text(encoding="utf-8") for file in [HERE / "pom.xml", *sources])
     return f"{once(sources[0].stem, [' '.join(map(quote, words))], inputs)}:{libraries}"
+
+
+def java_test(name: str) -> str:
+    return compiled(JAVA_TESTS[name], HERE / f"{name}.java", HERE / "Checks.java")
+
+
+def c_program(source: Path) -> Path:
+    """Compiles a program with the distribution's C client, which is unpacked, not installed."""
+    need("cc", "apt-get", "dpkg")
+    try:
+        package = once("libzookeeper", ["apt-get download libzookeeper-mt-dev", "dpkg -x *.deb ."])
+    except Broken as why:
+        raise Unavailable("`apt-get download libzookeeper-mt-dev` failed") from why
+    usr = quote(str(package / "usr"))
+    command = (
+        f"cc -Wall -Wextra -Werror -DTHREADED -isystem {usr}/include {quote(str(source))} "
+        f"{usr}/lib/*/libzookeeper_mt.a -pthread -lm -o program"
+    )
+    return once("c", [command], source.read_text(encoding="utf-8")) / "program"
+
+
+def examples() -> Path:
+    """Saves the named code blocks of the manual's page. Returns their directory."""
+    place = HOME / "examples"
+    place.mkdir(parents=True, exist_ok=True)
+    for _, name, text in FENCED.findall((ROOT / "docs/from-zookeeper.md").read_text("utf-8")):
+        if name:
+            (place / name).write_text(text, encoding="utf-8")
+    return place
 
 
 def python(name: str, packages: str) -> Path:
