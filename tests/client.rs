@@ -124,7 +124,7 @@ async fn a_guard_learns_that_it_lost_its_lock() {
     assert!(matches!(released, Err(Error::SessionLost { .. } | Error::NotHeld { .. })), "{released:?}");
 
     let guard = client.lock("l").acquire().await.unwrap();
-    let force = LockForceReleaseRequest { name: bytes("l"), token: guard.token() };
+    let force = LockForceReleaseRequest { name: bytes("l"), token: guard.token(), reason: String::new() };
     let (lost, forced) = tokio::join!(within("the guard to notice", guard.lost()), raw.lock.force_release(force));
     forced.unwrap();
     assert_eq!(lost, Loss::Revoked);

@@ -77,11 +77,11 @@ async fn a_wait_that_is_over_leaves_nothing_behind() {
     let mut lock = node.lock.clone();
     let waiting = tokio::spawn(async move { lock.acquire(acquire("l", bob)).await });
     let claim = queued(&mut node, "l", 1).await.waiters.remove(0);
-    let force = LockForceReleaseRequest { name: bytes("l"), token: claim.token };
+    let force = LockForceReleaseRequest { name: bytes("l"), token: claim.token, reason: String::new() };
     node.lock.force_release(force).await.unwrap();
     let lost = refusal(within("the wait's end", waiting).await.unwrap());
     assert_eq!(lost, (Code::Aborted, "CLAIM_LOST".into()));
-    let force = LockForceReleaseRequest { name: bytes("l"), token: held.token };
+    let force = LockForceReleaseRequest { name: bytes("l"), token: held.token, reason: String::new() };
     node.lock.force_release(force).await.unwrap();
     assert!(node.queue("l").await.unwrap().owners.is_empty());
 }

@@ -54,7 +54,7 @@ async fn tokens_that_are_stale_or_foreign() {
 
     refused("a stale token", node.lock.release(release(ann, stale)).await, Code::FailedPrecondition, "TOKEN_STALE");
     refused("a foreign one", node.lock.release(release(ann, held.token)).await, Code::FailedPrecondition, "NOT_OWNER");
-    let force = LockForceReleaseRequest { name: bytes("l"), token: stale };
+    let force = LockForceReleaseRequest { name: bytes("l"), token: stale, reason: String::new() };
     refused("forcing a stale one", node.lock.force_release(force).await, Code::FailedPrecondition, "TOKEN_STALE");
     for (session_id, token, reason) in [(ann, stale, "TOKEN_STALE"), (ann, held.token, "NOT_OWNER")] {
         let name = bytes("l");

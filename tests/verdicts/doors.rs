@@ -150,7 +150,7 @@ impl Way {
                 raw.lock.describe(self.show(describe)).await.map(drop)
             }
             Ask::ForceRelease(lock) => {
-                let release = v1::LockForceReleaseRequest { name: name(lock), token: 1 };
+                let release = v1::LockForceReleaseRequest { name: name(lock), token: 1, reason: String::new() };
                 raw.lock.force_release(self.show(release)).await.map(drop)
             }
             Ask::Compact => raw.kv.compact(self.show(v1::CompactRequest { revision: 1 })).await.map(drop),

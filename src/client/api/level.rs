@@ -4,6 +4,8 @@ use ringfence_proto::v1::{self, range_request::Sort, txn_op::Op};
 
 /// The level of nested transactions, and of what came with them.
 pub(super) const LEVEL_DOORS: u32 = 2;
+/// The level of ZooKeeper's tree, and of reasons for forced releases.
+pub(super) const LEVEL_TREE: u32 = 3;
 
 /// A request that may say what members of earlier versions don't know.
 pub(super) trait NeedsLevel {

@@ -6,7 +6,7 @@ use ringfence_proto::v1;
 use super::{
     convert::{claim, claim_in},
     keys::copy,
-    level::LEVEL_DOORS,
+    level::{LEVEL_DOORS, LEVEL_TREE},
     types::{Claim, LockDescription, LockSummary, Page, Validation},
 };
 use crate::{
@@ -102,7 +102,18 @@ impl Locks {
     /// # Errors
     /// [`Error::NotHeld`] if there is no such claim.
     pub async fn force_release(&self, name: impl AsRef<[u8]>, token: Token) -> Result<Claim> {
-        let request = v1::LockForceReleaseRequest { name: copy(name), token };
+        self.force_release_with_reason(name, token, "").await
+    }
+
+    /// Like [`Locks::force_release`], with a reason of up to 1024 bytes for the audit trail.
+    ///
+    /// # Errors
+    /// As [`Locks::force_release`], and `LEVEL_TOO_LOW` for a reason below feature level 3.
+    pub async fn force_release_with_reason(&self, name: impl AsRef<[u8]>, token: Token, reason: &str) -> Result<Claim> {
+        let request = v1::LockForceReleaseRequest { name: copy(name), token, reason: reason.to_owned() };
+        if !reason.is_empty() {
+            self.client.require_level(LEVEL_TREE, v1::Consistency::Linearizable.into()).await?;
+        }
         let plan = self.client.write("force release", Safety::Idempotent).about(0, token);
         let answer = self.client.call(plan, request).await;
         claim_in(answer.map_err(gone)?.body.claim, "force release")

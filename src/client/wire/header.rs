@@ -28,6 +28,7 @@ has_header!(
     DeleteResponse,
     TxnResponse,
     AdvanceResponse,
+    ImportNodesResponse,
     CompactResponse,
     HistoryResponse,
     SessionOpenResponse,

@@ -75,6 +75,7 @@ unary! {
     KvClient.txn(TxnRequest) -> TxnResponse [Txn -> Txn];
     KvClient.compact(CompactRequest) -> CompactResponse;
     KvClient.advance(AdvanceRequest) -> AdvanceResponse;
+    KvClient.import_nodes(ImportNodesRequest) -> ImportNodesResponse;
     KvClient.history(HistoryRequest) -> HistoryResponse;
     SessionClient.open(SessionOpenRequest) -> SessionOpenResponse;
     SessionClient.close(SessionCloseRequest) -> SessionCloseResponse;

@@ -17,6 +17,7 @@ use crate::{
     convert::{header, key_value, range_response, response_header, txn_response},
     convert_request::{self, freshness, page, request_id, underway},
     errors::{invalid, refused, status},
+    nodes,
 };
 
 /// The service.
@@ -91,6 +92,13 @@ impl kv_server::Kv for Kv {
             }
             Err(error) => Err(status(error)),
         }
+    }
+
+    async fn import_nodes(
+        &self,
+        request: Request<v1::ImportNodesRequest>,
+    ) -> Result<Response<v1::ImportNodesResponse>, Status> {
+        nodes::import(&self.service, request.into_inner()).await.map(Response::new)
     }
 
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {

@@ -23,6 +23,7 @@ pub mod inlets;
 pub mod kv;
 mod limits;
 pub mod lock;
+mod nodes;
 pub mod pipeline;
 #[cfg(test)]
 mod reasons_tests;

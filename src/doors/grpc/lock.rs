@@ -151,8 +151,8 @@ impl lock_server::Lock for Lock {
         &self,
         request: Request<v1::LockForceReleaseRequest>,
     ) -> Result<Response<v1::LockReleaseResponse>, Status> {
-        let v1::LockForceReleaseRequest { name, token } = request.into_inner();
-        self.released(ForceRelease(name, token, String::new())).await
+        let v1::LockForceReleaseRequest { name, token, reason } = request.into_inner();
+        self.released(ForceRelease(name, token, reason)).await
     }
 
     async fn set_permits(

@@ -42,6 +42,13 @@ impl Kv for Member {
         not_pretended()
     }
 
+    async fn import_nodes(
+        &self,
+        _: Request<v1::ImportNodesRequest>,
+    ) -> Result<Response<v1::ImportNodesResponse>, Status> {
+        not_pretended()
+    }
+
     async fn history(&self, _: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
         not_pretended()
     }

@@ -1,0 +1,113 @@
+//! `Kv.ImportNodes`: compares nodes of another system with the tree, and writes those that differ.
+
+use std::{collections::BTreeSet, net::IpAddr};
+
+use bytes::Bytes;
+use ringfence_core::{
+    Refusal, State,
+    limits::TREE_OPS_MAX,
+    tree::{AclEntry, Action, Identity, Imported, Lifetime, Node, NodeCount, NodeError, NodeView, Tree, TreeOp},
+};
+use ringfence_proto::v1;
+use ringfence_service::Service;
+use tonic::Status;
+
+use crate::{
+    convert::header,
+    convert_request::session_id_or_none,
+    errors::{invalid, refused, status},
+};
+
+pub async fn import(service: &Service, request: v1::ImportNodesRequest) -> Result<v1::ImportNodesResponse, Status> {
+    let session = session_id_or_none(request.session_id)?;
+    check(&request.nodes)?;
+    let (state, read) = service.whole_state().await.map_err(status)?;
+    let is_founded = state.read(&NodeCount).map_err(refused)? > 0;
+    let ops = differences(&state, request.nodes)?;
+    drop(state);
+    if !is_founded {
+        let found = TreeOp { path: Bytes::from_static(b"/"), action: Action::Found };
+        let reply = service.write(Tree { session, ids: Vec::new(), ops: vec![found] }, None).await.map_err(status)?;
+        if reply.results.is_err_and(|failure| failure.error != NodeError::Exists) {
+            return Err(invalid(
+                "ordinary keys are in the place of ZooKeeper's tree: delete zk and all keys below zk/",
+            ));
+        }
+    }
+    let (written, mut revision) = (ops.len() as u64, read.revision);
+    if written > 0 {
+        let reply = service.write(Tree { session, ids: Vec::new(), ops }, None).await.map_err(status)?;
+        reply.results.map_err(|failure| match failure.error {
+            NodeError::Exists => invalid("an ephemeral node has the same path"),
+            error => invalid(error.to_string()),
+        })?;
+        revision = reply.revision;
+    }
+    Ok(v1::ImportNodesResponse { header: header(service, revision), written })
+}
+
+fn check(nodes: &[v1::ImportedNode]) -> Result<(), Status> {
+    if nodes.len() > TREE_OPS_MAX {
+        let (limit, actual) = (TREE_OPS_MAX as u64, nodes.len() as u64);
+        return Err(refused(Refusal::LimitExceeded { what: "operations on nodes".to_owned(), limit, actual }));
+    }
+    let mut paths = BTreeSet::new();
+    if !nodes.iter().all(|node| paths.insert(&node.path)) {
+        return Err(invalid("two nodes have the same path"));
+    }
+    if nodes.iter().any(|node| node.acl.is_empty()) {
+        return Err(invalid("a node's ACL is empty"));
+    }
+    Ok(())
+}
+
+/// Returns an operation for each node that the state lacks, or has in another form.
+fn differences(state: &State, nodes: Vec<v1::ImportedNode>) -> Result<Vec<TreeOp>, Status> {
+    let mut ops = Vec::new();
+    for node in nodes {
+        let imported = Imported {
+            data: node.data,
+            acl: node.acl.into_iter().map(acl_entry).collect::<Result<Vec<_>, _>>()?.into(),
+            lifetime: Lifetime::Persistent,
+            version: node.version,
+            acl_version: node.acl_version,
+            creates: node.creates,
+            created_wall_ms: node.created_wall_ms,
+            modified_wall_ms: node.modified_wall_ms,
+        };
+        let stored = state.read(&Node(node.path.as_bytes())).map_err(refused)?;
+        if !stored.is_some_and(|stored| is_equal(&stored, &imported)) {
+            ops.push(TreeOp { path: node.path.into(), action: Action::Import(Box::new(imported)) });
+        }
+    }
+    Ok(ops)
+}
+
+fn is_equal(NodeView { data, stat, acl, lifetime }: &NodeView, node: &Imported) -> bool {
+    // The state stores the time of the write in place of a time of 0.
+    let has_time = node.modified_wall_ms == 0 || node.modified_wall_ms == stat.modified_wall_ms;
+    has_time
+        && (stat.version, stat.acl_version, stat.creates) == (node.version, node.acl_version, node.creates)
+        && (stat.created_wall_ms, *lifetime) == (node.created_wall_ms, node.lifetime)
+        && (data, acl) == (&node.data, &node.acl)
+}
+
+fn acl_entry(v1::NodeAclEntry { permissions, scheme, id }: v1::NodeAclEntry) -> Result<AclEntry, Status> {
+    let identity = match scheme.as_str() {
+        "world" => (id == "anyone").then_some(Identity::Anyone),
+        "ip" => network(&id),
+        _ => (!scheme.is_empty() && !scheme.contains(':')).then(|| Identity::Named(format!("{scheme}:{id}"))),
+    };
+    let identity = identity.ok_or_else(|| invalid(format!("the ACL entry {scheme:.64}:{id:.64} is invalid")))?;
+    Ok(AclEntry { permissions, identity })
+}
+
+fn network(id: &str) -> Option<Identity> {
+    let (address, bits) = match id.split_once('/') {
+        Some((address, bits)) => (address, Some(bits.parse::<u8>().ok()?)),
+        None => (id, None),
+    };
+    let address: IpAddr = address.parse().ok()?;
+    let bits_max = if address.is_ipv4() { 32 } else { 128 };
+    bits.is_none_or(|bits| bits <= bits_max).then_some(Identity::Network(address, bits))
+}
