@@ -25,7 +25,7 @@ use ringfence_service::{
     streams::{Turns, Update},
     watch::{Begin, Delivery, End, Filter, Portion},
 };
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{Request, Response, Status, Streaming};
 
 use self::wording::{WHOLE, Words};
@@ -102,6 +102,10 @@ impl Watch {
     }
 }
 
+/// How long a member that takes no part in the cluster keeps a stream open. It has no quorum, but
+/// the client learns the cause only from the refusal of its first watch.
+const REFUSAL_TIME: Duration = Duration::from_secs(2);
+
 /// A session, until this member can't serve it any more.
 struct ResponseStream {
     session: Session,
@@ -113,7 +117,14 @@ struct ResponseStream {
 
 impl ResponseStream {
     fn new(session: Session) -> Self {
-        Self { leaves: session.service.leaving(), session, farewell: None }
+        let service = session.service.clone();
+        let leaves = Box::pin(async move {
+            if service.taking_part().await.is_err() {
+                let _ = timeout(REFUSAL_TIME, service.stopping()).await;
+            }
+            service.leaving().await
+        });
+        Self { leaves, session, farewell: None }
     }
 
     /// Waits for the next message; `None` at the end.
