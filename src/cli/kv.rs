@@ -139,7 +139,7 @@ async fn delete(context: &Context, args: DeleteArgs) -> Done {
         },
     };
     let (result, claims_left) = match (deleted, span) {
-        (Err(failure), Some(span)) if failure.reason == sweep::KEY_IS_CLAIM => {
+        (Err(failure), Some(span)) if sweep::overcomes(&failure, &span) => {
             sweep::sweep(context, span, args.prev, args.holds.as_ref()).await?
         }
         (deleted, _) => (deleted?, 0),

@@ -56,9 +56,12 @@ Examples:
   ringfence kv delete config/ --prefix --prev      says what was deleted
   ringfence kv delete a --to m                     a <= key < m
 
-Deleting nothing is no error. Claims of locks and elections are keys, too (NAME/SESSION), and stay: with --prefix and --to the other keys
-are deleted, and it is said how many claims were left. All goes in one revision, unless more than 127 claims are among the keys;
-then it takes several, in the keys' order. The name of one claim alone is refused: `ringfence lock release` is for that.")]
+Deleting nothing is no error. Claims of locks and elections are keys, too (NAME/SESSION): --prefix
+and --to leave them, and say how many. To delete a claim, use `ringfence lock release`.
+
+A deletion takes one revision, and at most 10000 keys. It takes several revisions, from the last key
+backwards, if more than 127 claims are among the keys, or for more than 10000 ZooKeeper nodes:
+  ringfence kv delete zk/queue/ --prefix           all nodes below /queue")]
     Delete(DeleteArgs),
     /// Show the versions of one key, newest first, back to the last compaction.
     #[command(after_help = "\

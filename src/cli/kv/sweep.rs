@@ -1,7 +1,8 @@
-//! Deletes all keys of a span but claims.
+//! Deletes a span that the cluster refuses to delete at once.
 //!
-//! A claim is the key `NAME/SESSION`, and goes with its lock or election alone, so that the cluster refuses to delete a span with one in it.
-//! Who says `delete app/ --prefix` means what was put there, whether or not somebody holds the lock `app` just then.
+//! Either it contains claims, which only their lock or election may delete, or it has more
+//! ZooKeeper nodes than one deletion takes. The sweep goes from the last key backwards, since
+//! children sort after their parents and the cluster keeps a node whose children stay.
 
 use ringfence_client::{DeleteOptions, DeleteResult, GetOptions, Op, OpResult, Txn};
 
@@ -9,18 +10,27 @@ use super::{not_held, odd_answer};
 use crate::context::Context;
 use crate::failure::Failure;
 
-/// The cluster's reason for refusing to delete a claim.
-pub const KEY_IS_CLAIM: &str = "KEY_IS_CLAIM";
 /// Deletions that one transaction takes.
 const OPS_MAX: usize = 128;
-/// Claims that come between two looks make a further one necessary. So many in a row mean that it won't end.
+/// Nodes per transaction: half the cluster's limit, since clients may add some meanwhile.
+const NODES_MAX: u32 = 5000;
+/// How often to read again because claims or nodes were added between a read and its deletion.
 const TRIES_MAX: u32 = 50;
 
 /// Keys from the first on and below the second.
 type Span = (Vec<u8>, Vec<u8>);
 
-/// Deletes the ordinary keys; says what was deleted, and how many claims were left. All in one transaction, where there are fewer than
-/// [`OPS_MAX`] claims.
+/// Whether a sweep can delete a span that the cluster refused in this way.
+pub fn overcomes(refusal: &Failure, span: &Span) -> bool {
+    let is_too_many = refusal.reason == "LIMIT_EXCEEDED" && refusal.message.contains("deleted keys");
+    refusal.reason == "KEY_IS_CLAIM" || (is_too_many && is_in_tree(span))
+}
+
+fn is_in_tree((from, end): &Span) -> bool {
+    from.starts_with(b"zk/") && end.as_slice() <= b"zk0".as_slice()
+}
+
+/// Deletes all keys but claims. Returns the deleted keys, and the number of claims that stay.
 pub async fn sweep(
     context: &Context,
     span: Span,
@@ -28,11 +38,12 @@ pub async fn sweep(
     holds: Option<&(String, u64)>,
 ) -> Result<(DeleteResult, u64), Failure> {
     let (mut all, mut claims_left) = (DeleteResult::default(), 0);
-    let (mut from, end) = span;
+    let (start, mut end) = span.clone();
     let mut tries = 0;
     loop {
-        let claims = claims(context, (from.clone(), end.clone())).await?;
-        let (spans, rest) = between(&claims, (from.clone(), end.clone()));
+        let part = last_part(context, (start.clone(), end.clone())).await;
+        let (from, claims) = part.map_err(|failure| after_some(failure, all.deleted))?;
+        let (spans, from) = between(&claims, (from, end.clone()));
         let mut txn = Txn::new();
         if let Some((name, token)) = holds {
             txn = txn.when_holds(name, *token);
@@ -42,14 +53,14 @@ pub async fn sweep(
             txn = txn.then(Op::delete_with(if prev { options.prev() } else { options }));
         }
         let result = match context.client.kv().txn(txn).await.map_err(Failure::from) {
-            Err(failure) if failure.reason == KEY_IS_CLAIM && tries < TRIES_MAX => {
+            Err(failure) if overcomes(&failure, &span) && tries < TRIES_MAX => {
                 tries += 1;
                 continue;
             }
             result => result.map_err(|failure| after_some(failure, all.deleted))?,
         };
         if let Some(holds) = holds.filter(|_| !result.succeeded) {
-            return Err(not_held(holds));
+            return Err(after_some(not_held(holds), all.deleted));
         }
         all.revision = result.revision;
         for result in result.results {
@@ -57,9 +68,12 @@ pub async fn sweep(
             all.deleted += deleted.deleted;
             all.prev.extend(deleted.prev);
         }
-        let Some(rest) = rest else { return Ok((all, claims_left + claims.len() as u64)) };
-        claims_left += claims.iter().filter(|claim| **claim < rest).count() as u64;
-        from = rest;
+        claims_left += claims.iter().filter(|claim| **claim >= from).count() as u64;
+        if from == start {
+            all.prev.sort_by(|one, other| one.key.cmp(&other.key));
+            return Ok((all, claims_left));
+        }
+        end = from;
     }
 }
 
@@ -71,40 +85,39 @@ fn after_some(mut failure: Failure, deleted: u64) -> Failure {
     failure
 }
 
-/// The keys of all claims within a span, in order.
-async fn claims(context: &Context, (mut from, end): Span) -> Result<Vec<Vec<u8>>, Failure> {
-    let mut claims = Vec::new();
-    while from < end {
-        let range = context.client.kv().get_with(GetOptions::range(&from, &end).keys_only()).await?;
+/// Returns the first key of the part to delete next, and the part's claims in descending order.
+/// Outside of ZooKeeper's tree, that part is the whole span.
+async fn last_part(context: &Context, span: Span) -> Result<(Vec<u8>, Vec<Vec<u8>>), Failure> {
+    let (is_paged, (start, mut end), mut claims) = (is_in_tree(&span), span, Vec::new());
+    loop {
+        let page = GetOptions::range(&start, &end).keys_only().descending().limit(NODES_MAX);
+        let range = context.client.kv().get_with(page).await?;
         claims.extend(range.kvs.iter().filter(|kv| kv.claim).map(|kv| kv.key.to_vec()));
-        match range.kvs.last() {
-            Some(last) if range.more => from = after(&last.key),
-            _ => break,
+        match range.kvs.last().filter(|_| range.more) {
+            Some(least) if is_paged => return Ok((least.key.to_vec(), claims)),
+            Some(least) => end = least.key.to_vec(),
+            None => return Ok((start, claims)),
         }
     }
-    Ok(claims)
 }
 
-/// What lies between the claims, as much as one transaction takes, and where the rest begins.
-fn between(claims: &[Vec<u8>], (mut from, end): Span) -> (Vec<Span>, Option<Vec<u8>>) {
+/// Returns as many gaps between descending claims as one transaction takes, and the key down to
+/// which they reach.
+fn between(claims: &[Vec<u8>], (from, mut end): Span) -> (Vec<Span>, Vec<u8>) {
     let mut spans = Vec::new();
     for claim in claims {
+        if after(claim) < end {
+            spans.push((after(claim), end));
+        }
+        end = claim.clone();
         if spans.len() == OPS_MAX {
-            return (spans, Some(from));
+            return (spans, end);
         }
-        if from < *claim {
-            spans.push((from, claim.clone()));
-        }
-        from = after(claim);
     }
-    if from >= end {
-        return (spans, None);
+    if from < end {
+        spans.push((from.clone(), end));
     }
-    if spans.len() == OPS_MAX {
-        return (spans, Some(from));
-    }
-    spans.push((from, end));
-    (spans, None)
+    (spans, from)
 }
 
 /// The least key above this one.
@@ -126,28 +139,26 @@ mod tests {
 
     #[test]
     fn everything_but_the_claims_is_covered() {
-        let (spans, rest) = between(&keys(&["a/3", "a/5"]), span("a/", "a0"));
-        assert_eq!(spans, [span("a/", "a/3"), span("a/3\0", "a/5"), span("a/5\0", "a0")]);
-        assert_eq!(rest, None);
+        let (spans, rest) = between(&keys(&["a/5", "a/3"]), span("a/", "a0"));
+        assert_eq!(spans, [span("a/5\0", "a0"), span("a/3\0", "a/5"), span("a/", "a/3")]);
+        assert_eq!(rest, b"a/");
         // Nothing lies before the first, or behind the last.
-        assert_eq!(between(&keys(&["a/"]), span("a/", "a/\0")), (Vec::new(), None));
+        assert_eq!(between(&keys(&["a/"]), span("a/", "a/\0")), (Vec::new(), b"a/".to_vec()));
     }
 
     #[test]
     fn many_claims_take_several_transactions_that_join() {
         let claims: Vec<Vec<u8>> = (0..300).map(|number| format!("a/{number:03}").into_bytes()).collect();
-        let (mut from, end) = span("a/", "a0");
+        let (from, mut end) = span("a/", "a0");
         let mut covered = Vec::new();
-        loop {
-            let left: Vec<_> = claims.iter().filter(|claim| **claim >= from).cloned().collect();
-            let (spans, rest) = between(&left, (from, end.clone()));
+        while from < end {
+            let left: Vec<_> = claims.iter().rev().filter(|claim| **claim < end).cloned().collect();
+            let (spans, rest) = between(&left, (from.clone(), end));
             assert!(spans.len() <= OPS_MAX);
             covered.extend(spans);
-            match rest {
-                Some(rest) => from = rest,
-                None => break,
-            }
+            end = rest;
         }
+        covered.reverse();
         assert_eq!(covered.len(), 301);
         for (pair, claim) in covered.windows(2).zip(&claims) {
             assert_eq!((&pair[0].1, &pair[1].0), (claim, &after(claim)));
