@@ -242,10 +242,10 @@ async fn validate(context: &Context, name: &str, token: u64, read: ReadArgs) -> 
 /// Gives claims up; of locks and of elections.
 pub async fn release(context: &Context, args: ReleaseArgs) -> Done {
     let locks = context.client.locks();
-    let name = args.claim.name;
+    let (name, reason) = (args.claim.name, args.reason.unwrap_or_default());
     let (session, token) = surroundings::complete(&name, args.claim.session, args.claim.token)?;
     let claims = match (args.force, session, token) {
-        (true, _, Some(token)) => vec![locks.force_release(&name, token).await?],
+        (true, _, Some(token)) => vec![locks.force_release_with_reason(&name, token, &reason).await?],
         (false, Some(session), Some(token)) => vec![locks.release(&name, session, token).await?],
         (false, Some(session), None) => {
             let mut released = Vec::new();

@@ -87,6 +87,7 @@ So a limit is changed while programs go on that name the old one. If it shrinks,
 Examples:
   ringfence lock release deploy --session 1f0c9a7be23d4455
   ringfence lock release deploy --token 42 --force      take it away from whoever holds it with this token
+  ringfence lock release deploy --token 42 --force --reason 'web3 hangs'
 
 Within `lock run` neither is needed for a lock that it holds, also where one `run` is within another. What `lock acquire --detach`
 has left is best ended with its session: `ringfence session close ID`.")]
@@ -208,4 +209,7 @@ pub struct ReleaseArgs {
     /// Take the claim away whosever it is; needs --token, so that nobody else's is hit.
     #[arg(long)]
     pub force: bool,
+    /// Why you force it, for the audit trail and the operators' page; at most 1024 bytes.
+    #[arg(long, value_name = "TEXT", requires = "force", allow_hyphen_values = true)]
+    pub reason: Option<String>,
 }
