@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use ringfence_client::{Error, LockGuard, Loss, Session, SessionOptions};
+use ringfence_client::{Error, LockGuard, Loss, PendingLock, Session};
 use tokio::time::Instant;
 
 use crate::context::Context;
@@ -81,9 +81,18 @@ impl Wait<'_> {
 
     /// Opens a session, claims, and waits.
     async fn attempt(&self, signals: &mut Signals) -> Result<(Session, LockGuard), Miss> {
-        let session = self.open(signals).await?;
+        let pending = self.open(signals).await;
+        if matches!(
+            &pending,
+            Err(Miss::Signal(_) | Miss::Final(Failure { code: exit::NOT_GRANTED | exit::REFUSED, .. }))
+        ) {
+            // The cluster may have opened the session, which the client closes in the background.
+            let _ = tokio::time::timeout(CLOSE_TIME_MAX, self.context.client.flush()).await;
+        }
+        let pending = pending?;
+        let session = pending.session().clone();
         self.context.note_answer();
-        let miss = match self.claim(signals, &session).await {
+        let miss = match self.claim(signals, pending, &session).await {
             Ok(guard) => return Ok((session, guard)),
             Err(miss) => miss,
         };
@@ -95,12 +104,14 @@ impl Wait<'_> {
         Err(miss)
     }
 
-    async fn open(&self, signals: &mut Signals) -> Result<Session, Miss> {
-        let options = SessionOptions::new().ttl(self.request.ttl).owner(owner(&self.request.purpose));
+    /// Opens a session together with its claim, in one log entry.
+    async fn open(&self, signals: &mut Signals) -> Result<PendingLock, Miss> {
+        let Request { name, mode, value, ttl, .. } = *self.request;
+        let lock = self.context.client.lock(name).mode(mode).value(value).ttl(ttl).owner(owner(&self.request.purpose));
         // A short wait leaves as much time as any request has.
         let bound = self.request.wait.map(|wait| wait.max(self.context.timeout).saturating_sub(self.began.elapsed()));
         let opening = async {
-            let opened = self.context.client.open_session(options);
+            let opened = lock.begin(self.left() == Some(Duration::ZERO));
             match bound {
                 Some(bound) => tokio::time::timeout(bound, opened)
                     .await
@@ -121,13 +132,11 @@ impl Wait<'_> {
         };
         opened.map_err(|error| match error {
             Error::Unavailable { .. } | Error::Timeout { .. } => Miss::Unreachable(error),
-            other => Miss::Final(other.into()),
+            other => Miss::Final(self.not_granted(other)),
         })
     }
 
-    async fn claim(&self, signals: &mut Signals, session: &Session) -> Result<LockGuard, Miss> {
-        let Request { name, mode, value, .. } = *self.request;
-        let lock = self.context.client.lock(name).mode(mode).value(value).session(session);
+    async fn claim(&self, signals: &mut Signals, lock: PendingLock, session: &Session) -> Result<LockGuard, Miss> {
         let granting = async {
             match self.left() {
                 // One try is always due, also where an outage took all of the time.

@@ -145,11 +145,87 @@ impl Lock {
     /// # Errors
     /// [`Error::LockHeld`] if it isn't, and as [`Lock::acquire`].
     pub async fn try_acquire(self) -> Result<LockGuard> {
-        let Claimant { lock, session, own, suffix, claim } = self.claimant(true, None).await?;
-        if claim.is_some() {
+        self.claimant(true, None).await?.try_once().await
+    }
+
+    /// The first half of taking the lock, for callers that need the session while they wait. Opens
+    /// a session and claims the lock in one log entry. As with [`Lock::session`], the session
+    /// outlives the lock, and the wait ends if the session is lost.
+    ///
+    /// # Errors
+    /// [`Error::LockHeld`] if `only_if_free` is set and the lock isn't, [`Error::Unavailable`] if
+    /// no member answers within the client's deadline, and refusals.
+    pub async fn begin(self, only_if_free: bool) -> Result<PendingLock> {
+        Ok(PendingLock(Claimant { own: false, ..self.claimant(only_if_free, None).await? }))
+    }
+
+    /// Uses the caller's session with a new suffix, or opens a session together with its claim.
+    /// That takes no longer than `left`.
+    async fn claimant(self, only_if_free: bool, left: Option<Duration>) -> Result<Claimant> {
+        if let Some(session) = self.session.clone() {
+            let suffix = Bytes::from(format!("{:016x}", random_number()));
+            return Ok(Claimant { lock: self, session, own: false, suffix, claim: None });
+        }
+        let ((mode, permits), name, value) = (lock_mode(self.mode), self.name.clone(), self.value.clone());
+        let claim = v1::SessionClaim { session_id: 0, name, mode: mode.into(), permits, value, only_if_free };
+        let time = self.client.deadline().min(left.unwrap_or(Duration::MAX).max(Duration::from_millis(1)));
+        let (session, claim) = self.client.open_session_with_claim(&self.options, claim, time).await?;
+        Ok(Claimant { lock: self, session, own: true, suffix: Bytes::new(), claim })
+    }
+}
+
+/// A lock whose session is open, from [`Lock::begin`]. If it is dropped, its claim stays until the
+/// session ends.
+#[derive(Debug)]
+#[must_use = "a lock is taken by `acquire` or `try_acquire`"]
+pub struct PendingLock(Claimant);
+
+impl PendingLock {
+    /// The session that claims the lock.
+    pub fn session(&self) -> &Session {
+        &self.0.session
+    }
+
+    /// Waits until the lock is granted.
+    ///
+    /// # Errors
+    /// As [`Lock::acquire`].
+    pub async fn acquire(self) -> Result<LockGuard> {
+        self.0.granted(Instant::now()).await
+    }
+
+    /// Takes the lock if that needs no wait.
+    ///
+    /// # Errors
+    /// As [`Lock::try_acquire`].
+    pub async fn try_acquire(self) -> Result<LockGuard> {
+        self.0.try_once().await
+    }
+}
+
+/// A lock with the session that claims it.
+#[derive(Debug)]
+struct Claimant {
+    lock: Lock,
+    session: Session,
+    /// The session ends with this lock.
+    own: bool,
+    suffix: Bytes,
+    /// The claim, if it was made together with the session.
+    claim: Option<v1::Claim>,
+}
+
+impl Claimant {
+    /// Takes the lock if it is free.
+    async fn try_once(self) -> Result<LockGuard> {
+        let Self { lock, session, own, suffix, claim } = self;
+        if claim.as_ref().is_some_and(|claim| claim.owner) {
             return Ok(LockGuard::new(session, own, claim_in(claim, "try to acquire")?, false));
         }
         let mut guard = (!own).then(|| lock.client.clean_up_later(session.withdrawal(&lock.name, &suffix)));
+        if claim.is_some() {
+            return Err(Error::LockHeld { message: "other claims are ahead in the queue".to_owned() });
+        }
         let (mode, permits) = lock_mode(lock.mode);
         let repeated = AtomicBool::new(false);
         // A member that withdraws an attempt that was given up can't hit a later one.
@@ -182,33 +258,6 @@ impl Lock {
         }
     }
 
-    /// Uses the caller's session with a new suffix, or opens a session together with its claim.
-    /// That takes no longer than `left`.
-    async fn claimant(self, only_if_free: bool, left: Option<Duration>) -> Result<Claimant> {
-        if let Some(session) = self.session.clone() {
-            let suffix = Bytes::from(format!("{:016x}", random_number()));
-            return Ok(Claimant { lock: self, session, own: false, suffix, claim: None });
-        }
-        let ((mode, permits), name, value) = (lock_mode(self.mode), self.name.clone(), self.value.clone());
-        let claim = v1::SessionClaim { session_id: 0, name, mode: mode.into(), permits, value, only_if_free };
-        let time = self.client.deadline().min(left.unwrap_or(Duration::MAX).max(Duration::from_millis(1)));
-        let (session, claim) = self.client.open_session_with_claim(&self.options, claim, time).await?;
-        Ok(Claimant { lock: self, session, own: true, suffix: Bytes::new(), claim })
-    }
-}
-
-/// A lock with the session that claims it.
-struct Claimant {
-    lock: Lock,
-    session: Session,
-    /// The session was opened for this lock.
-    own: bool,
-    suffix: Bytes,
-    /// The claim, if it was made together with the session.
-    claim: Option<v1::Claim>,
-}
-
-impl Claimant {
     /// Claims, and waits for the grant.
     async fn granted(self, began: Instant) -> Result<LockGuard> {
         let Self { lock, session, own, suffix, claim } = self;

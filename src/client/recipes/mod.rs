@@ -18,5 +18,5 @@ mod revocation;
 pub use election::{Election, Observer};
 pub use guard::LockGuard;
 pub use latch::{LatchBuilder, LatchChanges, LatchState, LeaderLatch};
-pub use lock::Lock;
+pub use lock::{Lock, PendingLock};
 pub use once::{FinishedRun, Once, OnceRun, OnceTurn};

@@ -8,7 +8,10 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use ringfence_proto::v1;
 use tokio::{
-    sync::mpsc::{UnboundedReceiver, UnboundedSender},
+    sync::{
+        OwnedRwLockReadGuard, RwLock,
+        mpsc::{UnboundedReceiver, UnboundedSender},
+    },
     time::{Instant, sleep},
 };
 
@@ -42,6 +45,8 @@ pub(crate) enum Cleanup {
         session: SessionId,
         suffix: Bytes,
     },
+    /// Drops the sender once all earlier cleanups have had their first attempt.
+    Flush(UnboundedSender<()>),
 }
 
 /// Hands a cleanup in when it is dropped, unless it was disarmed.
@@ -72,14 +77,25 @@ impl Drop for CleanupGuard {
 
 /// Does what is handed in until nobody is left who could.
 pub(super) async fn run(dispatcher: Arc<Dispatcher>, mut queue: UnboundedReceiver<Cleanup>) {
+    // Each cleanup shares this lock during its first attempt. A flush waits for all of them, and
+    // shares a new lock with later cleanups, so that it doesn't delay them.
+    let mut running = Arc::new(RwLock::new(()));
     while let Some(cleanup) = queue.recv().await {
+        let earlier = matches!(cleanup, Cleanup::Flush(_)).then(|| std::mem::take(&mut running));
+        let first_attempt = running.clone().read_owned().await;
         let dispatcher = dispatcher.clone();
-        tokio::spawn(async move { clean_up(&dispatcher, cleanup).await });
+        tokio::spawn(async move {
+            if let Some(earlier) = earlier {
+                drop(earlier.write().await);
+            }
+            clean_up(&dispatcher, cleanup, Some(first_attempt)).await;
+        });
     }
 }
 
-async fn clean_up(dispatcher: &Arc<Dispatcher>, cleanup: Cleanup) {
+async fn clean_up(dispatcher: &Arc<Dispatcher>, cleanup: Cleanup, mut first_attempt: Option<OwnedRwLockReadGuard<()>>) {
     match cleanup {
+        Cleanup::Flush(done) => drop(done),
         Cleanup::Close { session, ttl } => {
             let request = v1::SessionCloseRequest { session_id: session };
             let done = dispatcher.call(plan("close session", ttl.min(CLEANUP_TIME_MAX)), |_| request).await;
@@ -94,11 +110,13 @@ async fn clean_up(dispatcher: &Arc<Dispatcher>, cleanup: Cleanup) {
             for pause in [Duration::ZERO].into_iter().chain(RELEASE_AGAIN_AFTER) {
                 sleep(pause).await;
                 log(dispatcher.call(plan("close session", CLEANUP_TIME_MAX), |_| request).await.err());
+                first_attempt.take();
             }
         }
         Cleanup::Release { name, session, token } => release(dispatcher, name, session, token, Bytes::new()).await,
         Cleanup::Withdraw { name, session, suffix } => {
             release(dispatcher, name.clone(), session, 0, suffix.clone()).await;
+            drop(first_attempt);
             for pause in RELEASE_AGAIN_AFTER {
                 sleep(pause).await;
                 release(dispatcher, name.clone(), session, 0, suffix.clone()).await;

@@ -221,6 +221,15 @@ impl Client {
         Err(Error::Refused { reason: "LEVEL_TOO_LOW".to_owned(), message, metadata })
     }
 
+    /// Waits until the client has told the cluster of the sessions, locks and waits that were
+    /// dropped so far. Call it before the program exits, so that they don't stay for their TTL.
+    /// In an outage it takes up to a minute. Cancel safe.
+    pub async fn flush(&self) {
+        let (done, mut flushed) = mpsc::unbounded_channel();
+        drop(self.clean_up_later(Cleanup::Flush(done)));
+        flushed.recv().await;
+    }
+
     /// Does this in the background when the guard is dropped.
     pub(crate) fn clean_up_later(&self, cleanup: Cleanup) -> CleanupGuard {
         CleanupGuard::new(self.shared.cleanups.clone(), cleanup)
