@@ -152,7 +152,7 @@ Examples:
     Can(access::CanArgs),
     /// Write a backup of the whole state into a file, or look into one.
     Backup(backup::BackupArgs),
-    /// Move in from another system while it runs: etcd.
+    /// Move in from another system while it runs: etcd or ZooKeeper.
     #[command(subcommand)]
     Import(import::ImportCommand),
     /// Put clients to work on a cluster, and say how many operations it does and how long they take.

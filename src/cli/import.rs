@@ -1,9 +1,12 @@
 //! Moving in from another system while it runs.
 //!
-//! The import speaks etcd's API to both sides (`server`), so that leases keep their ids and the holders of locks their places. It first advances the
-//! cluster's `revisions` above those of etcd. Then it compares all keys (`compare`), writes what differs (`writer`), and copies each change
-//! (`follow`), while it keeps the copies of etcd's leases alive (`leases`). After a failure it begins again with the comparison. A `mark` in the
-//! cluster says whose its keys are until the import ends, and lets one import take over from another.
+//! `zookeeper` imports an ensemble's nodes. The rest of this file imports etcd.
+//!
+//! That import speaks etcd's API to both sides (`server`), so that leases keep their ids and the
+//! holders of locks their places. It first advances the cluster's `revisions` above those of etcd.
+//! Then it compares all keys (`compare`), writes the differences (`writer`) and copies each change
+//! (`follow`), while it renews the copied `leases`. After a failure it compares again. A `mark`
+//! reserves the cluster's keys until the import ends, and lets one import take over from another.
 
 mod access;
 mod compare;
@@ -15,6 +18,7 @@ mod revisions;
 mod server;
 mod trouble;
 mod writer;
+mod zookeeper;
 
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
@@ -50,36 +54,67 @@ const SWITCHES_MAX: usize = 5;
 
 /// Runs one of the commands.
 pub async fn run(context: &Context, command: ImportCommand) -> Done {
-    let ImportCommand::Etcd(args) = command;
+    match command {
+        ImportCommand::Etcd(args) => run_etcd(context, args).await,
+        ImportCommand::Zookeeper(args) => zookeeper::run(context, args).await,
+    }
+}
+
+async fn run_etcd(context: &Context, args: EtcdArgs) -> Done {
     let (etcd, cluster) = (etcd(&args)?, cluster(context)?);
     let scope = Scope::of(args.prefix.as_bytes());
-    let import =
-        Import { etcd, cluster, client: context.client.clone(), scope, report: Report::new(context.output), args };
-    let (mut mark, mut tries, mut told) = (None, 0, String::new());
-    loop {
-        tries += 1;
-        match import.go_on(&mut mark).await {
-            Ok(()) => {
-                let words =
-                    "all is here, and nothing changes in etcd any more: start the writers with the new endpoints";
-                import.report.ends("switched", words)?;
-                return Ok(exit::DONE);
+    let import = Import {
+        etcd,
+        cluster,
+        client: context.client.clone(),
+        scope,
+        report: Report::new(context.output, "keys"),
+        args,
+    };
+    let (mut mark, mut retries) = (None, Retries::new(import.args.switch));
+    while let Err(trouble) = import.go_on(&mut mark).await {
+        if !retries.again(trouble, mark.is_some(), &import.report).await? {
+            return Ok(exit::DONE);
+        }
+    }
+    let words = "all is here, and nothing changes in etcd any more: start the writers with the new endpoints";
+    import.report.ends("switched", words)?;
+    Ok(exit::DONE)
+}
+
+/// Decides whether an import tries again after a failure.
+struct Retries {
+    is_switch: bool,
+    failures: usize,
+    /// The cause that was reported last.
+    reported: String,
+}
+
+impl Retries {
+    fn new(is_switch: bool) -> Self {
+        Self { is_switch, failures: 0, reported: String::new() }
+    }
+
+    /// Pauses before the next attempt. Returns false if another import has taken over.
+    async fn again(&mut self, trouble: Trouble, has_begun: bool, report: &Report) -> Result<bool, Failure> {
+        self.failures += 1;
+        match trouble {
+            Trouble::Replaced => {
+                report.ends("replaced", "another `ringfence import` has taken over, or ended the import")?;
+                Ok(false)
             }
-            Err(Trouble::Replaced) => {
-                import.report.ends("replaced", "another `ringfence import` has taken over, or ended the import")?;
-                return Ok(exit::DONE);
+            Trouble::Final(failure) => Err(failure),
+            Trouble::Passing(why) if !has_begun || self.is_switch && self.failures == SWITCHES_MAX => {
+                let step = "fix the cause and run the command again: it continues where this one stopped";
+                Err(Failure::new(exit::UNAVAILABLE, "UNAVAILABLE", why).next(step))
             }
-            Err(Trouble::Final(failure)) => return Err(failure),
-            Err(Trouble::Passing(why)) if mark.is_none() || import.args.switch && tries == SWITCHES_MAX => {
-                let step = "mend what the message names, and run the command again: it goes on where this one was";
-                return Err(Failure::new(exit::UNAVAILABLE, "UNAVAILABLE", why).next(step));
-            }
-            Err(Trouble::Passing(why)) => {
-                if why != told {
-                    import.report.begins_again(&why)?;
-                    told = why;
+            Trouble::Passing(why) => {
+                if why != self.reported {
+                    report.begins_again(&why)?;
+                    self.reported = why;
                 }
                 sleep(PAUSE).await;
+                Ok(true)
             }
         }
     }

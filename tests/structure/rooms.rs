@@ -99,7 +99,10 @@ const ROOMS: &[Room] = &[
     room("src/patterns", &["client", "client-fake", "input", "probes"]),
     room("src/gateway", &["client", "input", "jwt", "patterns", "tls"]),
     room("src/bench", &[]),
-    room("src/cli", &["bench", "client", "etcd-proto", "gateway", "input", "patterns", "tls", "version"]),
+    room(
+        "src/cli",
+        &["bench", "client", "etcd-proto", "gateway", "input", "patterns", "tls", "version", "zookeeper-wire"],
+    ),
     room("cluster", &["client", "input", "proto", "server", "tls"]),
     room(
         "simulation",

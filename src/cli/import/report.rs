@@ -20,6 +20,8 @@ const SHOWN_MAX: usize = 200;
 
 pub struct Report {
     output: Output,
+    /// "keys" or "nodes".
+    items: &'static str,
     state: RefCell<State>,
 }
 
@@ -35,11 +37,12 @@ struct State {
 }
 
 impl Report {
-    pub fn new(output: Output) -> Self {
+    pub fn new(output: Output, items: &'static str) -> Self {
         let now = Instant::now();
         let (refused, left_out) = (BTreeMap::new(), BTreeSet::new());
         Self {
             output,
+            items,
             state: RefCell::new(State { shown: now, said: now, changes: 0, refusals: 0, refused, left_out }),
         }
     }
@@ -53,7 +56,7 @@ impl Report {
         self.output.either(object, || format!("copying from {endpoint} (etcd {})", escape(version.as_bytes())))
     }
 
-    /// Something of etcd that isn't copied at all. Told once.
+    /// Something that isn't copied at all. Told once.
     pub fn left_out(&self, what: &str) -> Result<(), Failure> {
         if !self.state.borrow_mut().left_out.insert(what.to_owned()) {
             return Ok(());
@@ -76,13 +79,17 @@ impl Report {
         let mut state = self.state.borrow_mut();
         if state.shown.elapsed() >= PROGRESS_PERIOD {
             state.shown = Instant::now();
-            self.output.progress_line(&format!("{keys} of {of} keys"));
+            self.output.progress_line(&format!("{keys} of {of} {}", self.items));
         }
+    }
+
+    pub fn clear_progress(&self) {
+        self.output.progress_line("");
     }
 
     /// All keys are here as they were at this revision.
     pub fn copied(&self, compared: &Compared, leases: usize) -> Result<(), Failure> {
-        self.output.progress_line("");
+        self.clear_progress();
         let Compared { revision, keys, written, deleted, refused } = *compared;
         let object = || {
             let object = Object::new().field("event", "copied").field("revision", revision).field("keys", keys);
@@ -132,6 +139,7 @@ impl Report {
         if refused.len() < REFUSED_MAX {
             refused.insert(key.to_owned(), why.to_owned());
         }
+        self.clear_progress();
         let object = || Object::new().field("event", "refused").bytes("key", key).field("reason", why);
         let begins = || match key.get(..SHOWN_MAX) {
             Some(begins) => escape(begins) + "…",
@@ -142,13 +150,13 @@ impl Report {
     }
 
     pub fn begins_again(&self, why: &str) -> Result<(), Failure> {
-        self.output.progress_line("");
+        self.clear_progress();
         let object = || Object::new().field("event", "again").field("reason", why);
-        self.output.either(object, || format!("{}; comparing all keys again", escape(why.as_bytes())))
+        self.output.either(object, || format!("{}; comparing all {} again", escape(why.as_bytes()), self.items))
     }
 
     pub fn ends(&self, event: &str, words: &str) -> Result<(), Failure> {
-        self.output.progress_line("");
+        self.clear_progress();
         self.output.either(|| Object::new().field("event", event), || words.to_owned())
     }
 }

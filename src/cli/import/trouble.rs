@@ -24,6 +24,18 @@ impl From<Failure> for Trouble {
     }
 }
 
+impl From<ringfence_client::Error> for Trouble {
+    fn from(error: ringfence_client::Error) -> Self {
+        use ringfence_client::Error::{AnswerLost, SessionLost, Timeout, Unavailable, Unknown};
+        match error {
+            Unavailable { .. } | Unknown { .. } | Timeout { .. } | SessionLost { .. } | AnswerLost { .. } => {
+                Self::Passing(error.to_string())
+            }
+            error => Self::Final(error.into()),
+        }
+    }
+}
+
 impl Trouble {
     /// The obstacle behind a refusal or a failure of one side.
     pub fn of(side: &str, status: &Status) -> Self {

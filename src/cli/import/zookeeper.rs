@@ -1,0 +1,208 @@
+//! Moves in from a running ZooKeeper ensemble.
+//!
+//! An attempt connects to the `source`, writes the `mark` that reserves the cluster's nodes for it,
+//! and advances the cluster's revision. Then `copy` walks the tree and writes the differences.
+//! A recursive watch names the nodes that change later. The walk is repeated from time to time,
+//! since ACLs change without an event and old servers lack such watches. After a failure on either
+//! side, the next attempt starts with a new walk.
+
+mod connection;
+mod copy;
+mod mark;
+mod nodes;
+mod source;
+
+use std::time::{Duration, Instant};
+
+use ringfence_client::{Client, Error, SessionOptions};
+use tokio::time::{sleep, timeout};
+
+use self::connection::Dialer;
+use self::copy::{Copier, Counts};
+use self::mark::Stake;
+use self::source::Source;
+use super::report::Report;
+use super::trouble::Trouble;
+use super::{CONNECT_TIMEOUT, Retries, connector};
+use crate::access::read_password;
+use crate::args::access::PasswordArgs;
+use crate::args::import::ZookeeperArgs;
+use crate::context::{Context, Done};
+use crate::exit;
+use crate::failure::Failure;
+use crate::output::{Object, Output};
+use crate::owner::owner;
+
+/// Changes are gathered for this long, so that a busy node is read only once.
+const ROUND: Duration = Duration::from_secs(1);
+/// The shortest pause between two walks, with a watch and without one.
+const WALK_PAUSE_WATCHED: Duration = Duration::from_secs(30);
+const WALK_PAUSE_UNWATCHED: Duration = Duration::from_secs(2);
+/// A pause also lasts this many times as long as the last walk, to spare the source.
+const WALK_PAUSE_FACTOR: u32 = 9;
+/// A switch needs the nodes unchanged for this long, and gives up after the second time.
+const QUIET: Duration = Duration::from_secs(2);
+const UNREST_MAX: Duration = Duration::from_secs(10);
+/// The cluster's lead over the source's zxid, whose upper 32 bits count elections.
+const AHEAD: u64 = 1024 << 32;
+
+pub async fn run(context: &Context, args: ZookeeperArgs) -> Done {
+    let (output, client) = (context.output, &context.client);
+    let import = Import { dialer: dialer(&args)?, client, output, report: Report::new(output, "nodes"), args };
+    let (mut importer, mut retries) = (None, Retries::new(import.args.switch));
+    while let Err(trouble) = import.attempt(&mut importer).await {
+        if !retries.again(trouble, importer.is_some(), &import.report).await? {
+            return Ok(exit::DONE);
+        }
+    }
+    let words = "the import is complete, and ZooKeeper's nodes no longer change: start the clients with the new hosts";
+    import.report.ends("switched", words)?;
+    Ok(exit::DONE)
+}
+
+fn dialer(args: &ZookeeperArgs) -> Result<Dialer, Failure> {
+    let tls = connector(args.from_cacert.as_ref(), args.from_cert.as_ref().zip(args.from_cert_key.as_ref()))?;
+    if !args.from_password_file.is_empty() && args.from_password_file.len() != args.from_user.len() {
+        return Err(Failure::usage("give one --from-password-file for each --from-user, in the same order"));
+    }
+    let mut logins = Vec::new();
+    for (index, user) in args.from_user.iter().enumerate() {
+        if user.contains(':') {
+            return Err(Failure::usage("--from-user takes only the name; put the password into --from-password-file"));
+        }
+        let file = PasswordArgs { password_file: args.from_password_file.get(index).cloned() };
+        logins.push(format!("{user}:{}", read_password(&file, user, false)?));
+    }
+    Ok(Dialer { hosts: args.from.hosts.clone(), tls, logins })
+}
+
+struct Import<'a> {
+    dialer: Dialer,
+    client: &'a Client,
+    output: Output,
+    report: Report,
+    args: ZookeeperArgs,
+}
+
+impl Import<'_> {
+    /// Returns `Ok` only after a switch. `importer` identifies this process once it has the mark.
+    async fn attempt(&self, importer: &mut Option<u64>) -> Result<(), Trouble> {
+        let session = self.client.open_session(SessionOptions::new().owner(owner("import zookeeper"))).await?;
+        let ZookeeperArgs { from, rate, switch, replace, .. } = &self.args;
+        let done = async {
+            // Before the source is asked, so that the source can't be older than the mark.
+            let stake = Stake::check(&session, from, *importer, *replace).await?;
+            let mut source = Source::open(&self.dialer, &from.path, !switch, *rate).await?;
+            let done = self.copy(&mut source, stake, importer).await;
+            let _ = timeout(CONNECT_TIMEOUT, source.connection.close()).await;
+            done
+        };
+        let done = done.await;
+        let _ = timeout(CONNECT_TIMEOUT, session.close()).await;
+        done
+    }
+
+    async fn copy(&self, source: &mut Source, stake: Stake, importer: &mut Option<u64>) -> Result<(), Trouble> {
+        self.refuse_same_cluster(source).await?;
+        let zxid = source.sync().await?;
+        let mark = stake.take(zxid).await?;
+        if importer.replace(mark.importer()).is_none() {
+            self.report_start(source)?;
+        }
+        if mark.revision() < zxid.unsigned_abs().saturating_add(AHEAD / 2) {
+            self.client.kv().advance(zxid.unsigned_abs().saturating_add(AHEAD)).await?;
+        }
+        let began = Instant::now();
+        let mut copier = Copier::new(source, mark, &self.args.from.path, &self.report).await?;
+        let counts = copier.walk().await?;
+        self.report_copy(&counts)?;
+        match self.args.switch {
+            true => self.switch(copier, counts).await,
+            false => self.follow(copier, counts.zxid, began.elapsed()).await,
+        }
+    }
+
+    async fn refuse_same_cluster(&self, source: &Source) -> Result<(), Trouble> {
+        let Ok(session @ 1..) = u64::try_from(source.connection.session) else { return Ok(()) };
+        match self.client.sessions().describe(session).await {
+            Ok(_) => Err(Failure::usage("--from and --endpoints name the same cluster").into()),
+            Err(Error::SessionLost { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Copies changes until something fails.
+    async fn follow(&self, mut copier: Copier<'_>, mut walked_zxid: i64, took: Duration) -> Result<(), Trouble> {
+        let pause_min = if copier.source.is_watched { WALK_PAUSE_WATCHED } else { WALK_PAUSE_UNWATCHED };
+        let after = |took: Duration| Instant::now() + pause_min.max(took * WALK_PAUSE_FACTOR);
+        let mut walk_at = after(took);
+        loop {
+            sleep(ROUND).await;
+            copier.mark.check().await?;
+            let (zxid, changed) = copier.source.changes().await?;
+            let began = Instant::now();
+            let counts = match changed {
+                Some(paths) if zxid == walked_zxid || began < walk_at => copier.update(paths).await?,
+                _ => {
+                    let counts = copier.walk().await?;
+                    (walked_zxid, walk_at) = (counts.zxid, after(began.elapsed()));
+                    counts
+                }
+            };
+            let copied_zxid = if copier.source.is_watched { zxid } else { walked_zxid };
+            self.report.followed(copied_zxid, copier.source.connection.zxid, counts.changes())?;
+        }
+    }
+
+    /// Ends the import once two walks agree, or the source has had no write since one began.
+    async fn switch(&self, mut copier: Copier<'_>, mut counts: Counts) -> Result<(), Trouble> {
+        let began = Instant::now();
+        for walk in 0.. {
+            sleep(QUIET).await;
+            if copier.source.sync().await? == counts.zxid {
+                break;
+            }
+            counts = copier.walk().await?;
+            if counts.changes() == 0 {
+                break;
+            }
+            self.report_copy(&counts)?;
+            if walk > 0 && began.elapsed() >= UNREST_MAX {
+                let failure = Failure::new(exit::REFUSED, "STILL_WRITTEN", "ZooKeeper's nodes still change");
+                return Err(failure.next("stop the programs that write to it, and run the command again").into());
+            }
+        }
+        if counts.refused > 0 && !self.args.allow_incomplete {
+            let why = format!("{} of the nodes couldn't be copied as they are", counts.refused);
+            let step = "fix the causes listed above and run the command again, or accept them with --allow-incomplete";
+            return Err(Failure::new(exit::REFUSED, "INCOMPLETE", why).next(step).into());
+        }
+        copier.mark.remove().await
+    }
+
+    fn report_start(&self, source: &Source) -> Result<(), Failure> {
+        let (host, is_polled) = (source.connection.host.as_str(), !source.is_watched && !self.args.switch);
+        let object = || Object::new().field("event", "connected").field("from", host).field("polling", is_polled);
+        let how = if is_polled { ", which has no recursive watches: changes arrive with each comparison" } else { "" };
+        self.output.either(object, || format!("copying from {host}{how}"))?;
+        self.report.left_out("the expiry of containers and TTL nodes, which ZooKeeper hides: they become persistent")
+    }
+
+    fn report_copy(&self, counts: &Counts) -> Result<(), Failure> {
+        let Counts { zxid, nodes, written, deleted, ephemeral, refused } = *counts;
+        if ephemeral > 0 {
+            self.report.left_out("ephemeral nodes: their clients create them again with a new session")?;
+        }
+        let object = || {
+            let object = Object::new().field("event", "copied").field("revision", zxid).field("nodes", nodes);
+            let object = object.field("written", written).field("deleted", deleted);
+            object.field("ephemeral", ephemeral).field("refused", refused)
+        };
+        self.output.either(object, || {
+            format!(
+                "{nodes} nodes are here, as of zxid {zxid:#x} ({written} written, {deleted} deleted; \
+                 {ephemeral} ephemeral, {refused} refused)"
+            )
+        })
+    }
+}
