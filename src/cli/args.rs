@@ -148,7 +148,7 @@ Examples:
 Examples:
   ringfence can alice write app/config
   ringfence can alice read 'app/*'
-  ringfence can \"\" lock jobs/nightly                whoever says no name")]
+  ringfence can \"\" lock jobs/nightly                anonymous clients")]
     Can(access::CanArgs),
     /// Write a backup of the whole state into a file, or look into one.
     Backup(backup::BackupArgs),

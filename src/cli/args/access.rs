@@ -45,7 +45,7 @@ pub struct LoginArgs {
 /// What is asked about somebody.
 #[derive(Debug, Clone, Args)]
 pub struct CanArgs {
-    /// A user, a certificate's name or a token's subject; "" for whoever says no name.
+    /// A user, a certificate's name or a token's subject; "" for anonymous clients.
     pub who: String,
     /// What to do.
     pub verb: Verb,
@@ -110,7 +110,7 @@ Examples:
 Examples:
   ringfence user add alice --role app                asks for a password
   ringfence user add web-1 --role app --no-password  a certificate's name, or a token's subject
-  ringfence user add \"\" --role reader --no-password whoever says no name")]
+  ringfence user add \"\" --role reader --no-password anonymous clients")]
     Add {
         /// Its name.
         name: String,

@@ -68,7 +68,7 @@ pub struct Role {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct User {
-    /// A user's name, a certificate's, or a token's subject. Empty: whoever says no name.
+    /// A user's name, a certificate's, or a token's subject. Empty: anonymous clients.
     pub name: String,
     /// Names of its roles.
     pub roles: Vec<String>,

@@ -330,14 +330,19 @@ impl Drop for Inner {
     }
 }
 
-/// This program and its process.
+/// This program, its process and, on Linux, its host.
 #[cfg(not(madsim))]
 fn default_owner() -> String {
     let program = std::env::args_os().next().unwrap_or_default();
     let program = std::path::Path::new(&program);
     let name = program.file_name().unwrap_or_default().to_string_lossy();
     let name: String = name.chars().take(40).collect();
-    format!("{name} (process {})", std::process::id())
+    static HOST: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
+        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let host: String = host.chars().filter(char::is_ascii_graphic).take(64).collect();
+        if host.is_empty() { host } else { format!(" on {host}") }
+    });
+    format!("{name} (process {}){}", std::process::id(), *HOST)
 }
 
 /// In simulation nothing may depend on the process.
