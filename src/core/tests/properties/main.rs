@@ -7,6 +7,7 @@ mod model;
 mod order;
 mod released;
 mod transactions;
+mod tree;
 
 use std::sync::Arc;
 

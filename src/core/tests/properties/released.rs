@@ -1,7 +1,7 @@
-//! A log from before feature level 2 gives what it gave when it was written, down to each refusal:
-//! members replay such logs, and apply them beside members that know nothing newer.
-//! `released.hashes` has what the first release made of these logs. It never changes, and neither
-//! do the strategies that make them.
+//! A log of a closed feature level gives the same results as in its release, down to each refusal:
+//! members replay such logs, and apply them beside older members. `released.hashes` has the results
+//! of 628441e, and `released-2.hashes` those of 72fe5b4. They never change, and neither do the
+//! strategies that make the logs.
 
 use std::fmt::Write as _;
 
@@ -17,7 +17,7 @@ use ringfence_core::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::generate;
+use crate::{doors, generate};
 
 /// Logs of each kind.
 const LOGS: usize = 192;
@@ -121,10 +121,19 @@ fn logs() -> Vec<Vec<Entry>> {
         log.extend(refused.new_tree(&mut runner).unwrap().current());
         logs.push(log);
     }
+    up_to_level(1, logs)
+}
+
+fn logs_of_level_2() -> Vec<Vec<Entry>> {
+    let (mut runner, any) = (TestRunner::deterministic(), doors::entries(1..60));
+    up_to_level(2, (0..LOGS).map(|_| any.new_tree(&mut runner).unwrap().current()).collect())
+}
+
+fn up_to_level(highest: u32, mut logs: Vec<Vec<Entry>>) -> Vec<Vec<Entry>> {
     let requests = logs.iter_mut().flatten().flat_map(|entry| &mut entry.requests);
     for request in requests {
         if let Command::RaiseLevel { level } = &mut request.command {
-            *level = (*level).min(1);
+            *level = (*level).min(highest);
         }
     }
     logs
@@ -158,7 +167,7 @@ fn reply(out: &mut String, reply: &Reply) {
                         write!(out, "range {} {}", range.more, range.count).unwrap();
                         range.keys.iter().for_each(|found| key(out, found));
                     }
-                    OpReply::Txn(_) => unreachable!("no log has any from before"),
+                    OpReply::Txn(inner) => self::reply(out, &Reply::Txn(inner.clone())),
                 }
             }
         }
@@ -198,9 +207,9 @@ fn stats(out: &mut String, state: &State) {
 
 /// One line a log: its place, how much of it was refused, and a hash of everything that came of it,
 /// also after a snapshot.
-fn lines() -> String {
+fn lines(logs: &[Vec<Entry>]) -> String {
     let mut lines = String::new();
-    for (at, log) in logs().iter().enumerate() {
+    for (at, log) in logs.iter().enumerate() {
         let (mut state, mut out, mut refused, mut requests) = (State::default(), String::new(), 0, 0);
         for (nth, entry) in log.iter().enumerate() {
             let given = state.apply(entry);
@@ -221,7 +230,15 @@ fn lines() -> String {
 
 #[test]
 fn logs_from_before_level_2_give_what_they_gave() {
-    let (expected, actual) = (include_str!("released.hashes"), lines());
+    assert_same(include_str!("released.hashes"), &lines(&logs()));
+}
+
+#[test]
+fn logs_of_level_2_give_what_they_gave() {
+    assert_same(include_str!("released-2.hashes"), &lines(&logs_of_level_2()));
+}
+
+fn assert_same(expected: &str, actual: &str) {
     for (expected, actual) in expected.lines().zip(actual.lines()) {
         assert_eq!(actual, expected, "a log gives something else than it gave");
     }

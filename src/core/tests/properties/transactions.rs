@@ -44,7 +44,7 @@ fn holds(map: &Map, compare: &Compare) -> bool {
         Target::ModRevision(revision) => relates(compare.relation, version.mod_revision, *revision),
         Target::Version(count) => relates(compare.relation, version.version, *count),
         Target::Session(id) => relates(compare.relation, version.session.map_or(0, |id| id.0), *id),
-        Target::Holds(_) => unreachable!("none is drawn"),
+        Target::Holds(_) | Target::End(_) | Target::Clock(_) => unreachable!("none is drawn"),
     })
 }
 

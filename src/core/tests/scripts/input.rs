@@ -1,21 +1,20 @@
 //! From a script's line to a request or a question.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
 
 use bytes::Bytes;
-use goldenscript::Argument;
 use ringfence_core::access::{Access, AccessChange, Allowed, Rights, Role, Rule, User};
 use ringfence_core::query::{
     Changes, ClaimByKey, Filter, KeyHistory, Owner, Queue, Queues, Range, ReadTxn, Select, Session, Sessions, Sort,
     Stats,
 };
 use ringfence_core::{
-    Caller, Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, Relation, Request, RequestId,
-    SessionId, SessionKind, Span, Target, Txn, Which,
+    Caller, Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, Request,
+    RequestId, SessionId, SessionKind, SetEnd, Target, Txn, Which,
 };
 
-type Parsed<T> = Result<T, Box<dyn Error>>;
+use crate::tree;
+use crate::words::{Parsed, Words, bytes, flags, key_number, number, span, word};
 
 /// What one line asks for.
 pub enum Input {
@@ -44,57 +43,8 @@ pub enum Question {
     Txn(ReadTxn),
     Allowed(Allowed),
     Access(Access),
-}
-
-/// The words after a line's first one.
-#[derive(Default)]
-struct Words<'a> {
-    plain: VecDeque<&'a str>,
-    keyed: BTreeMap<&'a str, &'a str>,
-}
-
-impl<'a> Words<'a> {
-    fn next_pos(&mut self) -> Option<&'a str> {
-        self.plain.pop_front()
-    }
-
-    fn take_key(&mut self, key: &str) -> Option<&'a str> {
-        self.keyed.remove(key)
-    }
-
-    fn reject_rest(&self) -> Parsed<()> {
-        match self.plain.front().or_else(|| self.keyed.keys().next()) {
-            Some(word) => Err(format!("{word} is not understood").into()),
-            None => Ok(()),
-        }
-    }
-}
-
-impl<'a> From<&'a goldenscript::Command> for Words<'a> {
-    fn from(line: &'a goldenscript::Command) -> Self {
-        let mut words = Words::default();
-        for argument in &line.args {
-            match argument {
-                Argument::Positional(word) => words.plain.push_back(word),
-                Argument::KeyValue(key, value) => drop(words.keyed.insert(key, value)),
-                other => unreachable!("{other:?}"),
-            }
-        }
-        words
-    }
-}
-
-impl<'a> From<&'a str> for Words<'a> {
-    fn from(text: &'a str) -> Self {
-        let mut words = Words::default();
-        for word in text.split(' ') {
-            match word.split_once('=').filter(|(key, _)| !key.is_empty()) {
-                Some((key, value)) => drop(words.keyed.insert(key, value)),
-                None => words.plain.push_back(word),
-            }
-        }
-        words
-    }
+    Node(Bytes),
+    End(Bytes),
 }
 
 pub fn parse(line: &goldenscript::Command) -> Parsed<Input> {
@@ -170,56 +120,12 @@ fn request_id(text: &str) -> Parsed<RequestId> {
     Ok(RequestId { session: SessionId(session.parse()?), sequence: sequence.parse()? })
 }
 
-fn word<'a>(args: &mut Words<'a>) -> Parsed<&'a str> {
-    args.next_pos().ok_or_else(|| "an argument is missing".into())
-}
-
-fn number(args: &mut Words<'_>) -> Parsed<u64> {
-    Ok(word(args)?.parse()?)
-}
-
-fn key_number(args: &mut Words<'_>, key: &str) -> Parsed<Option<u64>> {
-    Ok(args.take_key(key).map(str::parse).transpose()?)
-}
-
-/// `<text>`, or `<count>*<character>` for a long one as in `4097*x`.
-fn bytes(text: &str) -> Bytes {
-    if let Some((count, fill)) = text.split_once('*')
-        && let Ok(count) = count.parse()
-    {
-        return fill.repeat(count).into();
-    }
-    Bytes::copy_from_slice(text.as_bytes())
-}
-
-/// `key`, `from..to`, `from..`, `prefix*`.
-fn span(text: &str) -> Span {
-    if let Some((start, end)) = text.split_once("..") {
-        if end.is_empty() {
-            return Span::From(bytes(start));
-        }
-        return Span::Between { start: bytes(start), end: bytes(end) };
-    }
-    match text.strip_suffix('*') {
-        Some(prefix) => Span::Prefix(bytes(prefix)),
-        None => Span::Key(bytes(text)),
-    }
-}
-
-/// Words that may follow in any order.
-fn flags<const N: usize>(args: &mut Words<'_>, names: [&str; N]) -> Parsed<[bool; N]> {
-    let mut found = [false; N];
-    while let Some(word) = args.next_pos() {
-        let at = names.iter().position(|name| *name == word).ok_or_else(|| format!("unknown word {word}"))?;
-        found[at] = true;
-    }
-    Ok(found)
-}
-
 fn command(name: &str, args: &mut Words<'_>) -> Parsed<Command> {
     Ok(match name {
         "put" => alone(Op::Put(put(args)?)),
         "delete" => alone(delete(args)?),
+        "end" => alone(end(args)?),
+        "tree" => Command::Tree(tree::parse(args)?),
         "txn" => Command::Txn(txn(args)?),
         "compact" => Command::Compact { revision: number(args)? },
         "open" => {
@@ -256,9 +162,11 @@ fn command(name: &str, args: &mut Words<'_>) -> Parsed<Command> {
         "claim" => Command::Claim(claim(args, false)?),
         "try" => Command::Claim(claim(args, true)?),
         "release" => release(args)?,
-        "force-release" => {
-            Command::ForceRelease { name: bytes(word(args)?), token: number(args)?, reason: String::new() }
-        }
+        "force-release" => Command::ForceRelease {
+            name: bytes(word(args)?),
+            token: number(args)?,
+            reason: String::from_utf8(bytes(args.next_pos().unwrap_or_default()).into())?,
+        },
         "set-permits" => Command::SetPermits { name: bytes(word(args)?), permits: u32::try_from(number(args)?)? },
         "proclaim" => {
             let session = session(args)?;
@@ -287,7 +195,16 @@ fn put(args: &mut Words<'_>) -> Parsed<Put> {
         (_, true) => PutClaim::Change,
         _ => PutClaim::Refuse,
     };
-    Ok(Put { key, value, session, sequential, prev, keep_value, keep_session, claim, anew })
+    let end = match args.take_key("end") {
+        None => PutEnd::Never,
+        Some("keep") => PutEnd::Keep,
+        Some(ms) => PutEnd::AfterMs(ms.parse()?),
+    };
+    Ok(Put { key, value, session, sequential, prev, keep_value, keep_session, claim, anew, end })
+}
+
+fn end(args: &mut Words<'_>) -> Parsed<Op> {
+    Ok(Op::End(SetEnd { key: bytes(word(args)?), after_ms: args.next_pos().map(str::parse).transpose()? }))
 }
 
 fn delete(args: &mut Words<'_>) -> Parsed<Op> {
@@ -377,6 +294,8 @@ fn compare(text: &str) -> Parsed<Compare> {
         "created" => Target::CreateRevision(operand.parse()?),
         "changed" => Target::ModRevision(operand.parse()?),
         "version" => Target::Version(operand.parse()?),
+        "end" => Target::End(operand.parse()?),
+        "clock" => Target::Clock(operand.parse()?),
         "session" => Target::Session(operand.parse()?),
         other => return Err(format!("unknown target {other}").into()),
     };
@@ -391,6 +310,7 @@ fn op(text: &str) -> Parsed<Op> {
     let mut args = Words::from(rest);
     let op = match name {
         "put" => Op::Put(put(&mut args)?),
+        "end" => end(&mut args)?,
         "delete" => delete(&mut args)?,
         name => match question(name, &mut args)? {
             Some(Question::Range(range)) => Op::Range(range),
@@ -430,6 +350,8 @@ fn question(name: &str, args: &mut Words<'_>) -> Parsed<Option<Question>> {
             Question::Allowed(Allowed { principal, rights, span: span(word(args)?) })
         }
         "access" => Question::Access(Access),
+        "node" => Question::Node(bytes(word(args)?)),
+        "end-of" => Question::End(bytes(word(args)?)),
         "stats" => Question::Stats(Stats),
         _ => return Ok(None),
     }))

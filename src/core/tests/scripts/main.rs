@@ -6,6 +6,8 @@
 mod input;
 mod output;
 mod records;
+mod tree;
+mod words;
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -14,7 +16,7 @@ use std::path::{Path, PathBuf};
 use goldenscript::Context;
 use ringfence_core::access::{Access, Allowed};
 use ringfence_core::query::{
-    Changes, ClaimByKey, KeyHistory, Owner, Queue, Queues, Range, ReadTxn, Session, Sessions, Stats,
+    Changes, ClaimByKey, EndOf, KeyHistory, Owner, Queue, Queues, Range, ReadTxn, Session, Sessions, Stats,
 };
 use ringfence_core::{Entry, Request, State};
 
@@ -66,6 +68,10 @@ impl Runner {
             Question::Txn(query) => state.read::<ReadTxn>(query).map(|reply| output::read_txn(query, &reply)),
             Question::Allowed(query) => state.read::<Allowed>(query).map(output::allowed),
             Question::Access(query) => state.read::<Access>(query).map(|answer| output::access(&answer)),
+            Question::Node(path) => tree::node(state, path),
+            Question::End(key) => state
+                .read(&EndOf(key.clone()))
+                .map(|end_ms| end_ms.map_or("no end".to_owned(), |ms| format!("ends at {ms}"))),
             Question::Stats(query) => state.read::<Stats>(query).map(|answer| output::stats(&answer)),
         };
         answer.unwrap_or_else(|refusal| output::refused(&refusal))

@@ -63,6 +63,7 @@ fn variant(refusal: &Refusal) -> String {
 fn reply_lines(out: &mut String, command: &Command, reply: &Reply) {
     match reply {
         Reply::Txn(reply) => txn_lines(out, command, reply),
+        Reply::Tree(reply) => line(out, &crate::tree::reply(reply)),
         Reply::Compacted => line(out, "compacted"),
         Reply::SessionOpened { id, ttl_ms } => line(out, &format!("session {} is open, TTL {ttl_ms} ms", id.0)),
         Reply::SessionsRenewed(ttls) => {
@@ -115,6 +116,9 @@ pub fn read_txn(ReadTxn(txn): &ReadTxn, reply: &TxnReply) -> String {
 
 fn op_result(op: &Op, result: &OpReply, revision: u64) -> String {
     match result {
+        OpReply::Put { key, .. } if matches!(op, Op::End(_)) => {
+            format!("set the end of {}; the revision is {revision}", text(key))
+        }
         OpReply::Put { key, prev } => {
             let was = prev.as_ref().map_or(String::new(), |prev| format!(", was {}", key_line(prev)));
             format!("put {} in revision {revision}{was}", text(key))

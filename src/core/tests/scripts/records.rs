@@ -66,6 +66,8 @@ fn record_line(record: &Record) -> String {
         ),
         Record::Role(role) => output::role(role),
         Record::User(user) => output::user(user),
+        Record::Node(key, node) => format!("node: {}, {} creates, {:?}", text(key), node.creates, node.lifetime),
+        Record::End(key, end_ms) => format!("end: {} at {end_ms}", text(key)),
         Record::Trailer(trailer) => format!("trailer: after {} records", trailer.records),
     }
 }

@@ -1,12 +1,12 @@
-//! What feature level 2 added to what is stored and sent, as the first version that had it wrote it: see
-//! [`super::golden`].
+//! The additions of each feature level to stored files and peer messages, as the first version with
+//! that level wrote them: see [`super::golden`].
 
 use bytes::Bytes;
 use prost::Message;
 use ringfence_codec::backup::{self, Origin};
 use ringfence_core::{
-    Claim, Command, Entry, Mode, Op, OpenSession, Put, PutClaim, Request, RequestId, SessionId, SessionKind, State,
-    Txn,
+    Claim, Command, Entry, Mode, Op, OpenSession, Put, PutClaim, Refusal, Reply, Request, RequestId, SessionId,
+    SessionKind, State, Txn,
     access::{AccessChange, User},
     query::Stats,
 };
@@ -16,6 +16,7 @@ use ringfence_proto::peer;
 mod samples;
 
 use super::golden::{CLUSTER, goes_through, golden, membership, place};
+use super::level_3_samples;
 use crate::{
     codec,
     log_store::record,
@@ -23,7 +24,7 @@ use crate::{
     types::{LogEntry, Payload, Proposal, SnapshotMeta, StoredMembership},
 };
 
-/// With one of everything that the level brought to a state.
+/// A state with one of everything that level 2 added.
 fn state() -> State {
     let (own, lease, attached) = (SessionId(5), SessionId(6), SessionId(7));
     let open = |id, kind| OpenSession { kind, principal: "alice".to_owned(), ..OpenSession::new(id, 10_000, "app") };
@@ -76,52 +77,73 @@ fn state() -> State {
 }
 
 #[test]
-fn records_of_the_log() {
-    let entry = Entry { clock_ms: 5, wall_ms: 6, requests: samples::requests() };
+fn level_2() {
+    check_log(2, &samples::requests());
+    check_snapshot_and_backup(2, &state());
+    check_peer_messages(2, &samples::requests(), &samples::results());
+}
+
+#[test]
+fn level_3() {
+    let (mut state, requests) = (state(), level_3_samples::requests());
+    assert!(requests[1..].iter().all(|request| request.level() == 3));
+    let results = state.apply(&Entry { clock_ms: 3, wall_ms: 4, requests: requests.clone() }).replies;
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    assert_eq!(state.read(&ringfence_core::tree::NodeCount), Ok(6));
+    check_log(3, &requests);
+    check_snapshot_and_backup(3, &state);
+    check_peer_messages(3, &requests, &results);
+}
+
+fn check_log(level: u32, requests: &[Request]) {
+    let entry = Entry { clock_ms: 5, wall_ms: 6, requests: requests.to_vec() };
     let entry = LogEntry { log_id: place(0), payload: Payload::Normal(Proposal::new(&entry).unwrap()) };
     let now = [record::seal_entry(&entry)];
-    let then = golden("level-2.log", &now);
+    let then = golden(&format!("level-{level}.log"), &now);
     assert_eq!(record::open_entry(0, &then[0]).unwrap(), entry);
     assert_eq!(then, now, "what is written now, an older version must read");
 }
 
-#[test]
-fn snapshots_and_backups() {
+fn check_snapshot_and_backup(level: u32, state: &State) {
     let meta = SnapshotMeta {
         last_log_id: Some(place(9)),
         last_membership: StoredMembership::new(Some(place(8)), membership()),
     };
     let mut snapshot = Vec::new();
-    format::write(&mut snapshot, CLUSTER, &meta, &state()).unwrap();
-    let then = golden("level-2.snapshot", &[snapshot.into()]);
+    format::write(&mut snapshot, CLUSTER, &meta, state).unwrap();
+    let then = golden(&format!("level-{level}.snapshot"), &[snapshot.into()]);
     let (_, read) = format::read(&mut &then[0][..], CLUSTER).unwrap();
     assert_eq!(read.verify_invariants(), Ok(()));
+    assert!(read.records().map(Result::unwrap).eq(state.records().map(Result::unwrap)));
     // The hash says that these requests do what they did then.
-    assert_eq!(read.read(&Stats), state().read(&Stats));
+    assert_eq!(read.read(&Stats), state.read(&Stats));
 
     let origin = Origin { cluster: CLUSTER, cluster_name: "test".to_owned(), node: 3, taken_wall_ms: 99 };
-    let mut frames = backup::begin(origin, &state()).unwrap();
-    for gathered in backup::gathered(&state()).map(Result::unwrap) {
+    let mut frames = backup::begin(origin, state).unwrap();
+    for gathered in backup::gathered(state).map(Result::unwrap) {
         frames.write(&gathered.raw).unwrap();
     }
     frames.end().unwrap();
-    let then = golden("level-2.backup", &[std::mem::take(frames.out()).into()]);
+    assert_eq!(backup::read(&frames.out()[..]).unwrap().0.format, if level < 3 { 1 } else { 2 });
+    let then = golden(&format!("level-{level}.backup"), &[std::mem::take(frames.out()).into()]);
     let (_, read) = backup::read(&then[0][..]).unwrap();
-    assert_eq!(read.read(&Stats), state().read(&Stats));
+    assert_eq!(read.read(&Stats), state.read(&Stats));
 }
 
-#[test]
-fn messages_between_members() {
+fn check_peer_messages(level: u32, requests: &[Request], results: &[Result<Reply, Refusal>]) {
+    for request in requests {
+        assert_eq!(&ringfence_codec::request_from(codec::request_to(request)).unwrap(), request);
+    }
+    for result in results {
+        assert_eq!(&ringfence_codec::result_from(codec::result_to(result)).unwrap(), result);
+    }
     let sender = Some(peer::Sender { cluster: CLUSTER, node: 2, to: 3, readmits: false });
-    let propose = peer::ProposeRequest {
-        sender,
-        requests: samples::requests().iter().map(codec::request_to).collect(),
-        traces: Vec::new(),
-    };
-    let replies = peer::ProposeReplies { results: samples::results().iter().map(codec::result_to).collect() };
+    let propose =
+        peer::ProposeRequest { sender, requests: requests.iter().map(codec::request_to).collect(), traces: Vec::new() };
+    let replies = peer::ProposeReplies { results: results.iter().map(codec::result_to).collect() };
     let proposed = peer::ProposeResponse { result: Some(peer::propose_response::Result::Replies(replies)) };
     let now: [Bytes; 2] = [propose.encode_to_vec().into(), proposed.encode_to_vec().into()];
-    let then = golden("level-2.peer", &now);
+    let then = golden(&format!("level-{level}.peer"), &now);
     assert_eq!(then, now, "what is sent now, an older version must read");
     goes_through::<peer::ProposeRequest>("propose", &then[0]);
     goes_through::<peer::ProposeResponse>("replies", &then[1]);
