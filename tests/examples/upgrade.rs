@@ -1,5 +1,5 @@
-//! Upgrades a cluster of an earlier version member by member while clients work and a leader dies: see
-//! `scripts/upgrade`. Its argument is the earlier server; `RINGFENCED` names this version's.
+//! Upgrades a cluster member by member while clients work, a leader dies and one member goes back:
+//! see `scripts/upgrade`. The argument is the earlier server; `RINGFENCED` names this version's.
 
 use std::{
     collections::BTreeSet,
@@ -17,6 +17,8 @@ use ringfence_tests::{World, binaries, load::Load};
 const CLIENTS: u32 = 4;
 /// Turns that show that the cluster works.
 const TURNS: u64 = 10;
+/// The feature level that added nested transactions.
+const LEVEL_OF_NESTED: u32 = 2;
 /// Longer than anything here takes, so that only a fault could end it.
 const TTL: Duration = Duration::from_secs(600);
 
@@ -76,11 +78,17 @@ async fn main() -> anyhow::Result<()> {
             program.start(&world, leader, &upgraded).await?;
             load.progress(TURNS).await;
             println!("member {leader} led, was killed, and is back as it was");
+            for versions in [&BTreeSet::new(), &upgraded] {
+                world.node(next).stop().await?;
+                program.start(&world, next, versions).await?;
+                load.progress(TURNS).await;
+            }
+            println!("member {next} went back to the earlier version, and was upgraded again");
         }
         if upgraded.len() < world.ids().len() {
-            let (level, newest) = levels(&world).await?;
+            let (level, _) = levels(&world).await?;
             anyhow::ensure!(level == before, "the level is {level} while members of the earlier version are there");
-            if level < newest {
+            if level < LEVEL_OF_NESTED {
                 refused(&client).await?;
             }
         }
@@ -97,10 +105,27 @@ async fn main() -> anyhow::Result<()> {
     session.close().await?;
     load.check(&world).await;
     println!("every acknowledged write is there, the lock was held all the time, and all members have the same state");
+    if level > before {
+        asks_for_newer_version(&world, &program).await?;
+    }
     Ok(())
 }
 
-/// What all members say of the cluster's level, and the least that one of them understands.
+/// Checks that the earlier server refuses data of the new level, and leaves it intact.
+async fn asks_for_newer_version(world: &World, program: &Program) -> anyhow::Result<()> {
+    let node = world.node(1);
+    node.stop().await?;
+    let mut former = std::process::Command::new("timeout");
+    let refused = former.arg("60").arg(&program.former).arg("--config").arg(node.config()).output()?;
+    let said = String::from_utf8_lossy(&refused.stderr);
+    anyhow::ensure!(!refused.status.success() && said.contains("newer version"), "the earlier server said: {said}");
+    world.revive(1).await;
+    world.settle().await;
+    println!("the earlier server refuses the upgraded data: {}", said.trim());
+    Ok(())
+}
+
+/// Returns the cluster's level, and the highest that a member supports.
 async fn levels(world: &World) -> anyhow::Result<(u32, u32)> {
     let mut levels = BTreeSet::new();
     let mut newest = 0;
@@ -113,7 +138,6 @@ async fn levels(world: &World) -> anyhow::Result<(u32, u32)> {
     Ok((levels.into_iter().next().unwrap_or_default(), newest))
 }
 
-/// What only the newest level has.
 fn nested() -> Txn {
     Txn::new().then(Op::txn(Txn::new().then(Op::put("w/nested", "done"))))
 }
