@@ -38,6 +38,7 @@ const TOP_LEVEL: &[&str] = &[
     "deny.toml",
     "docs",
     "proto",
+    "rust-toolchain.toml",
     "rustfmt.toml",
     "scripts",
     "simulation",
