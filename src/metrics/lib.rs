@@ -22,7 +22,7 @@ pub use self::{
     certificates::{CERTIFICATES, Certificate, Certificates, Port},
     histogram::{Bounds, Histogram},
     recent::Recent,
-    requests::{CODES, ETCD, GRPC, HTTP, LINK, Method, Outcome, Requests, writes_failed},
+    requests::{CODES, ETCD, GRPC, HTTP, LINK, Method, Outcome, Requests, ZOOKEEPER, writes_failed},
     table::Table,
     text::Text,
 };
@@ -73,6 +73,10 @@ impl Gauge {
 pub static WATCHES: Gauge = Gauge(AtomicU64::new(0));
 /// Those among them that read history, since they began there or don't keep up.
 pub static WATCHES_BEHIND: Gauge = Gauge(AtomicU64::new(0));
+/// Connected ZooKeeper clients.
+pub static ZOOKEEPER_CONNECTIONS: Gauge = Gauge(AtomicU64::new(0));
+/// Their watches.
+pub static ZOOKEEPER_WATCHES: Gauge = Gauge(AtomicU64::new(0));
 /// How long writes wait in the queue, by purpose.
 pub static WRITE_QUEUE: Table<Histogram> = Table::new();
 /// Requests per entry.
@@ -138,6 +142,8 @@ pub fn write(text: &mut Text) {
     for (name, help, gauge) in [
         ("watches", "Watches that clients have here.", &WATCHES),
         ("watches_behind", "Watches that read history, since they began there or don't keep up.", &WATCHES_BEHIND),
+        ("zookeeper_connections", "Connected ZooKeeper clients.", &ZOOKEEPER_CONNECTIONS),
+        ("zookeeper_watches", "Watches of ZooKeeper clients.", &ZOOKEEPER_WATCHES),
     ] {
         text.family(name, "gauge", help);
         text.sample(name, &[], gauge.get());

@@ -119,9 +119,11 @@ pub static GRPC: Requests = Requests::new("grpc");
 pub static ETCD: Requests = Requests::new("etcd");
 /// The HTTP API and the page.
 pub static HTTP: Requests = Requests::new("http");
+/// ZooKeeper's protocol.
+pub static ZOOKEEPER: Requests = Requests::new("zookeeper");
 
 /// The calls of each door that write keys, or what leases keep alive.
-const WRITES: [(&Requests, &[&str]); 4] = [
+const WRITES: [(&Requests, &[&str]); 5] = [
     (&LINK, &["Kv/Put", "Kv/Delete", "Kv/Txn"]),
     (&GRPC, &["Kv/Put", "Kv/Delete", "Kv/Txn"]),
     (
@@ -138,6 +140,7 @@ const WRITES: [(&Requests, &[&str]); 4] = [
         ],
     ),
     (&HTTP, &["PUT /v1/kv/{key}", "DELETE /v1/kv/{key}", "DELETE /v1/kv/{prefix}/"]),
+    (&ZOOKEEPER, &["create", "delete", "setData", "setACL", "multi"]),
 ];
 
 /// Writes for which this member had no reply, or none before its client went: without a leader or a
@@ -205,7 +208,7 @@ impl Requests {
 }
 
 pub(crate) fn write(text: &mut Text) {
-    let doors = [&LINK, &GRPC, &ETCD, &HTTP];
+    let doors = [&LINK, &GRPC, &ETCD, &HTTP, &ZOOKEEPER];
     let methods = || doors.iter().flat_map(|door| door.methods.rows().map(|(name, method)| (door.door, name, method)));
     text.family("requests_total", "counter", "Requests that have ended, by door, method and outcome.");
     for (door, name, method) in methods() {

@@ -10,7 +10,7 @@ use std::sync::{
     atomic::{AtomicU32, AtomicU64, Ordering},
 };
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use ringfence_core::{
     Entry, Outcome, Refusal, Revision, State,
     access::{InForce, InForceAnswer},
@@ -44,7 +44,7 @@ pub struct Replica {
     /// enforced: each request asks.
     rules: AtomicU64,
     /// Held while an entry is applied, so that observers are called one at a time and in order.
-    observers: Mutex<Vec<Arc<dyn Observer>>>,
+    observers: RwLock<Vec<Arc<dyn Observer>>>,
     indexes: Waits,
     revisions: Waits,
 }
@@ -64,7 +64,7 @@ impl Replica {
             index: AtomicU64::new(0),
             level: AtomicU32::new(0),
             rules: AtomicU64::new(0),
-            observers: Mutex::default(),
+            observers: RwLock::default(),
             indexes: Waits::default(),
             revisions: Waits::default(),
         })
@@ -72,7 +72,7 @@ impl Replica {
 
     /// Adds an observer. It sees what is applied from now on; call it before the node starts.
     pub fn observe(&self, observer: Arc<dyn Observer>) {
-        self.observers.lock().push(observer);
+        self.observers.write().push(observer);
     }
 
     /// Applies the entry at this index of the log; `None` for an entry that holds nothing for the
@@ -83,7 +83,7 @@ impl Replica {
 
     /// As [`Replica::apply`], of an entry that the member with this id put into the log.
     pub fn apply_of(&self, leader: u64, index: u64, entry: Option<&Entry>) -> Outcome {
-        let observers = self.observers.lock();
+        let observers = self.observers.write();
         #[cfg(madsim)]
         let own = entry.map(Self::by_own_clock);
         #[cfg(madsim)]
@@ -116,7 +116,7 @@ impl Replica {
     /// Replaces the whole state. Called by raft alone: at start from the newest snapshot file, and
     /// when the leader sends one.
     pub fn install(&self, index: u64, state: State) {
-        let observers = self.observers.lock();
+        let observers = self.observers.write();
         let StatsAnswer { revision, level, .. } = state.read(&Stats).unwrap_or_default();
         {
             let mut applied = self.applied.write();
@@ -162,7 +162,7 @@ impl Replica {
             let (_, mut state) = self.state();
             let outcome = state.apply(entry);
             // No entry with requests has index 0: so it can be told from one that was committed.
-            for observer in self.observers.lock().iter() {
+            for observer in self.observers.write().iter() {
                 observer.applied(0, &outcome);
             }
         }
@@ -206,6 +206,16 @@ impl Replica {
     pub fn state(&self) -> (u64, State) {
         let applied = self.applied.read();
         (applied.index, applied.state.clone())
+    }
+
+    /// Calls `look` between two entries, with the state and its revision. Observers have seen
+    /// everything in that state, and see nothing more until `look` returns, so it must be quick.
+    pub fn between_entries<T>(&self, look: impl FnOnce(State, Revision) -> T) -> T {
+        let _no_entry_is_applied = self.observers.read();
+        let applied = self.applied.read();
+        let (state, revision) = (applied.state.clone(), applied.revision);
+        drop(applied);
+        look(state, revision)
     }
 
     /// Index of the last entry that was applied; 0 before the first.
