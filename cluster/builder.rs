@@ -18,6 +18,8 @@ use crate::{
 pub const CLIENT_PORT_FIRST: u16 = 7601;
 /// The first peer port of the local cluster.
 pub const PEER_PORT_FIRST: u16 = 7611;
+/// The first ZooKeeper port of the local cluster.
+pub const ZOOKEEPER_PORT_FIRST: u16 = 7621;
 /// The ports above must not run into each other.
 pub const NODES_MAX: usize = 9;
 
@@ -49,6 +51,7 @@ pub struct Builder {
     binary: Option<PathBuf>,
     settings: toml::Table,
     http: bool,
+    zookeeper: bool,
     tls: bool,
     environment: Vec<(String, String)>,
     members: Vec<MemberSettings>,
@@ -65,6 +68,7 @@ impl Default for Builder {
             binary: None,
             settings: toml::Table::new(),
             http: false,
+            zookeeper: false,
             tls: false,
             environment: Vec::new(),
             members: Vec::new(),
@@ -138,7 +142,14 @@ impl Builder {
         self
     }
 
-    /// Both ports of every node have TLS, with certificates in [`Cluster::certs`].
+    /// Each node serves ZooKeeper's clients on a free port: [`Node::zookeeper_address`].
+    #[must_use]
+    pub fn zookeeper(mut self) -> Self {
+        self.zookeeper = true;
+        self
+    }
+
+    /// The ports of every node have TLS, with certificates in [`Cluster::certs`].
     #[must_use]
     pub fn tls(mut self) -> Self {
         self.tls = true;
@@ -183,6 +194,11 @@ impl Builder {
         };
         let mut nodes = Vec::with_capacity(members.len());
         for mut settings in NodeSettings::of_members(&self.name, &members, &directory) {
+            if self.zookeeper {
+                let port = ports::reserve_one()?;
+                settings.serve_zookeeper(port.number());
+                reserved.push(port);
+            }
             if let Some(authority) = &authority {
                 authority.configure(&mut settings);
             }

@@ -18,7 +18,10 @@ use rcgen::{
 use ringfence_client::TlsOptions;
 use time::OffsetDateTime;
 
-use crate::{error::ClusterError, settings::NodeSettings};
+use crate::{
+    error::ClusterError,
+    settings::{NodeSettings, ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN},
+};
 
 /// The names that a node of the local cluster is found under.
 pub const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
@@ -147,6 +150,9 @@ impl Authority {
     /// Has a node use its certificate of this directory on both ports.
     pub fn configure(&self, settings: &mut NodeSettings) {
         let own = self.certificate(&format!("node{}", settings.node_id));
+        if let Some(address) = settings.other.remove(ZOOKEEPER_LISTEN) {
+            settings.other.insert(ZOOKEEPER_TLS_LISTEN.to_owned(), address);
+        }
         for port in ["client", "peer"] {
             for (part, path) in [("cert", &own.cert), ("key", &own.key), ("ca", &self.ca())] {
                 settings.other.insert(format!("{port}_tls_{part}"), path.display().to_string().into());

@@ -12,14 +12,16 @@ use std::{
 
 use crate::{
     binary,
-    builder::{CERTS, CLIENT_PORT_FIRST, NODES_MAX, PEER_PORT_FIRST, Ports},
+    builder::{CERTS, CLIENT_PORT_FIRST, NODES_MAX, PEER_PORT_FIRST, Ports, ZOOKEEPER_PORT_FIRST},
     certs::{Authority, LOCAL_NAMES, Validity},
     cluster::Cluster,
     error::ClusterError,
     node::{Keeping, Node},
     ports,
     process::Condition,
-    settings::{CLIENT_TLS_CERT, HTTP_LISTEN, MemberSettings, NodeSettings, member_on, members_from},
+    settings::{
+        CLIENT_TLS_CERT, MemberSettings, NodeSettings, ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN, member_on, members_from,
+    },
 };
 
 /// Where the files of a new cluster are, unless told otherwise.
@@ -137,7 +139,7 @@ impl Place {
     /// [`ClusterError::PortInUse`].
     pub fn check_ports(cluster: &Cluster) -> Result<(), ClusterError> {
         for node in cluster.nodes().iter().filter(|node| node.condition() == Condition::Gone) {
-            for address in [node.client_address(), node.peer_address()] {
+            for address in [node.client_address(), node.peer_address()].into_iter().chain(node.zookeeper_address()) {
                 let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
                 if port.is_some_and(|port| !ports::is_free(port)) {
                     return Err(ClusterError::PortInUse { id: node.id(), address: address.to_owned() });
@@ -162,6 +164,7 @@ impl Place {
             None
         };
         for mut settings in nodes {
+            fit_to_server(&mut settings);
             if let Some(authority) = &authority {
                 authority.configure(&mut settings);
             }
@@ -205,9 +208,14 @@ impl Place {
         if let Some(like) = written.first() {
             for node in &mut nodes {
                 node.other.clone_from(&like.other);
-                node.other.retain(|key, _| key != HTTP_LISTEN && !key.contains("_tls_"));
+                node.other.retain(|key, _| !key.ends_with("_listen") && !key.contains("_tls_"));
             }
         }
+        let zookeeper = match ports {
+            Some(_) => free_ports_beside(&members)?,
+            None => (ZOOKEEPER_PORT_FIRST..).take(nodes.len()).collect(),
+        };
+        nodes.iter_mut().zip(zookeeper).for_each(|(node, port)| node.serve_zookeeper(port));
         Ok(nodes)
     }
 
@@ -262,12 +270,20 @@ impl Place {
                 let before = NodeSettings::load(&config)?;
                 // Another number of nodes may have been asked for than there are files.
                 now.members = before.members;
+                // `--tls` has moved ZooKeeper's port to TLS.
+                if before.other.contains_key(CLIENT_TLS_CERT)
+                    && !now.other.contains_key(CLIENT_TLS_CERT)
+                    && let Some(address) = now.other.remove(ZOOKEEPER_LISTEN)
+                {
+                    now.other.insert(ZOOKEEPER_TLS_LISTEN.to_owned(), address);
+                }
                 for (key, file) in before.other.into_iter().filter(|(key, _)| key.contains("_tls_")) {
                     now.other.entry(key).or_insert(file);
                 }
             }
             if !in_place || !self.is_usual() {
                 now.data_dir = own.join("data");
+                fit_to_server(&mut now);
                 now.save(&config)?;
             }
             if self.configuration.is_some() && self.has_own_file(id) {
@@ -331,6 +347,22 @@ fn members_on(count: usize, ports: Ports) -> Result<Vec<MemberSettings>, Cluster
             let pairs = client.iter().zip(peer);
             Ok((1..).zip(pairs).map(|(id, (client, peer))| member_on(id, client.number(), peer.number())).collect())
         }
+    }
+}
+
+/// Finds at least one free port for each member. Their own ports are free too, until they start.
+fn free_ports_beside(members: &[MemberSettings]) -> Result<Vec<u16>, ClusterError> {
+    let taken = || members.iter().flat_map(|member| [&member.client_address, &member.peer_address]);
+    let free = ports::reserve(3 * members.len())?.into_iter().map(|port| port.number());
+    Ok(free.filter(|port| !taken().any(|address| address.ends_with(&format!(":{port}")))).collect())
+}
+
+/// Removes ZooKeeper's keys if the server is of an older release, which would refuse them.
+fn fit_to_server(settings: &mut NodeSettings) {
+    let Ok(server) = binary::find("ringfenced", binary::VARIABLE) else { return };
+    let help = std::process::Command::new(server).arg("--help").output();
+    if help.is_ok_and(|help| !String::from_utf8_lossy(&help.stdout).contains("--zookeeper-listen")) {
+        settings.other.retain(|key, _| !key.starts_with("zookeeper_"));
     }
 }
 

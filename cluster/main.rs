@@ -209,6 +209,10 @@ fn tell_environment(cluster: &Cluster) {
     } else if cluster.has_tls() {
         line += " RINGFENCE_CACERT=FILE  # the CA of the certificates that their files name";
     }
+    let zookeeper: Vec<_> = cluster.nodes().iter().filter_map(Node::zookeeper_address).collect();
+    if !zookeeper.is_empty() {
+        println!("For ZooKeeper's clients: {}", zookeeper.join(","));
+    }
     println!("For the command line:\n  {line}");
 }
 
@@ -238,7 +242,7 @@ async fn show(cluster: &Cluster, json: bool) {
             let line = serde_json::json!({
                 "node": node.id(), "condition": condition, "pid": pid, "leader": leader, "term": term,
                 "client_address": node.client_address(), "peer_address": node.peer_address(),
-                "log": node.log(), "data": node.data(),
+                "zookeeper_address": node.zookeeper_address(), "log": node.log(), "data": node.data(),
             });
             println!("{line}");
         } else {

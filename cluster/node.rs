@@ -16,7 +16,7 @@ use rustix::process::Signal;
 use crate::{
     error::ClusterError,
     process::{Condition, Process},
-    settings::{CLIENT_TLS_CERT, HTTP_LISTEN, MemberSettings, NodeSettings},
+    settings::{CLIENT_TLS_CERT, HTTP_LISTEN, MemberSettings, NodeSettings, ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN},
 };
 
 /// How long a node that was asked to stop is given before it is killed: the server's own bound is 5 s.
@@ -85,7 +85,7 @@ impl Node {
         let own = directory.join(format!("node{}", member.id));
         let mut other = self.settings.other.clone();
         // A port can't be shared.
-        other.remove(HTTP_LISTEN);
+        other.retain(|key, _| !key.ends_with("_listen"));
         let settings = NodeSettings {
             cluster: self.settings.cluster.clone(),
             node_id: member.id,
@@ -128,6 +128,11 @@ impl Node {
     /// `host:port` of its HTTP side, if it has one.
     pub fn http_address(&self) -> Option<&str> {
         self.settings.other.get(HTTP_LISTEN)?.as_str()
+    }
+
+    /// `host:port` for ZooKeeper's clients, if it serves them. It has TLS if the cluster has.
+    pub fn zookeeper_address(&self) -> Option<&str> {
+        [ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN].iter().find_map(|key| self.settings.other.get(*key)?.as_str())
     }
 
     /// What stands in its configuration.

@@ -16,6 +16,11 @@ use crate::error::ClusterError;
 /// cluster also starts older servers.
 pub const HTTP_LISTEN: &str = "http_listen";
 
+/// The key of the port for ZooKeeper's clients.
+pub const ZOOKEEPER_LISTEN: &str = "zookeeper_listen";
+/// The same with TLS.
+pub const ZOOKEEPER_TLS_LISTEN: &str = "zookeeper_tls_listen";
+
 /// The key of a node's certificate for clients. No TLS for them without it.
 pub const CLIENT_TLS_CERT: &str = "client_tls_cert";
 /// The key of the CAs of clients' certificates. The same CA signed the node's own, in clusters that
@@ -64,6 +69,11 @@ pub struct NodeSettings {
 }
 
 impl NodeSettings {
+    /// Serves ZooKeeper's clients on this port of the loopback address.
+    pub fn serve_zookeeper(&mut self, port: u16) {
+        self.other.insert(ZOOKEEPER_LISTEN.to_owned(), format!("127.0.0.1:{port}").into());
+    }
+
     /// The files' contents for a cluster of these members, all on the loopback address, with data
     /// under `directory`.
     pub fn of_members(cluster: &str, members: &[MemberSettings], directory: &Path) -> Vec<Self> {

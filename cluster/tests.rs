@@ -232,7 +232,9 @@ fn the_files_for_people_are_what_would_be_generated() {
     let written = Path::new(env!("CARGO_MANIFEST_DIR")).join("local");
     let members = members_from(3, crate::builder::CLIENT_PORT_FIRST, crate::builder::PEER_PORT_FIRST);
     let scratch = TempDir::new().unwrap();
-    for settings in NodeSettings::of_members("local", &members, Path::new(".ringfence")) {
+    let nodes = NodeSettings::of_members("local", &members, Path::new(".ringfence"));
+    for (mut settings, port) in nodes.into_iter().zip(crate::builder::ZOOKEEPER_PORT_FIRST..) {
+        settings.serve_zookeeper(port);
         let file = written.join(format!("node{}.toml", settings.node_id));
         assert_eq!(NodeSettings::load(&file).unwrap(), settings);
         let generated = scratch.path().join("generated.toml");

@@ -85,6 +85,11 @@ impl Incoming {
         })
     }
 
+    /// Counts its connections together with another port's, since both use the same open files.
+    pub fn share_limit(&mut self, other: &Self) {
+        self.open = other.open.clone();
+    }
+
     /// Takes connections with TLS alone. Must be called within the runtime.
     #[must_use]
     pub fn with_tls(mut self, acceptor: Acceptor) -> Self {

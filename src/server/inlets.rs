@@ -7,6 +7,7 @@ pub use ringfence_codec::inlets::{backups, log_entries};
 pub use ringfence_grpc::inlets::{client_requests, links};
 pub use ringfence_http::inlets::http_requests;
 pub use ringfence_raft::inlets::{log_records, peer_messages, snapshots};
+pub use ringfence_zookeeper::inlets::zookeeper_requests;
 
 use crate::config::{Settings, Values};
 
@@ -24,6 +25,7 @@ pub const ALL: &[Inlet] = &[
     ("peer_messages", peer_messages),
     ("snapshots", snapshots),
     ("backups", backups),
+    ("zookeeper_requests", zookeeper_requests),
 ];
 
 /// A configuration file.

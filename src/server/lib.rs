@@ -19,5 +19,6 @@ pub mod inlets;
 mod measured;
 pub mod port;
 pub mod server;
+mod zookeeper_port;
 
 pub use server::{Server, StartError};

@@ -36,10 +36,11 @@ const ETCD_STREAMS: [&str; 5] =
 /// The certificates of this server's ports, for the metrics.
 pub fn certificates() -> Vec<Certificate> {
     let port = |served: &Served| if served.among_members { Port::Peer } else { Port::Client };
-    ringfence_tls::served()
-        .iter()
-        .map(|served| Certificate { port: port(served), ends_s: served.ends.as_secs() })
-        .collect()
+    let mut served = ringfence_tls::served();
+    // ZooKeeper's TLS port has the client port's certificate.
+    served.sort_by_key(|served| served.among_members);
+    served.dedup();
+    served.iter().map(|served| Certificate { port: port(served), ends_s: served.ends.as_secs() }).collect()
 }
 
 /// A request that hasn't ended. It ends with this.

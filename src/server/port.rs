@@ -1,6 +1,6 @@
 //! Opens, serves and closes a list of ports. The list itself is in [`crate::server`].
 
-use std::{io, net::SocketAddr, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, join_all};
 use ringfence_listen::Incoming;
@@ -46,6 +46,8 @@ pub struct Backend<'a> {
     pub callers: Callers,
     /// The cluster's members.
     pub members: Members,
+    /// The state that ZooKeeper's ports share.
+    pub zookeeper: Arc<ringfence_zookeeper::Door>,
     /// Whether this member is ready.
     pub readiness: Readiness,
     /// The signal that the server stops.
@@ -73,7 +75,10 @@ impl Ports {
             Serves::Protocol(serve, _) => self.unserved.push((Incoming::bind(address).await?, serve)),
             #[cfg(not(madsim))]
             Serves::Protocol(serve, tls) => {
-                let incoming = Incoming::bind(address).await?;
+                let mut incoming = Incoming::bind(address).await?;
+                if let Some((first, _)) = self.unserved.first() {
+                    incoming.share_limit(first);
+                }
                 let chosen = incoming.address()?;
                 self.unserved.push((if let Some(tls) = tls { incoming.with_tls(tls) } else { incoming }, serve));
                 return Ok(chosen);

@@ -35,6 +35,7 @@ use crate::{
     client_port,
     config::Settings,
     port::{Backend, Monitoring, Port, Ports, Serves, Serving},
+    zookeeper_port,
 };
 
 /// How long calls may take to end after the server was told to stop and its streams were ended.
@@ -109,7 +110,9 @@ fn ports(settings: &Settings) -> Result<Vec<Port>, StartError> {
     #[cfg(not(madsim))]
     let tls = settings.client_tls.as_ref().map(|files| ringfence_tls::Acceptor::new(files.of_client_port()));
     #[cfg(not(madsim))]
-    let tls = tls.transpose()?.map(|tls| tls.also(ringfence_link::PROTOCOL).also(ringfence_tls::HTTP1));
+    let zookeeper_tls = tls.transpose()?;
+    #[cfg(not(madsim))]
+    let tls = zookeeper_tls.clone().map(|tls| tls.also(ringfence_link::PROTOCOL).also(ringfence_tls::HTTP1));
     #[cfg(madsim)]
     let tls = None;
     Ok(vec![
@@ -118,6 +121,20 @@ fn ports(settings: &Settings) -> Result<Vec<Port>, StartError> {
             key: "client_listen",
             address: Some(settings.client_listen),
             serves: Serves::Protocol(client_port::serve, tls),
+        },
+        Port {
+            name: "ZooKeeper",
+            key: "zookeeper_listen",
+            address: settings.zookeeper.listen,
+            serves: Serves::Protocol(zookeeper_port::serve, None),
+        },
+        #[cfg(not(madsim))]
+        Port {
+            name: "ZooKeeper TLS",
+            key: "zookeeper_tls_listen",
+            // Without a certificate the port stays closed, rather than open without TLS.
+            address: settings.zookeeper.tls_listen.filter(|_| zookeeper_tls.is_some()),
+            serves: Serves::Protocol(zookeeper_port::serve, zookeeper_tls),
         },
         #[cfg(not(madsim))]
         Port {
@@ -231,7 +248,9 @@ impl Server {
             #[cfg(not(madsim))]
             ringfence_service::identity::Identities::new(jwt, settings.data_dir()),
         );
-        let backend = Backend { callers, members: Members::new(account), readiness, stopping, settings: &settings };
+        let members = Members::new(account);
+        let zookeeper = ringfence_zookeeper::Door::new(settings.zookeeper.clone(), replica.clone(), members.clone());
+        let backend = Backend { callers, members, zookeeper, readiness, stopping, settings: &settings };
         let (serving, _monitoring) = ports.serve(&backend);
         let (Backend { callers, readiness, stopping, .. }, serving) = (backend, Mutex::new(Some(serving)));
         Ok(Self { node, callers, replica, readiness, proposer, stopping, address, serving, _monitoring })

@@ -9,6 +9,7 @@
 //! | files | job |
 //! |---|---|
 //! | [`streams`], `access`, [`members`] | watches, held locks, users and members, for one caller |
+//! | `attached` | ordered writes and renewals for sessions that belong to a connection |
 //! | [`service`] | the order of one request: count → check → allow → propose → record |
 //! | [`gate`], [`bounds`], [`audit`], `identity`, `waiting` | one step each, for a principal |
 //! | [`member`] | the parts that serve every caller alike |
@@ -30,6 +31,7 @@
 
 mod access;
 pub mod account;
+mod attached;
 pub mod audit;
 pub mod bounds;
 pub mod errors;
@@ -69,6 +71,7 @@ mod withdrawals;
 pub mod writes;
 
 pub use access::Standing;
+pub use attached::InOrder;
 pub use audit::AuditLog;
 pub use errors::ServiceError;
 pub use headers::{Header, Headers};

@@ -9,7 +9,7 @@ use std::{
 
 use futures::{FutureExt as _, future::BoxFuture};
 use ringfence_core::{
-    Claim, ClaimView, Command, KeyVersion, OpenSession, Reply, Request, RequestId, Revision, SessionId, State,
+    Claim, ClaimView, Command, KeyVersion, OpenSession, Refusal, Reply, Request, RequestId, Revision, SessionId, State,
     query::{self, Query, Range, RangeAnswer, Select, SessionView, Stats},
 };
 
@@ -61,7 +61,7 @@ impl Service {
     // The order of one write: count → check → allow → propose → record.
 
     /// Counts a request against the caller's rate, once this member takes part in the cluster.
-    async fn count(&self) -> Result<()> {
+    pub(crate) async fn count(&self) -> Result<()> {
         self.taking_part().await?;
         self.shared.bounds.request(&self.principal)
     }
@@ -133,14 +133,6 @@ impl Service {
         reply.map(|reply| W::reply(reply?).ok_or(ServiceError::UnexpectedReply))
     }
 
-    /// Proposes a write from a connection of an attached session. It is done after its predecessor.
-    ///
-    /// # Errors
-    /// As [`Service::write`].
-    pub fn write_in_order(&self, command: Command, id: RequestId, connection: u64) -> BoxFuture<'_, Result<Reply>> {
-        self.submit(Request { id: Some(id), connection, ..command.into() }, None)
-    }
-
     /// Opens a session under a random id. `underway` is as in [`Service::write_once`].
     ///
     /// # Errors
@@ -154,9 +146,18 @@ impl Service {
     ///
     /// # Errors
     /// As [`Service::write`].
+    /// An attached session is refused: any reader of its id could keep its locks alive otherwise.
     pub fn renew(&self, ids: Vec<SessionId>) -> BoxFuture<'_, Result<Renewed>> {
+        match gate::find_attached(self.member(), &ids) {
+            Some(id) => Box::pin(std::future::ready(Err(Refusal::AttachedElsewhere(id).into()))),
+            None => self.renew_any_kind(ids),
+        }
+    }
+
+    pub(crate) fn renew_any_kind(&self, ids: Vec<SessionId>) -> BoxFuture<'_, Result<Renewed>> {
         let (member, mut attempts) = (self.member(), 0);
         Box::pin(async move {
+            self.taking_part().await?;
             loop {
                 let rules = member.replica.rules();
                 if rules.enforced {
@@ -366,7 +367,7 @@ impl Service {
         self.audited(gate::check(self.member(), &self.principal, asked))
     }
 
-    fn audited<T>(&self, checked: Result<T>) -> Result<T> {
+    pub(crate) fn audited<T>(&self, checked: Result<T>) -> Result<T> {
         checked.inspect_err(|error| self.audit().record_refusal(&self.principal, error))
     }
 
@@ -437,6 +438,10 @@ impl Service {
 
     pub(crate) fn member(&self) -> &Member {
         &self.shared.member
+    }
+
+    pub(crate) fn bounds(&self) -> &Bounds {
+        &self.shared.bounds
     }
 
     pub(crate) fn audit(&self) -> &Audit {

@@ -64,6 +64,7 @@ const ROOMS: &[Room] = &[
     room("src/doors/etcd", &["codec", "consensus", "core", "etcd-proto", "listen", "replica", "service"]),
     room("src/doors/http", &["consensus", "core", "input", "metrics", "proto", "service"]),
     room("src/doors/zookeeper/wire", &[]),
+    room("src/doors/zookeeper", &["core", "probes", "replica", "service", "zookeeper-wire"]),
     room(
         "src/server",
         &[
@@ -82,6 +83,7 @@ const ROOMS: &[Room] = &[
             "replica",
             "service",
             "tls",
+            "zookeeper",
         ],
     ),
     room(

@@ -69,6 +69,15 @@ pub const KEYS: &[Key] = &[
         "ORIGINS",
         "Sites whose pages may use the HTTP API, such as https://ops.example.org, parted by commas",
     ),
+    key("zookeeper_listen", "IP:PORT", "Where to listen for ZooKeeper clients, without TLS; off unless given"),
+    key("zookeeper_tls_listen", "IP:PORT", "The same with TLS, using the client port's certificate and CAs"),
+    key(
+        "zookeeper_reads",
+        "local|linearizable",
+        "Whether ZooKeeper clients may read stale data, as in ZooKeeper, or never",
+    ),
+    key("zookeeper_timeout_ms_min", "MS", "Shortest session timeout that a ZooKeeper client gets"),
+    key("zookeeper_timeout_ms_max", "MS", "Longest session timeout that a ZooKeeper client gets"),
     key("join", "BOOL", "Wait to be added to a running cluster, instead of founding one"),
     key(
         "members",

@@ -20,6 +20,7 @@ mod source;
 mod tests;
 #[cfg(not(madsim))]
 mod tls;
+mod zookeeper;
 
 pub use error::ConfigError;
 pub use settings::{LogFormat, Settings};

@@ -53,6 +53,8 @@ pub struct Settings {
     pub http_names: Vec<String>,
     /// Origins whose pages may use the HTTP API.
     pub http_origins: Vec<String>,
+    /// The ports and options for ZooKeeper's clients.
+    pub zookeeper: ringfence_zookeeper::Settings,
     /// Wait to be added to a cluster that runs.
     pub join: bool,
     /// The founding members. The list is ignored, and may be empty, if `join` is set or the data
@@ -105,6 +107,7 @@ impl Settings {
             metrics_listen: None,
             http_names: Vec::new(),
             http_origins: Vec::new(),
+            zookeeper: ringfence_zookeeper::Settings::default(),
             join: false,
             members: vec![founder],
             history_bytes: HISTORY_BYTES,
@@ -153,6 +156,7 @@ impl Settings {
         let metrics_listen = reader.listen("metrics_listen");
         let http_names = reader.names("http_names");
         let http_origins = reader.origins("http_origins");
+        let zookeeper = super::zookeeper::read(reader);
         let join = reader.flag("join");
         let members = reader.members();
         let found_without = reader.found_without();
@@ -189,6 +193,7 @@ impl Settings {
         settings.metrics_listen = metrics_listen;
         settings.http_names = http_names.unwrap_or_default();
         settings.http_origins = http_origins.unwrap_or_default();
+        settings.zookeeper = zookeeper;
         settings.join = join.unwrap_or(settings.join);
         settings.node.found_without = found_without.unwrap_or_default();
         settings.node.heartbeat_ms = heartbeat_ms.unwrap_or(settings.node.heartbeat_ms);
@@ -239,12 +244,15 @@ impl Settings {
     }
 
     fn check_addresses(&self, reader: &mut Reader<'_>) {
-        for (key, other, same) in [
-            ("peer_listen", "client_listen", self.node.peer_listen == self.client_listen),
-            ("metrics_listen", "client_listen", self.metrics_listen == Some(self.client_listen)),
-            ("metrics_listen", "peer_listen", self.metrics_listen == Some(self.node.peer_listen)),
-        ] {
-            if same {
+        let ports = [
+            ("client_listen", Some(self.client_listen)),
+            ("peer_listen", Some(self.node.peer_listen)),
+            ("metrics_listen", self.metrics_listen),
+            ("zookeeper_listen", self.zookeeper.listen),
+            ("zookeeper_tls_listen", self.zookeeper.tls_listen),
+        ];
+        for (index, (key, address)) in ports.iter().enumerate() {
+            for (other, _) in ports.iter().take(index).filter(|(_, other)| address.is_some() && other == address) {
                 reader.bad(key, format!("is the same as {other}; each needs a port of its own"));
             }
         }

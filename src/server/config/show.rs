@@ -44,6 +44,7 @@ impl Settings {
                 lines.push((key, quoted(&list.join(", "))));
             }
         }
+        lines.extend(super::zookeeper::show(&self.zookeeper));
         let format = match self.log_format {
             LogFormat::Text => "text",
             LogFormat::Json => "json",

@@ -174,6 +174,12 @@ pub(crate) async fn allow_renewal(
     Ok(())
 }
 
+/// Finds a session that only its own connection may renew.
+pub(crate) fn find_attached(member: &Member, ids: &[SessionId]) -> Option<SessionId> {
+    let (_, state) = member.replica.state();
+    ids.iter().copied().find(|id| state.read(&SessionOwner(*id)).is_ok_and(|owner| owner.kind == SessionKind::Attached))
+}
+
 /// `None` if there is no such session.
 fn may_renew_one(
     member: &Member,

@@ -33,7 +33,10 @@ pub use self::{
     needs::{Guarded, Need},
     principal::{Principal, Proof, Recheck, Rejection},
 };
-pub(crate) use self::{leases::allow_renewal, needs::everything};
+pub(crate) use self::{
+    leases::{allow_renewal, find_attached},
+    needs::everything,
+};
 use crate::{errors::ServiceError, headers::Header, member::Member};
 
 /// Checks the caller's permissions against the locally applied state.

@@ -4,13 +4,13 @@ use std::fmt;
 
 use bytes::Bytes;
 use ringfence_core::{
-    Command, Compare, Delete, Op, Put, PutClaim, Span, Target, Txn,
+    Command, Compare, Delete, Op, Put, PutClaim, SessionKind, Span, Target, Txn,
     access::{Access, Grants, Rights},
     query::{
         EndOf, KeyHistory, LargerThan, Owner, Page, Queue, Queues, Range, ReadTxn, Select, Session, Sessions, Stats,
         WholeRange,
     },
-    tree::{Action, ROOT_KEY, TreeOp, key_of},
+    tree::{Action, Children, Node, ROOT_KEY, TreeOp, key_of},
 };
 
 /// A right that is needed.
@@ -104,7 +104,10 @@ impl Guarded for Command {
                 txn_needs(txn, &mut needs);
                 needs
             }
-            Self::Tree(tree) => tree.ops.iter().map(node_need).collect(),
+            // An operation without a path fails in every state.
+            Self::Tree(tree) => tree.ops.iter().filter(|op| !op.path.is_empty()).map(node_need).collect(),
+            // Its client authenticates after it has connected.
+            Self::OpenSession(session) if session.kind == SessionKind::Attached => Vec::new(),
             Self::OpenSession(_) => vec![Need::Role],
             // The state knows whose sessions they are, and by which password they are attached.
             Self::RenewSessions { .. } | Self::CloseSession { .. } | Self::AttachSession { .. } => Vec::new(),
@@ -125,12 +128,21 @@ impl Guarded for Command {
 fn node_need(TreeOp { path, action }: &TreeOp) -> Need {
     match action {
         Action::Found | Action::Import(_) => Need::Admin,
-        Action::Check { .. } => Need::Read(Span::Key(key_of(path))),
+        Action::Check { .. } => Need::Read(node_keys(path)),
         Action::Create { sequential: true, .. } => Need::Write(Span::Prefix([ROOT_KEY, path].concat().into())),
         Action::Create { .. } | Action::Delete { .. } | Action::SetData { .. } | Action::SetAcl { .. } => {
-            Need::Write(Span::Key(key_of(path)))
+            Need::Write(node_keys(path))
         }
     }
+}
+
+/// The root belongs to callers with a right on all nodes, so that a role on `zk/` is enough.
+fn node_keys(path: &[u8]) -> Span {
+    if path == b"/" { keys_below(path) } else { Span::Key(key_of(path)) }
+}
+
+fn keys_below(path: &[u8]) -> Span {
+    selected(&Select::Children(key_of(path)))
 }
 
 fn txn_needs(Txn { compare, then, otherwise }: &Txn, needs: &mut Vec<Need>) {
@@ -199,6 +211,8 @@ questions! {
     Page: page => page.range.needs(),
     LargerThan: larger => vec![Need::Read(selected(&larger.select))],
     KeyHistory: history => vec![Need::Read(Span::Key(history.key.clone()))],
+    Node<'_>: Node(path) => vec![Need::Read(node_keys(path))],
+    Children<'_>: Children(path) => vec![Need::Read(keys_below(path))],
     EndOf: EndOf(key) => vec![Need::Read(Span::Key(key.clone()))],
     ReadTxn: ReadTxn(txn) => {
         let mut needs = Vec::new();

@@ -43,7 +43,7 @@ impl WriteError {
     }
 
     /// The reverse of [`Self::as_refusal`].
-    pub(super) fn of_refusal(refusal: &Refusal) -> Option<Self> {
+    pub(crate) fn of_refusal(refusal: &Refusal) -> Option<Self> {
         match refusal {
             Refusal::LimitExceeded { what, limit, actual } if what == STATE_MEMORY => {
                 Some(Self::StateFull { limit: *limit, actual: *actual })

@@ -139,8 +139,10 @@ impl Group {
             replies.iter().filter_map(|reply| reply.as_ref().err()).find_map(WriteError::of_refusal)
         };
         // A forwarded group may have many clients' requests, so each keeps its own reply.
+        // So do a connection's writes, since those before the refused one are done.
+        let is_ordered = !self.maybe_done && self.requests.first().is_some_and(|request| request.connection != 0);
         let answer = match answer {
-            Ok(replies) if !self.is_forwarded() => full(&replies).map_or(Ok(replies), Err),
+            Ok(replies) if !self.is_forwarded() && !is_ordered => full(&replies).map_or(Ok(replies), Err),
             answer => answer,
         };
         let last_alone = match &answer {

@@ -1,0 +1,282 @@
+//! The task of one connection.
+//!
+//! Each wake-up takes one turn: read requests, renew the session, collect the group of writes,
+//! answer from the head of the queue, start the next group, and send all output in one write.
+
+mod answers;
+mod queue;
+mod watching;
+
+use std::{
+    future::poll_fn,
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering},
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use bytes::Buf as _;
+use futures::{FutureExt as _, future::BoxFuture};
+use ringfence_core::{Command, RequestId, Revision, tree::Identity};
+use ringfence_service::{
+    InOrder, Service, ServiceError,
+    metrics::{Outcome, ZOOKEEPER},
+};
+use ringfence_zookeeper_wire::{FRAME_BYTES_MAX, Malformed, Request, peek_frame};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    time::{Instant, sleep},
+};
+
+use self::{answers::Waited, queue::Queue};
+use crate::{
+    acl,
+    client::{Client, Closed},
+    door::Door,
+    handshake::{self, Admitted},
+    lease::Lease,
+    limits::{BUFFER_BYTES_FREE, BUFFER_BYTES_SHARED, OUTPUT_BYTES_MAX, QUEUE_REQUESTS_MAX},
+    socket::Socket,
+    traffic::{Traffic, method},
+};
+
+/// How often a read-only connection looks for a majority.
+const MAJORITY_CHECK_EVERY: Duration = Duration::from_millis(500);
+
+/// Serves a client at `address` with the permissions of `service`, until either side closes the
+/// connection or the member stops.
+pub fn serve(
+    door: Arc<Door>,
+    service: Service,
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    address: SocketAddr,
+) -> BoxFuture<'static, ()> {
+    let stopping = service.stopping();
+    futures::future::select(stopping, run(door, service, Socket::new(Box::new(stream)), address)).map(drop).boxed()
+}
+
+fn run(door: Arc<Door>, service: Service, mut socket: Socket, address: SocketAddr) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let Some(admitted) = Box::pin(handshake::greet(&door, &service, &mut socket, address)).await else {
+            return socket.finish().await;
+        };
+        let mut connection = Connection::new(&door, &service, &mut socket, admitted);
+        let why = poll_fn(|context| connection.turn(context).err().map_or(Poll::Pending, Poll::Ready)).await;
+        connection.report(why);
+        let keeps_session = !connection.closes_session && !matches!(why, Closed::SessionGone | Closed::Silent);
+        if let Some(renewal) = connection.lease.owed().filter(|_| keeps_session) {
+            tokio::spawn(renewal);
+        }
+        drop(connection);
+        if why == Closed::ByClient {
+            socket.finish().await;
+        }
+    })
+}
+
+struct Connection<'a> {
+    door: &'a Door,
+    service: &'a Service,
+    socket: &'a mut Socket,
+    client: Arc<Client>,
+    ids: Vec<Identity>,
+    lease: Lease,
+    /// Resolves when the member's contact with a majority changes.
+    contact: BoxFuture<'a, Closed>,
+    queue: Queue,
+    /// The xids of unanswered pings, which bypass the queue.
+    pings: Vec<i32>,
+    /// The writes in flight.
+    group: Option<BoxFuture<'a, Result<InOrder, ServiceError>>>,
+    /// The number of the next write.
+    sequence: u64,
+    /// The head of the queue waits for this.
+    wait: Option<BoxFuture<'a, Result<Waited, ServiceError>>>,
+    /// This member has caught up with the cluster since the request with this number arrived.
+    synced: u64,
+    /// The zxid in replies. All events up to it are in the output.
+    seen: Revision,
+    /// No more requests are read. The connection closes once the queue is answered.
+    input_ended: bool,
+    closes_session: bool,
+    /// Its part of `Door::buffered`.
+    buffered: usize,
+    traffic: Traffic,
+}
+
+impl<'a> Connection<'a> {
+    fn new(door: &'a Door, service: &'a Service, socket: &'a mut Socket, admitted: Admitted) -> Self {
+        let Admitted { client, sequence, renewed } = admitted;
+        let contact = match client.read_only {
+            true => majority_returns(service).boxed(),
+            false => service.leaving().map(|_| Closed::Unavailable).boxed(),
+        };
+        Self {
+            door,
+            service,
+            socket,
+            ids: acl::identities(client.address.ip(), service.principal().name()),
+            lease: Lease::new(service.clone(), client.clone(), renewed),
+            client,
+            contact,
+            queue: Queue::default(),
+            pings: Vec::new(),
+            group: None,
+            sequence,
+            wait: None,
+            synced: 0,
+            seen: door.replica.revision(),
+            input_ended: false,
+            closes_session: false,
+            buffered: 0,
+            traffic: Traffic::default(),
+        }
+    }
+
+    fn turn(&mut self, context: &mut Context<'_>) -> Result<(), Closed> {
+        self.client.waker.register(context.waker());
+        if let Poll::Ready(why) = self.contact.poll_unpin(context) {
+            return Err(why);
+        }
+        let now = Instant::now();
+        if let Err(malformed) = self.receive(context, now) {
+            self.door.warn(self.client.address, malformed);
+            self.input_ended = true;
+        }
+        let input_was_full = self.is_input_full();
+        match self.lease.poll(context, now) {
+            // A renewal can lose the race against the client's own close, which needs its reply.
+            Err(Closed::SessionGone) if self.closes_session => context.waker().wake_by_ref(),
+            polled => polled?,
+        }
+        loop {
+            self.collect_group(context)?;
+            self.answer(context)?;
+            if !self.start_group() {
+                break;
+            }
+        }
+        let output_was_full = self.is_output_full();
+        let is_sent = self.socket.poll_send(context)?.is_ready();
+        self.count_buffers()?;
+        if self.input_ended && is_sent && self.queue.slots().is_empty() {
+            return Err(Closed::ByClient);
+        }
+        // More work is possible, but other connections get their turns first.
+        if (input_was_full && !self.is_input_full()) || (output_was_full && !self.is_output_full()) {
+            context.waker().wake_by_ref();
+        }
+        Ok(())
+    }
+
+    fn is_input_full(&self) -> bool {
+        self.queue.is_full() || self.pings.len() >= QUEUE_REQUESTS_MAX
+    }
+
+    fn is_output_full(&self) -> bool {
+        self.socket.output.len() >= OUTPUT_BYTES_MAX
+    }
+
+    /// Reads requests until the socket has no more or the queue is full.
+    fn receive(&mut self, context: &mut Context<'_>, now: Instant) -> Result<(), Malformed> {
+        while !self.input_ended && !self.is_input_full() {
+            let Some(body) = peek_frame(&self.socket.input, FRAME_BYTES_MAX)? else {
+                let Poll::Ready(received) = self.socket.poll_receive(context) else { break };
+                self.input_ended = received.is_err();
+                continue;
+            };
+            let ((xid, request), bytes) = (Request::decode(body)?, body.len());
+            self.socket.input.advance(4 + bytes);
+            self.traffic.received += 1;
+            self.lease.heard = true;
+            if matches!(request, Ok(Request::CloseSession)) {
+                (self.closes_session, self.input_ended) = (true, true);
+            }
+            match request {
+                Ok(Request::Ping) => self.pings.push(xid),
+                request => self.queue.push(xid, request, bytes, now, self.client.read_only),
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the writes that may leave now. Returns whether the queue has changed.
+    fn start_group(&mut self) -> bool {
+        if self.group.is_some() {
+            return false;
+        }
+        let Some(commands) = self.queue.next_group(self.client.session, &self.ids) else { return false };
+        let (service, closes) = (self.service, matches!(commands[..], [Command::CloseSession { .. }]));
+        let first = RequestId { session: self.client.session, sequence: self.sequence };
+        let written = service.write_in_order(commands, first, self.client.connection);
+        self.group = Some(if closes {
+            // The reply has no revision to wait for, and must follow the deletions' events.
+            Box::pin(async move {
+                let done = written.await?;
+                service.catch_up().await.map(|()| done)
+            })
+        } else {
+            written
+        });
+        true
+    }
+
+    fn collect_group(&mut self, context: &mut Context<'_>) -> Result<(), Closed> {
+        let Some(Poll::Ready(done)) = self.group.as_mut().map(|group| group.poll_unpin(context)) else { return Ok(()) };
+        let InOrder { replies, next } = done.map_err(unavailable)?;
+        (self.group, self.sequence) = (None, next);
+        self.queue.finish_group(replies);
+        self.door.quotas.after_write(&self.door.replica, self.service);
+        Ok(())
+    }
+
+    /// Publishes the counters. Fails if the buffers have grown while the member has no room.
+    fn count_buffers(&mut self) -> Result<(), Closed> {
+        self.traffic.queued = self.queue.slots().len();
+        *self.client.traffic.lock() = self.traffic;
+        let bytes = self.socket.input.len() + self.queue.bytes() + self.socket.output.len();
+        let bytes = (bytes + self.client.notice_bytes()?).saturating_sub(BUFFER_BYTES_FREE);
+        let before = std::mem::replace(&mut self.buffered, bytes);
+        if bytes < before {
+            self.door.buffered.fetch_sub(before - bytes, Ordering::Relaxed);
+        } else if bytes > before
+            && self.door.buffered.fetch_add(bytes - before, Ordering::Relaxed) > BUFFER_BYTES_SHARED
+        {
+            return Err(Closed::Overflow);
+        }
+        Ok(())
+    }
+
+    /// Logs the end, and counts the requests that get no answer.
+    fn report(&self, why: Closed) {
+        tracing::debug!(client = %self.client.address, ?why, "a ZooKeeper connection has closed");
+        if why == Closed::Overflow {
+            self.door.warn(self.client.address, "it has too many watches, or unread replies and events");
+        }
+        let outcome = if why == Closed::ByClient { Outcome::Cancelled } else { Outcome::Failed };
+        for slot in self.queue.slots() {
+            ZOOKEEPER.ended(method(slot.op), outcome, slot.came.elapsed());
+        }
+    }
+}
+
+impl Drop for Connection<'_> {
+    fn drop(&mut self) {
+        self.door.buffered.fetch_sub(self.buffered, Ordering::Relaxed);
+        self.door.watches.leave(&self.client);
+    }
+}
+
+async fn majority_returns(service: &Service) -> Closed {
+    loop {
+        sleep(MAJORITY_CHECK_EVERY).await;
+        if service.catch_up().await.is_ok() {
+            return Closed::Writable;
+        }
+    }
+}
+
+fn unavailable(error: ServiceError) -> Closed {
+    tracing::debug!(%error, "a ZooKeeper request gets no answer");
+    Closed::Unavailable
+}

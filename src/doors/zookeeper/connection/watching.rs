@@ -1,0 +1,90 @@
+//! The requests that set, check and remove watches.
+
+use ringfence_core::{Revision, State, limits::PATH_BYTES_MAX, tree::Node};
+use ringfence_zookeeper_wire::{Request, SetWatches, code, event, watch_mode, watch_type};
+
+use super::Connection;
+use crate::{client::Notice, watches::Kind};
+
+impl Connection<'_> {
+    /// Makes a request's changes to watches. No entry may be applied during the call.
+    pub(super) fn change_watches(&self, request: &Request, state: &State, revision: Revision) -> Result<(), i32> {
+        let error = |path: &str| self.view(state).readable(path).err();
+        match request {
+            Request::Exists { path, watch: true } if matches!(error(path), None | Some(code::NO_NODE)) => {
+                self.watch(Kind::Data, path)
+            }
+            Request::GetData { path, watch: true } if error(path).is_none() => self.watch(Kind::Data, path),
+            Request::GetChildren { path, watch: true } | Request::GetChildren2 { path, watch: true }
+                if error(path).is_none() =>
+            {
+                self.watch(Kind::Children, path)
+            }
+            Request::MultiRead(parts) => parts.iter().try_for_each(|part| self.change_watches(part, state, revision)),
+            Request::AddWatch { path, mode: watch_mode::PERSISTENT } => self.watch(Kind::Persistent, path),
+            Request::AddWatch { path, mode: watch_mode::RECURSIVE } => self.watch(Kind::Recursive, path),
+            Request::AddWatch { .. } => Err(code::BAD_ARGUMENTS),
+            Request::SetWatches(watches) => self.restore(watches, state, revision),
+            Request::CheckWatches { path, kind } | Request::RemoveWatches { path, kind } => {
+                let (kinds, path, connection) = (kinds_of(*kind)?, path.as_bytes(), self.client.connection);
+                let mut table = self.door.watches.0.lock();
+                if !kinds.iter().any(|kind| table.has(connection, *kind, path)) {
+                    return Err(code::NO_WATCHER);
+                }
+                if matches!(request, Request::RemoveWatches { .. }) {
+                    kinds.iter().for_each(|kind| table.remove(connection, *kind, path));
+                }
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn watch(&self, kind: Kind, path: &str) -> Result<(), i32> {
+        if path.len() > PATH_BYTES_MAX {
+            return Err(code::BAD_ARGUMENTS);
+        }
+        self.door.watches.0.lock().add(self.client.connection, kind, path.as_bytes(), self.service)
+    }
+
+    /// Fires the watches whose events the client has missed, and sets the others again.
+    fn restore(&self, watches: &SetWatches, state: &State, revision: Revision) -> Result<(), i32> {
+        let stat = |path: &str| state.read(&Node(path.as_bytes())).ok().flatten().map(|node| node.stat);
+        let is_missed = |revision: Revision| revision.cast_signed() > watches.zxid;
+        let fire =
+            |kind, path: &str| self.client.notify(Notice { revision, kind, path: path.as_bytes().into(), once: true });
+        for path in &watches.data {
+            match stat(path) {
+                None => fire(event::DELETED, path),
+                Some(stat) if is_missed(stat.mod_revision) => fire(event::DATA, path),
+                Some(_) => self.watch(Kind::Data, path)?,
+            }
+        }
+        for path in &watches.exist {
+            match stat(path) {
+                None => self.watch(Kind::Data, path)?,
+                Some(_) => fire(event::CREATED, path),
+            }
+        }
+        for path in &watches.child {
+            match stat(path) {
+                None => fire(event::DELETED, path),
+                Some(stat) if is_missed(stat.children_revision) => fire(event::CHILDREN, path),
+                Some(_) => self.watch(Kind::Children, path)?,
+            }
+        }
+        watches.persistent.iter().try_for_each(|path| self.watch(Kind::Persistent, path))?;
+        watches.recursive.iter().try_for_each(|path| self.watch(Kind::Recursive, path))
+    }
+}
+
+fn kinds_of(watch_type: i32) -> Result<&'static [Kind], i32> {
+    match watch_type {
+        watch_type::CHILDREN => Ok(&[Kind::Children]),
+        watch_type::DATA => Ok(&[Kind::Data]),
+        watch_type::ANY => Ok(&Kind::ALL),
+        watch_type::PERSISTENT => Ok(&[Kind::Persistent]),
+        watch_type::RECURSIVE => Ok(&[Kind::Recursive]),
+        _ => Err(code::BAD_ARGUMENTS),
+    }
+}

@@ -1,0 +1,186 @@
+//! A connection's first message: a four-letter word, or a request to open or attach a session.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use bytes::{Buf as _, Bytes};
+use ringfence_core::{Command, OpenSession, Refusal, Reply, SessionId, SessionKind, query::Session, tree::NodeCount};
+use ringfence_service::{Service, ServiceError, proposer::wall_ms, writes::random_session_id};
+use ringfence_zookeeper_wire::{ConnectRequest, ConnectResponse, peek_frame};
+use sha2::{Digest as _, Sha256};
+use tokio::time::{Instant, timeout};
+
+use crate::{
+    client::Client,
+    door::Door,
+    limits::{BUFFER_BYTES_FREE, GREETING_BYTES_MAX, GREETING_TIMEOUT, READ_ONLY_AFTER},
+    socket::Socket,
+    words,
+    writes::system_nodes,
+};
+
+const PASSWORD_BYTES: usize = 16;
+
+/// A client that has its session and its place in the table of watches.
+pub struct Admitted {
+    pub client: Arc<Client>,
+    /// The number of its next write.
+    pub sequence: u64,
+    /// The session lives for at least its timeout from this moment.
+    pub renewed: Instant,
+}
+
+enum Greeting {
+    Word(String),
+    Connect(ConnectRequest),
+}
+
+enum Denied {
+    /// The session surely doesn't exist, or has another password.
+    Expired,
+    /// The connection closes without an answer, and the client tries another member.
+    Unavailable,
+    /// The same, for a reason that the operator needs to know.
+    Because(String),
+}
+
+impl From<ServiceError> for Denied {
+    fn from(error: ServiceError) -> Self {
+        match error {
+            ServiceError::Refused(
+                Refusal::SessionUnknown(_) | Refusal::SessionExpired(_) | Refusal::PasswordWrong(_),
+            ) => Self::Expired,
+            ServiceError::Read(_) | ServiceError::Apart(_) => Self::Unavailable,
+            error => Self::Because(error.to_string()),
+        }
+    }
+}
+
+/// Reads the first message, and puts its answer, if any, into the socket's output.
+pub async fn greet(door: &Door, service: &Service, socket: &mut Socket, address: SocketAddr) -> Option<Admitted> {
+    let request = match timeout(GREETING_TIMEOUT, read_greeting(door, socket, address)).await.ok()?? {
+        Greeting::Connect(request) => request,
+        Greeting::Word(word) => {
+            socket.output.extend_from_slice(words::answer(&word, door, service).await.as_bytes());
+            return None;
+        }
+    };
+    let password = match request.session {
+        0 => Bytes::copy_from_slice(&rand::random::<[u8; PASSWORD_BYTES]>()),
+        _ => request.password.clone(),
+    };
+    let admitted = tokio::select! {
+        biased;
+        // A late attach would take the session from the connection that the client has by then.
+        () = client_left(socket) => return None,
+        admitted = admit(door, service, &request, &password, address) => admitted,
+    };
+    let (timeout_ms, session, password, read_only) = match &admitted {
+        Ok(Admitted { client, .. }) => {
+            (client.timeout.as_millis() as i32, client.session.0.cast_signed(), password, client.read_only)
+        }
+        Err(Denied::Expired) => (0, 0, Bytes::from_static(&[0; PASSWORD_BYTES]), false),
+        Err(Denied::Unavailable) => return None,
+        Err(Denied::Because(why)) => {
+            door.warn(address, why);
+            return None;
+        }
+    };
+    let read_only = request.read_only.map(|_| read_only);
+    ConnectResponse { timeout_ms, session, password, read_only }.encode(&mut socket.output);
+    admitted.ok()
+}
+
+async fn read_greeting(door: &Door, socket: &mut Socket, address: SocketAddr) -> Option<Greeting> {
+    loop {
+        socket.receive().await.ok()?;
+        if let Some(word) = socket.input.get(..4).filter(|word| word.iter().all(u8::is_ascii_alphabetic)) {
+            return Some(Greeting::Word(String::from_utf8_lossy(word).to_ascii_lowercase()));
+        }
+        let Some(body) = peek_frame(&socket.input, GREETING_BYTES_MAX).transpose() else { continue };
+        let Ok((request, bytes)) = body.and_then(|body| Ok((ConnectRequest::decode(body)?, body.len()))) else {
+            door.warn(address, "its first message isn't ZooKeeper's; TLS clients need zookeeper_tls_listen");
+            return None;
+        };
+        socket.input.advance(4 + bytes);
+        return Some(Greeting::Connect(request));
+    }
+}
+
+async fn client_left(socket: &mut Socket) {
+    while socket.input.len() < BUFFER_BYTES_FREE {
+        if socket.receive().await.is_err() {
+            return;
+        }
+    }
+    std::future::pending().await
+}
+
+async fn admit(
+    door: &Door,
+    service: &Service,
+    request: &ConnectRequest,
+    password: &[u8],
+    address: SocketAddr,
+) -> Result<Admitted, Denied> {
+    let asked_ms = u64::try_from(request.timeout_ms).unwrap_or(0);
+    let ttl = Duration::from_millis(asked_ms.max(door.settings.timeout_ms_min).min(door.settings.timeout_ms_max));
+    let accepts_read_only = request.read_only == Some(true);
+    let patience = if accepts_read_only { READ_ONLY_AFTER.min(ttl / 4) } else { ttl / 3 };
+    let read_only = !matches!(timeout(patience, service.catch_up()).await, Ok(Ok(())));
+    let mut client = Client {
+        connection: rand::random_range(1..=u64::MAX),
+        session: if request.session == 0 { random_session_id() } else { SessionId(request.session.cast_unsigned()) },
+        timeout: ttl,
+        read_only,
+        address,
+        since_wall_ms: wall_ms(),
+        traffic: Default::default(),
+        mailbox: Default::default(),
+        waker: Default::default(),
+    };
+    let is_ahead = request.last_zxid > door.replica.revision().cast_signed();
+    let (renewed, mut sequence) = (Instant::now(), 1);
+    if read_only {
+        if !accepts_read_only || is_ahead || door.replica.read(&NodeCount) == Ok(0) {
+            return Err(Denied::Unavailable);
+        }
+    } else {
+        // This member has caught up, so a session that it doesn't know is gone. Saying so comes
+        // before the zxid, or clients of a replaced cluster would try for ever.
+        if request.session != 0 && door.replica.read(&Session(client.session)).is_err() {
+            return Err(Denied::Expired);
+        }
+        if is_ahead {
+            return Err(Denied::Because("the client has seen a zxid of another cluster; restart it".into()));
+        }
+        if !service.found_tree(&system_nodes()).await? {
+            return Err(Denied::Because("nodes need the keys zk and zk/…, which are in use; move those keys".into()));
+        }
+        if let Reply::SessionAttached { ttl_ms, sequence: last } =
+            service.write(session_command(&client, request, password), None).await?
+        {
+            (client.timeout, sequence) = (Duration::from_millis(ttl_ms), last + 1);
+        }
+        // The client must see every write of its former connection, even an unanswered one.
+        service.catch_up().await?;
+    }
+    let client = Arc::new(client);
+    door.replica.between_entries(|state, _| {
+        let has_session = state.read(&Session(client.session)).is_ok_and(|view| view.connection == client.connection);
+        if !has_session && !read_only {
+            return Err(Denied::Unavailable);
+        }
+        door.watches.0.lock().join(client.clone());
+        Ok(Admitted { client, sequence, renewed })
+    })
+}
+
+fn session_command(client: &Client, request: &ConnectRequest, password: &[u8]) -> Command {
+    let Client { session: id, connection, timeout, address, .. } = *client;
+    let password = Bytes::copy_from_slice(&Sha256::digest(password));
+    if request.session != 0 {
+        return Command::AttachSession { id, password, connection };
+    }
+    let session = OpenSession::new(id, timeout.as_millis() as u64, format!("ZooKeeper client {address}"));
+    Command::OpenSession(OpenSession { kind: SessionKind::Attached, password, connection, ..session })
+}

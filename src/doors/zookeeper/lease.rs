@@ -1,0 +1,96 @@
+//! Keeps a connection's session alive while its client sends anything.
+//!
+//! A renewal follows every message within a third of the timeout. If it takes another third, the
+//! connection closes, which leaves the client the last third to reach another member.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures::{FutureExt as _, future::BoxFuture};
+use ringfence_service::Service;
+use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
+
+use crate::client::{Client, Closed};
+
+/// The pause after a renewal without an answer.
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+
+pub struct Lease {
+    service: Service,
+    client: Arc<Client>,
+    /// The start of the last successful renewal.
+    renewed: Instant,
+    /// The client has sent a message since the last renewal started.
+    pub heard: bool,
+    renewal: Option<BoxFuture<'static, Result<Instant, Closed>>>,
+    alarm: Instant,
+    timer: Pin<Box<Sleep>>,
+}
+
+impl Lease {
+    pub fn new(service: Service, client: Arc<Client>, renewed: Instant) -> Self {
+        let alarm = renewed + client.timeout;
+        Self { service, client, renewed, heard: false, renewal: None, alarm, timer: Box::pin(sleep_until(alarm)) }
+    }
+
+    /// Whether a ping may be answered. The client then trusts its session for two thirds of the
+    /// timeout, so no renewal may be due.
+    pub fn is_fresh(&self) -> bool {
+        self.renewal.is_none()
+    }
+
+    /// Starts and finishes renewals. Fails if the session may be over.
+    pub fn poll(&mut self, context: &mut Context<'_>, mut now: Instant) -> Result<(), Closed> {
+        loop {
+            if let Some(Poll::Ready(renewed)) = self.renewal.as_mut().map(|renewal| renewal.poll_unpin(context)) {
+                self.renewal = None;
+                self.renewed = renewed?;
+            }
+            let (due, end) = (self.renewed + self.client.timeout / 3, self.renewed + self.client.timeout);
+            if now >= end {
+                return Err(Closed::Silent);
+            }
+            let alarm = if self.heard && self.renewal.is_none() { due } else { end };
+            if now >= alarm {
+                (self.heard, self.renewal) = (false, Some(self.renew()));
+                continue;
+            }
+            if alarm != self.alarm {
+                self.alarm = alarm;
+                self.timer.set(sleep_until(alarm));
+            }
+            if self.timer.poll_unpin(context).is_pending() {
+                return Ok(());
+            }
+            now = alarm;
+        }
+    }
+
+    /// Returns the renewal that a closing connection still owes its client. Without it the session
+    /// would end less than a timeout after the client's last message.
+    pub fn owed(&mut self) -> Option<BoxFuture<'static, Result<Instant, Closed>>> {
+        if self.heard { Some(self.renew()) } else { self.renewal.take() }
+    }
+
+    fn renew(&self) -> BoxFuture<'static, Result<Instant, Closed>> {
+        let Client { session, read_only, .. } = *self.client;
+        let (service, patience) = (self.service.clone(), self.client.timeout / 3);
+        let attempts = async move {
+            loop {
+                let started = Instant::now();
+                if read_only {
+                    return Ok(started);
+                }
+                match service.renew_attached(session).await {
+                    Ok(alive) => return alive.map(|_| started).ok_or(Closed::SessionGone),
+                    Err(_) => sleep(RETRY_AFTER).await,
+                }
+            }
+        };
+        Box::pin(async move { timeout(patience, attempts).await.unwrap_or(Err(Closed::Unavailable)) })
+    }
+}

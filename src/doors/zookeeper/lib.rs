@@ -1,0 +1,38 @@
+//! ZooKeeper's client protocol, served from the core's tree of nodes. A zxid is a revision.
+//!
+//! **A connection** is one task. Its handshake opens or attaches a session. Then requests enter a
+//! queue, and only the first in the queue is answered. Writes leave for the log earlier, one group
+//! at a time. An observer of applied entries puts events into the mailboxes of watching clients.
+//!
+//! **Invariants.**
+//!
+//! - A read sees the writes that its connection sent before it, and none sent after it.
+//! - A reply follows all events up to its revision, and precedes all later ones.
+//! - A watch starts at the revision after the state that its read returns.
+//! - A connection closes rather than skip an event or guess a write's outcome.
+//!
+//! | files | job |
+//! |---|---|
+//! | `acl`, `reads`, `writes`, `quotas` | translate between the protocol and the core |
+//! | `client`, `watches`, `door` | the state that connections share |
+//! | `socket`, `handshake`, `lease`, `connection` | one connection |
+//! | `words`, `traffic` | four-letter words and metrics |
+
+mod acl;
+mod client;
+mod connection;
+mod door;
+mod handshake;
+pub mod inlets;
+mod lease;
+mod limits;
+mod quotas;
+mod reads;
+mod socket;
+mod traffic;
+mod watches;
+mod words;
+mod writes;
+
+pub use connection::serve;
+pub use door::{Door, Settings};

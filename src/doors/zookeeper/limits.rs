@@ -1,0 +1,42 @@
+//! The limits of a connection, and of all connections of a member.
+
+use std::time::Duration;
+
+/// Time for a client's first message, and for reading the last answer. Clients need no longer.
+pub const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
+/// Bytes of the first message, which normally has 45. A longer one closes the connection.
+pub const GREETING_BYTES_MAX: usize = 1024;
+/// A member that reaches no majority for so long is read-only. Elections take less.
+pub const READ_ONLY_AFTER: Duration = Duration::from_secs(2);
+
+/// Unanswered requests of a connection. Beyond it the server stops reading from the socket.
+pub const QUEUE_REQUESTS_MAX: usize = 512;
+/// The same in bytes: a group in flight, and the next one.
+pub const QUEUE_BYTES_MAX: usize = 2 * GROUP_BYTES_MAX;
+/// Writes in a group: the state remembers so many answers for a retry.
+pub const GROUP_REQUESTS_MAX: usize = ringfence_core::limits::RETRY_REPLIES_MAX;
+/// A group with so many bytes takes no further write, so that log entries stay small.
+pub const GROUP_BYTES_MAX: usize = 512 << 10;
+/// With so many unsent bytes, the server answers no further request until the client reads.
+pub const OUTPUT_BYTES_MAX: usize = 64 << 10;
+/// Unsent events of a connection, about 100 000. Beyond it the server closes the connection.
+pub const EVENT_BYTES_MAX: usize = 16 << 20;
+/// Every connection may buffer so many bytes, whatever the others do.
+pub const BUFFER_BYTES_FREE: usize = 32 << 10;
+/// All connections together may buffer so many more. Beyond it, one that grows is closed.
+pub const BUFFER_BYTES_SHARED: usize = 256 << 20;
+
+/// About the memory of a watch, without its path.
+pub const WATCH_BYTES: usize = 256;
+/// The watches of a connection, about 400 000. A request for more fails with -1.
+pub const WATCH_BYTES_EACH: usize = 128 << 20;
+/// The watches of all connections.
+pub const WATCH_BYTES_SHARED: usize = 4 * WATCH_BYTES_EACH;
+
+/// Data and names in the reply to a `multiRead`. Further parts fail with -1. Without a limit, a
+/// short request could ask for gigabytes.
+pub const MULTI_READ_BYTES_MAX: usize = 16 << 20;
+/// A read of more nodes runs on a blocking thread, since it would delay other connections.
+pub const NODES_MANY: u64 = 2000;
+/// Bytes of a user's name in `digest` credentials, which every write carries. More fail with -115.
+pub const USER_BYTES_MAX: usize = 256;

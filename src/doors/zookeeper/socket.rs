@@ -1,0 +1,81 @@
+//! A stream with a buffer for each direction.
+
+use std::{
+    future::poll_fn,
+    pin::{Pin, pin},
+    task::{Context, Poll, ready},
+};
+
+use bytes::{Buf as _, BytesMut};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    time::timeout,
+};
+
+use crate::{
+    client::Closed,
+    limits::{BUFFER_BYTES_FREE, GREETING_TIMEOUT},
+};
+
+/// Room for one read: dozens of ordinary requests.
+const READ_BYTES: usize = 4096;
+
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+pub struct Socket {
+    stream: Box<dyn Stream>,
+    pub input: BytesMut,
+    pub output: BytesMut,
+}
+
+impl Socket {
+    pub fn new(stream: Box<dyn Stream>) -> Self {
+        Self { stream, input: BytesMut::new(), output: BytesMut::new() }
+    }
+
+    /// Appends at least one byte to the input.
+    pub fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Closed>> {
+        shrink(&mut self.input);
+        self.input.reserve(READ_BYTES);
+        let read = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(context));
+        Poll::Ready(if matches!(read, Ok(1..)) { Ok(()) } else { Err(Closed::ByClient) })
+    }
+
+    pub async fn receive(&mut self) -> Result<(), Closed> {
+        poll_fn(|context| self.poll_receive(context)).await
+    }
+
+    /// Sends all of the output.
+    pub fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Closed>> {
+        while !self.output.is_empty() {
+            let Ok(sent @ 1..) = ready!(Pin::new(&mut self.stream).poll_write(context, &self.output)) else {
+                return Poll::Ready(Err(Closed::ByClient));
+            };
+            self.output.advance(sent);
+            shrink(&mut self.output);
+        }
+        Pin::new(&mut self.stream).poll_flush(context).map_err(|_| Closed::ByClient)
+    }
+
+    /// Sends the output, and waits for the client to close. Closing with unread input would reset
+    /// the connection, and the client could lose the last answer.
+    pub async fn finish(mut self) {
+        let finished = async {
+            if poll_fn(|context| self.poll_send(context)).await.is_ok() && self.stream.shutdown().await.is_ok() {
+                self.input.clear();
+                while self.receive().await.is_ok() {
+                    self.input.clear();
+                }
+            }
+        };
+        let _ = timeout(GREETING_TIMEOUT, finished).await;
+    }
+}
+
+/// Frees an empty buffer that a large message has left behind.
+fn shrink(buffer: &mut BytesMut) {
+    if buffer.is_empty() && buffer.try_reclaim(BUFFER_BYTES_FREE) {
+        *buffer = BytesMut::new();
+    }
+}

@@ -1,0 +1,159 @@
+//! Four-letter words. Monitors parse these texts, so they keep ZooKeeper's wording.
+
+use ringfence_core::{
+    SessionKind, State,
+    query::Sessions,
+    tree::{Children, NodeCount},
+};
+use ringfence_service::{
+    Service,
+    metrics::{Text, process},
+};
+use tokio::time::timeout;
+
+use crate::{client::Client, door::Door, limits::READ_ONLY_AFTER};
+
+/// The release whose behaviour clients can expect. Some clients need the date to parse the line.
+const VERSION: &str = "3.8.4-ringfence, built on 01/01/1970 00:00 UTC";
+
+/// Returns the answer to a word in lower case.
+pub async fn answer(word: &str, door: &Door, service: &Service) -> String {
+    let has_majority = async || matches!(timeout(READ_ONLY_AFTER, service.catch_up()).await, Ok(Ok(())));
+    match word {
+        "ruok" => "imok".to_owned(),
+        "isro" => if has_majority().await { "rw" } else { "ro" }.to_owned(),
+        "srvr" => summary(door, has_majority().await, ""),
+        "stat" => summary(door, has_majority().await, &format!("Clients:\n{}", clients(door, service, false))),
+        "cons" => clients(door, service, true),
+        "mntr" => monitor(door, service, has_majority().await).await,
+        "conf" => configuration(door, service),
+        "envi" => format!(
+            "Environment:\nzookeeper.version={VERSION}\nringfence.version={}\nos.name={}\nos.arch={}\n",
+            env!("CARGO_PKG_VERSION"),
+            std::env::consts::OS,
+            std::env::consts::ARCH
+        ),
+        "wchs" => {
+            let (clients, paths, watches) = door.watches.0.lock().counts();
+            format!("{clients} connections watching {paths} paths\nTotal watches:{watches}\n")
+        }
+        _ => format!("{word} is not executed because it is not in the whitelist.\n"),
+    }
+}
+
+fn mode(door: &Door, has_majority: bool) -> &'static str {
+    if !has_majority {
+        "read-only"
+    } else if door.members.all().len() == 1 {
+        "standalone"
+    } else if door.members.leadership().is_me {
+        "leader"
+    } else if door.members.own_status().member.is_some_and(|member| member.voter) {
+        "follower"
+    } else {
+        "observer"
+    }
+}
+
+/// Counts the nodes that a client would find: its connection founds the tree, with four of them.
+fn node_count(door: &Door) -> u64 {
+    door.replica.read(&NodeCount).unwrap_or_default().max(4)
+}
+
+fn summary(door: &Door, has_majority: bool, clients: &str) -> String {
+    let (zxid, mode, nodes) = (door.replica.revision(), mode(door, has_majority), node_count(door));
+    let table = door.watches.0.lock();
+    let (traffic, connections) = (table.traffic(), table.clients().len());
+    let (min, mean, max) = traffic.latency_ms();
+    format!(
+        "Zookeeper version: {VERSION}\n{clients}Latency min/avg/max: {min}/{mean:.4}/{max}\nReceived: {}\nSent: {}\n\
+         Connections: {connections}\nOutstanding: {}\nZxid: {zxid:#x}\nMode: {mode}\nNode count: {nodes}\n",
+        traffic.received, traffic.sent, traffic.queued
+    )
+}
+
+/// Lists the connections, if the caller's roles let it read the whole tree.
+fn clients(door: &Door, service: &Service, with_sessions: bool) -> String {
+    let line = |client: &Client| {
+        let traffic = *client.traffic.lock();
+        let mut fields = format!("queued={},recved={},sent={}", traffic.queued, traffic.received, traffic.sent);
+        if with_sessions {
+            let (id, since, timeout) = (client.session.0, client.since_wall_ms, client.timeout.as_millis());
+            let (min, mean, max) = traffic.latency_ms();
+            fields += &format!(",sid={id:#x},est={since},to={timeout},minlat={min},avglat={mean:.0},maxlat={max}");
+        }
+        format!(" /{}[1]({fields})\n", client.address)
+    };
+    let is_allowed = service.is_allowed(&Children(b"/"));
+    let clients: Vec<_> = door.watches.0.lock().clients().filter(|_| is_allowed).cloned().collect();
+    clients.iter().map(|client| line(client)).collect::<String>() + "\n"
+}
+
+async fn monitor(door: &Door, service: &Service, has_majority: bool) -> String {
+    let (status, mode) = (door.members.own_status(), mode(door, has_majority));
+    let (traffic, connections, (_, _, watches)) = {
+        let table = door.watches.0.lock();
+        (table.traffic(), table.clients().len(), table.counts())
+    };
+    let (min, mean, max) = traffic.latency_ms();
+    let mut lines = vec![
+        ("version", VERSION.to_owned()),
+        ("server_state", mode.to_owned()),
+        ("avg_latency", format!("{mean:.4}")),
+        ("max_latency", max.to_string()),
+        ("min_latency", min.to_string()),
+        ("packets_received", traffic.received.to_string()),
+        ("packets_sent", traffic.sent.to_string()),
+        ("num_alive_connections", connections.to_string()),
+        ("outstanding_requests", traffic.queued.to_string()),
+        ("znode_count", node_count(door).to_string()),
+        ("watch_count", watches.to_string()),
+        ("approximate_data_size", status.state_bytes.to_string()),
+        ("uptime", status.uptime_ms.to_string()),
+    ];
+    let replica = door.replica.clone();
+    lines.extend(service.read_long(move || slow_figures(&replica.state().1)).await.unwrap_or_default());
+    if mode == "leader" {
+        let others = door.members.other_statuses().await;
+        let voters = others.iter().filter(|other| other.member.as_ref().is_some_and(|member| member.voter));
+        let followers = voters.filter(|other| other.reachable);
+        lines.push(("followers", followers.clone().count().to_string()));
+        lines.push(("synced_followers", followers.filter(|other| other.caught_up != Some(false)).count().to_string()));
+    }
+    lines.iter().map(|(name, value)| format!("zk_{name}\t{value}\n")).collect()
+}
+
+/// Returns the figures that visit every session or every open file.
+fn slow_figures(state: &State) -> Vec<(&'static str, String)> {
+    let (mut after, mut sessions, mut ephemerals) = (0, 0, 0);
+    while let Ok(page) = state.read(&Sessions { after, limit: 100 })
+        && let Some(last) = page.last()
+    {
+        after = last.id.0;
+        for session in page.iter().filter(|session| session.kind == SessionKind::Attached) {
+            sessions += 1;
+            ephemerals += session.keys.len();
+        }
+    }
+    let mut metrics = Text::of_full_names();
+    process::write(&mut metrics);
+    let metrics = metrics.finish();
+    let mut figures = vec![("global_sessions", format!("{sessions}")), ("ephemerals_count", format!("{ephemerals}"))];
+    for (name, metric) in
+        [("open_file_descriptor_count", "process_open_fds "), ("max_file_descriptor_count", "process_max_fds ")]
+    {
+        figures.extend(metrics.lines().find_map(|line| Some((name, line.strip_prefix(metric)?.to_owned()))));
+    }
+    figures
+}
+
+fn configuration(door: &Door, service: &Service) -> String {
+    let settings = &door.settings;
+    let [plain, tls] = [settings.listen, settings.tls_listen].map(|at| at.map_or(-1, |at| i32::from(at.port())));
+    let (min, max, id) = (settings.timeout_ms_min, settings.timeout_ms_max, service.header(0).member);
+    format!(
+        "clientPort={plain}\nsecureClientPort={tls}\ntickTime={}\nmaxClientCnxns=0\nminSessionTimeout={min}\n\
+         maxSessionTimeout={max}\nserverId={id}\n",
+        min / 2
+    )
+}

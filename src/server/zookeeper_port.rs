@@ -1,0 +1,34 @@
+//! The ports for ZooKeeper's clients, with and without TLS.
+
+use futures::{FutureExt as _, future::BoxFuture};
+use ringfence_listen::Incoming;
+use ringfence_replica::Stopping;
+
+use crate::port::Backend;
+
+/// Accepts connections until `closing`. They end by themselves when the member stops.
+#[cfg(not(madsim))]
+pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
+    use futures::StreamExt as _;
+
+    let (door, callers) = (backend.zookeeper.clone(), backend.callers.clone());
+    let accept = move |connection: std::io::Result<ringfence_listen::Connection>| {
+        if let Ok(connection) = connection
+            && let Ok(address) = connection.tcp().peer_addr()
+        {
+            let service = callers.identify(None, connection.certificate_name().as_ref().map(|name| &*name.0), None);
+            tokio::spawn(ringfence_zookeeper::serve(door.clone(), service, connection, address));
+        }
+        std::future::ready(())
+    };
+    incoming.take_until(async move { closing.wait().await }).for_each(accept).boxed()
+}
+
+/// Serves the port until `closing`. Simulated connections have no address and no certificate.
+#[cfg(madsim)]
+pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
+    let (door, service) = (backend.zookeeper.clone(), backend.callers.anonymous().clone());
+    let address = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
+    let serve = move |connection, _| ringfence_zookeeper::serve(door.clone(), service.clone(), connection, address);
+    incoming.serve(serve, closing).boxed()
+}
