@@ -137,15 +137,17 @@ impl Wait<'_> {
     }
 
     async fn claim(&self, signals: &mut Signals, lock: PendingLock, session: &Session) -> Result<LockGuard, Miss> {
+        let is_candidate = self.request.noun == Noun::Leadership;
+        let wait = async |lock: PendingLock| if is_candidate { lock.campaign().await } else { lock.acquire().await };
         let granting = async {
             match self.left() {
                 // One try is always due, also where an outage took all of the time.
                 Some(Duration::ZERO) => lock.try_acquire().await,
                 // Counted here, since the cluster bounds waits to a day.
-                Some(left) => tokio::time::timeout(left, lock.acquire())
+                Some(left) => tokio::time::timeout(left, wait(lock))
                     .await
                     .unwrap_or_else(|_| Err(Error::Timeout { message: "acquire".to_owned() })),
-                None => lock.acquire().await,
+                None => wait(lock).await,
             }
         };
         let telling = async {
@@ -166,7 +168,6 @@ impl Wait<'_> {
         let is_gone = matches!(error, Error::SessionLost { .. } | Error::NotHeld { .. });
         // Who takes a waiting claim away means to end the wait. A candidate stands again all the
         // same.
-        let is_candidate = self.request.noun == Noun::Leadership;
         if is_gone && (is_candidate || (!session.is_valid() && session.lost().await == Loss::Lapsed)) {
             return Err(Miss::Lapsed(error));
         }

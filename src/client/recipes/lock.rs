@@ -194,6 +194,24 @@ impl PendingLock {
         self.0.granted(Instant::now()).await
     }
 
+    /// Like [`PendingLock::acquire`] for an exclusive lock, but as a candidate, so that the
+    /// operators' page shows the name as an election. It costs one more log entry.
+    ///
+    /// # Errors
+    /// As [`Lock::acquire`]. The claim may then stay until the session ends.
+    pub async fn campaign(self) -> Result<LockGuard> {
+        let Claimant { lock, session, suffix, .. } = self.0;
+        let wait = QueueWait { what: "campaign", client: &lock.client, session: &session, bound: lock.wait };
+        let repeated = AtomicBool::new(false);
+        let request = |wait_ms, attempt| {
+            repeated.store(attempt > 1, Ordering::Relaxed);
+            let (name, value, suffix) = (lock.name.clone(), lock.value.clone(), suffix.clone());
+            v1::ElectionCampaignRequest { name, session_id: session.id(), suffix, value, wait_ms, attempt }
+        };
+        let claim = claim_in(wait.granted(request).await?.claim, "campaign")?;
+        Ok(LockGuard::new(session, false, claim, repeated.into_inner()))
+    }
+
     /// Takes the lock if that needs no wait.
     ///
     /// # Errors
