@@ -85,11 +85,12 @@ async fn who_waits_loses_changes_and_is_refused_is_in_the_file_that_is_there() {
     let (mut second, mut waits) = cli.start(&["lock", "acquire", "l"]);
     let waiting = line("lock.waits").await;
     let token = held["token"].to_string();
-    cli.text(&["lock", "release", "l", "--token", &token, "--force"]).await;
+    cli.text(&["lock", "release", "l", "--token", &token, "--force", "--reason", "it hangs"]).await;
     let granted = next(&mut waits).await;
     assert_eq!(granted["token"], waiting["token"]);
     let lost = line("lock.lost").await;
     assert_eq!((&lost["token"], &lost["why"], &lost["session"]), (&held["token"], &"forced".into(), &held["session"]));
+    assert_eq!(line("lock.forced").await["what"], "it hangs");
     assert_eq!(line("lock.forced").await["token"], held["token"]);
     assert_eq!(line("lock.granted").await["token"], waiting["token"]);
     first.kill().await.unwrap();

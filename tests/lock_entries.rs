@@ -5,7 +5,9 @@ use std::time::Duration;
 use ringfence_cluster::Cluster;
 use ringfence_etcd::proto::v3lockpb::{LockRequest, lock_client::LockClient};
 use ringfence_tests::{
-    World, http,
+    World,
+    cli::{Cli, next},
+    http,
     raw::bytes,
     wait::{until, within},
 };
@@ -74,6 +76,12 @@ async fn a_lock_with_a_session_of_its_own_costs_one_entry() {
     assert_eq!(cost(&world, "free", &acquire).await, 1);
     assert_eq!(cost(&world, "try", async |name| client.lock(name).ttl(TTL).try_acquire().await.unwrap()).await, 1);
 
+    let cli = Cli::of(&world);
+    for verb in ["acquire", "try"] {
+        let command = async |name: &str| cli.text(&["lock", verb, name, "--ttl", "1h", "--detach"]).await;
+        assert_eq!(cost(&world, &format!("cli-{verb}"), command).await, 1);
+    }
+
     let contended = async |name: &str| {
         let owner = acquire(name).await;
         let release = async {
@@ -93,4 +101,22 @@ async fn a_lock_with_a_session_of_its_own_costs_one_entry() {
         tokio::join!(curl(name), release).0
     };
     assert_eq!(cost(&world, "contended-http", contended).await, 3, "two claims and a release");
+}
+
+#[tokio::test]
+async fn a_command_that_gets_no_lock_leaves_no_session() {
+    let world = World::start(1).await;
+    let cli = Cli::of(&world);
+    let (_owner, mut lines) = cli.start(&["lock", "acquire", "l", "--ttl", "1h"]);
+    next(&mut lines).await;
+    // A busy machine may leave a session to its TTL, so one clean round is the proof.
+    for (wait, reason) in [("0s", "LOCK_HELD"), ("100ms", "WAIT_TIMEOUT")] {
+        until("a refusal that leaves no session", async || {
+            let before = cli.objects(&["session", "list"]).await.len();
+            assert_eq!(cli.fails(74, &["lock", "acquire", "l", "--ttl", "1h", "--wait", wait]).await["error"], reason);
+            let after = cli.objects(&["session", "list"]).await.len();
+            if after == before { Ok(()) } else { Err(after) }
+        })
+        .await;
+    }
 }

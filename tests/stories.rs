@@ -23,6 +23,7 @@ mod locks;
 mod logins;
 mod members;
 mod monitoring;
+mod nodes;
 mod once;
 mod pipeline;
 mod proxies;
