@@ -70,16 +70,13 @@ pub struct Copier<'a> {
 }
 
 impl<'a> Copier<'a> {
-    /// Lists the cluster's nodes, and creates those that the subtree at `root` depends on.
+    /// Lists the cluster's nodes, and creates the missing ancestors of `root`.
     pub async fn new(source: &'a mut Source, mark: Mark, root: &'a str, report: &'a Report) -> Result<Self, Trouble> {
         let mut stored = BTreeMap::new();
         nodes::list(mark.client(), root, |all| all, |path, _| _ = stored.insert(path.to_owned(), Stored::default()))
             .await?;
         let (gone, counts) = Default::default();
         let mut copier = Self { source, mark, root, report, stored, gone, walk: 0, counts };
-        for path in BUILT_IN {
-            copier.create_if_missing(path, Acl::open()).await?;
-        }
         let ancestors = Vec::from_iter(root.match_indices('/').skip(1).map(|(slash, _)| root[..slash].to_owned()));
         for (path, read) in ancestors.iter().zip(copier.source.acls(&ancestors).await?) {
             if read.is_err() {

@@ -9,8 +9,6 @@ const ROOT_KEY: &str = "zk";
 pub const CONFIG: &str = "/zookeeper/config";
 /// The nodes that every tree has below its root.
 pub const BUILT_IN: [&str; 3] = ["/zookeeper", CONFIG, "/zookeeper/quota"];
-/// The schemes by which the cluster identifies clients.
-const SCHEMES: [&str; 3] = ["world", "digest", "ip"];
 
 pub fn key(path: &str) -> String {
     format!("{ROOT_KEY}{}", path.trim_end_matches('/'))
@@ -79,7 +77,8 @@ pub fn acl_flaw(acl: &[Acl]) -> Option<String> {
     acl.iter().find_map(|Acl { scheme, id, .. }| {
         let cause = match scheme.as_str() {
             "digest" if id.ends_with(":x") => "ZooKeeper shows the hash only to a --from-user with ADMIN",
-            scheme if SCHEMES.contains(&scheme) => return None,
+            "x509" if !id.starts_with("CN=") || id.contains(',') => "Ringfence knows a certificate only as CN=NAME",
+            "world" | "digest" | "ip" | "x509" => return None,
             _ => "Ringfence lacks that scheme",
         };
         Some(format!("its ACL entry {scheme}:{id} matches no client here, since {cause}; its data is copied"))
