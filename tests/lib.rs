@@ -9,4 +9,4 @@ mod harness;
 pub mod overload;
 pub mod snapshots;
 
-pub use harness::{World, apart, binaries, cli, etcd, http, load, raw, real_etcd, refused, tls, wait};
+pub use harness::{World, apart, binaries, cli, etcd, http, load, raw, real_etcd, refused, tls, wait, zookeeper};

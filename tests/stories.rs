@@ -38,6 +38,8 @@ mod verdicts;
 mod versions;
 mod watches;
 mod web;
+mod zookeeper_nodes;
+mod zookeeper_sessions;
 
 // The service when things go wrong.
 mod abuse;

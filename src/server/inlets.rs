@@ -59,6 +59,19 @@ mod tests {
     }
 
     #[test]
+    fn zookeeper_requests_survive_damage_at_every_byte() {
+        let corpus = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fuzz/corpus/zookeeper_requests");
+        for file in fs::read_dir(corpus).unwrap() {
+            let sample = fs::read(file.unwrap().path()).unwrap();
+            for (place, bits) in (0..sample.len()).flat_map(|place| [(place, 1), (place, 0xff)]) {
+                let mut damaged = sample.clone();
+                damaged[place] ^= bits;
+                zookeeper_requests(&damaged);
+            }
+        }
+    }
+
+    #[test]
     fn each_corpus_belongs_to_an_inlet() {
         let corpora = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fuzz/corpus"));
         for directory in fs::read_dir(corpora).unwrap() {

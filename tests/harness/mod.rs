@@ -13,5 +13,6 @@ pub mod refused;
 pub mod tls;
 pub mod wait;
 mod world;
+pub mod zookeeper;
 
 pub use world::World;

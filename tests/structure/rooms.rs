@@ -125,7 +125,10 @@ const ROOMS: &[Room] = &[
         ],
     ),
     // The harness judges what it records with the simulation's checkers: there is only one of each.
-    room("tests", &["cli", "client", "cluster", "etcd", "link", "patterns", "proto", "simulation", "tls"]),
+    room(
+        "tests",
+        &["cli", "client", "cluster", "etcd", "link", "patterns", "proto", "simulation", "tls", "zookeeper-wire"],
+    ),
     room("tests/power", &["codec", "consensus", "core", "raft"]),
     room("tests/torture", &["client", "cluster", "simulation"]),
     room("tests/torture/shim", &[]),

@@ -106,7 +106,7 @@ struct Connection<'a> {
 
 impl<'a> Connection<'a> {
     fn new(door: &'a Door, service: &'a Service, socket: &'a mut Socket, admitted: Admitted) -> Self {
-        let Admitted { client, sequence, renewed } = admitted;
+        let Admitted { client, sequence, seen, renewed } = admitted;
         let contact = match client.read_only {
             true => majority_returns(service).boxed(),
             false => service.leaving().map(|_| Closed::Unavailable).boxed(),
@@ -125,7 +125,7 @@ impl<'a> Connection<'a> {
             sequence,
             wait: None,
             synced: 0,
-            seen: door.replica.revision(),
+            seen,
             input_ended: false,
             closes_session: false,
             buffered: 0,
@@ -225,6 +225,9 @@ impl<'a> Connection<'a> {
         let Some(Poll::Ready(done)) = self.group.as_mut().map(|group| group.poll_unpin(context)) else { return Ok(()) };
         let InOrder { replies, next } = done.map_err(unavailable)?;
         (self.group, self.sequence) = (None, next);
+        if let Some(error) = replies.iter().find_map(|reply| reply.as_ref().err()) {
+            self.door.warn_refused(self.client.address, error);
+        }
         self.queue.finish_group(replies);
         self.door.quotas.after_write(&self.door.replica, self.service);
         Ok(())

@@ -47,7 +47,8 @@ pub struct Door {
     pub(crate) quotas: Arc<quotas::Warnings>,
     /// The bytes that connections buffer beyond their free share.
     pub(crate) buffered: AtomicUsize,
-    warned: Mutex<Option<Instant>>,
+    closing_warned: Mutex<Option<Instant>>,
+    refusal_warned: Mutex<Option<Instant>>,
 }
 
 impl Door {
@@ -57,16 +58,30 @@ impl Door {
         if settings.listen.or(settings.tls_listen).is_some() {
             replica.observe(watches.clone());
         }
-        let (quotas, buffered, warned) = Default::default();
-        Arc::new(Self { settings, replica, members, watches, quotas, buffered, warned })
+        let (quotas, buffered, closing_warned, refusal_warned) = Default::default();
+        Arc::new(Self { settings, replica, members, watches, quotas, buffered, closing_warned, refusal_warned })
     }
 
     /// Tells the operator why a connection closes, since the protocol can't tell the client.
     pub(crate) fn warn(&self, client: SocketAddr, why: impl Display) {
-        let mut warned = self.warned.lock();
-        if warned.is_none_or(|warned| warned.elapsed() >= WARNING_PAUSE) {
-            *warned = Some(Instant::now());
+        if is_due(&self.closing_warned) {
             tracing::warn!(%client, "closing a ZooKeeper connection: {why}");
         }
     }
+
+    /// Tells the operator why a write was refused, since its client gets only a code.
+    pub(crate) fn warn_refused(&self, client: SocketAddr, why: impl Display) {
+        if is_due(&self.refusal_warned) {
+            tracing::warn!(%client, "refused a ZooKeeper client's write: {why}");
+        }
+    }
+}
+
+fn is_due(last_warning: &Mutex<Option<Instant>>) -> bool {
+    let mut last = last_warning.lock();
+    let is_due = last.is_none_or(|last| last.elapsed() >= WARNING_PAUSE);
+    if is_due {
+        *last = Some(Instant::now());
+    }
+    is_due
 }

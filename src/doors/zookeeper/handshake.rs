@@ -3,7 +3,9 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::{Buf as _, Bytes};
-use ringfence_core::{Command, OpenSession, Refusal, Reply, SessionId, SessionKind, query::Session, tree::NodeCount};
+use ringfence_core::{
+    Command, OpenSession, Refusal, Reply, Revision, SessionId, SessionKind, query::Session, tree::NodeCount,
+};
 use ringfence_service::{Service, ServiceError, proposer::wall_ms, writes::random_session_id};
 use ringfence_zookeeper_wire::{ConnectRequest, ConnectResponse, peek_frame};
 use sha2::{Digest as _, Sha256};
@@ -25,6 +27,8 @@ pub struct Admitted {
     pub client: Arc<Client>,
     /// The number of its next write.
     pub sequence: u64,
+    /// The newest zxid that it has seen. It may have missed the events of later ones.
+    pub seen: Revision,
     /// The session lives for at least its timeout from this moment.
     pub renewed: Instant,
 }
@@ -171,7 +175,7 @@ async fn admit(
             return Err(Denied::Unavailable);
         }
         door.watches.0.lock().join(client.clone());
-        Ok(Admitted { client, sequence, renewed })
+        Ok(Admitted { client, sequence, seen: request.last_zxid.try_into().unwrap_or(0), renewed })
     })
 }
 

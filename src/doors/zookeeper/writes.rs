@@ -134,11 +134,8 @@ impl Form {
             Ok(Reply::Tree(reply)) => reply,
             Ok(_) => return (0, Ok(Response::Empty)),
             Err(ServiceError::Forbidden { .. } | ServiceError::Unidentified(_)) => return (0, Err(code::NO_AUTH)),
-            Err(error) => {
-                // Java clients throw on codes that they don't know, such as that for quotas.
-                tracing::debug!(%error, "refused a ZooKeeper client's write");
-                return (0, Err(code::SYSTEM));
-            }
+            // Java clients throw on codes that they don't know, such as that for quotas.
+            Err(_) => return (0, Err(code::SYSTEM)),
         };
         let answer = match (self, results) {
             (Self::Single { op }, Ok(done)) => done.first().map(|done| response(*op, done).1).ok_or(code::SYSTEM),

@@ -1,5 +1,7 @@
 //! The requests that set, check and remove watches.
 
+use std::collections::BTreeSet;
+
 use ringfence_core::{Revision, State, limits::PATH_BYTES_MAX, tree::Node};
 use ringfence_zookeeper_wire::{Request, SetWatches, code, event, watch_mode, watch_type};
 
@@ -53,9 +55,12 @@ impl Connection<'_> {
         let is_missed = |revision: Revision| revision.cast_signed() > watches.zxid;
         let fire =
             |kind, path: &str| self.client.notify(Notice { revision, kind, path: path.as_bytes().into(), once: true });
+        // A deletion is one event, even if the client watched both data and children.
+        let mut gone = BTreeSet::new();
         for path in &watches.data {
             match stat(path) {
-                None => fire(event::DELETED, path),
+                None if gone.insert(path) => fire(event::DELETED, path),
+                None => {}
                 Some(stat) if is_missed(stat.mod_revision) => fire(event::DATA, path),
                 Some(_) => self.watch(Kind::Data, path)?,
             }
@@ -68,7 +73,8 @@ impl Connection<'_> {
         }
         for path in &watches.child {
             match stat(path) {
-                None => fire(event::DELETED, path),
+                None if gone.insert(path) => fire(event::DELETED, path),
+                None => {}
                 Some(stat) if is_missed(stat.children_revision) => fire(event::CHILDREN, path),
                 Some(_) => self.watch(Kind::Children, path)?,
             }
