@@ -118,9 +118,10 @@ async fn limits_refuse_or_delay_single_requests() {
     let limits = cluster(1).setting("state_bytes_max", 1 << 20).setting("watches_each", 1);
     let world = World::of(limits.setting("requests_per_second_each", 20)).await;
     let mut zk = Zk::open(&world, 1).await;
-    let large = "x".repeat(900_000);
-    zk.all([create("/large", &large, PERSISTENT)]).await;
-    let writes = [create("/a", "", PERSISTENT), create("/b", &large[..300_000], PERSISTENT), set("/a", "1")];
+    let large = "x".repeat(450_000);
+    zk.all(["/1", "/2"].map(|path| create(path, &large[..300_000], PERSISTENT))).await;
+    // These share a group, so the last needs a new number after the refusal.
+    let writes = [create("/a", "", PERSISTENT), create("/b", &large, PERSISTENT), set("/a", "1")];
     assert_eq!(zk.codes(writes).await, [0, code::SYSTEM, 0]);
     logged(&world, "refused a ZooKeeper client's write: the state is full").await;
     assert_eq!(
@@ -135,13 +136,13 @@ async fn limits_refuse_or_delay_single_requests() {
 async fn a_client_that_reads_no_events_is_disconnected() {
     let world = World::of(cluster(1)).await;
     let (mut zk, mut stuck) = (Zk::open(&world, 1).await, Zk::open(&world, 1).await);
-    let path = format!("/{}", "n".repeat(4000));
+    let path = format!("/{}", "名".repeat(1360));
     zk.all([create("/big", &"x".repeat(1_000_000), PERSISTENT)]).await;
     stuck.all([watch_all()]).await;
     stuck.send(repeat_n(get("/big", false), 200)).await;
     zk.all([create(&path, "", PERSISTENT)]).await;
-    for _ in 0..45 {
-        zk.all(repeat_n(set(&path, ""), 100)).await;
+    for _ in 0..21 {
+        zk.all(repeat_n(Request::Multi(vec![delete(&path), create(&path, "", PERSISTENT)]), 100)).await;
     }
     logged(&world, "unread replies and events").await;
     watches_are(&world, 0).await;

@@ -123,7 +123,7 @@ async fn a_certificate_names_the_client() {
     zk.all([create("/a", "", PERSISTENT), Request::SetAcl { path: "/a".into(), acl: only("auth", ""), version: 0 }])
         .await;
     let acl = zk.call(Request::GetAcl { path: "/a".into() }).await;
-    assert!(matches!(&acl, Ok(Response::Acl(acl, _)) if *acl == only("x509", "CN=client")), "{acl:?}");
+    assert!(matches!(&acl, Ok(Response::Acl(acl, _)) if *acl == only("x509", "CN=Ringfence client")), "{acl:?}");
 
     let metrics = http::ask(world.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
     for line in ["port=\"client\"", "\nringfence_zookeeper_connections 1", "method=\"setACL\",outcome=\"ok\"} 1"] {

@@ -133,7 +133,7 @@ impl Service {
     pub async fn found_tree(&self, system_nodes: &[(&'static str, Acl)]) -> Result<bool> {
         let member = self.member();
         let empty = |acl: &Acl| Imported { data: Some(Bytes::new()), acl: acl.clone(), ..Imported::default() };
-        // Unlike a create, an import depends on no ACL and uses none of the root's sequence numbers.
+        // Unlike a create, an import ignores ACLs and uses none of the root's sequence numbers.
         let nodes = system_nodes.iter().map(|(path, acl)| (*path, Action::Import(Box::new(empty(acl)))));
         let all = [("/", Action::Found)].into_iter().chain(nodes);
         let (_, state) = member.replica.state();

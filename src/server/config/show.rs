@@ -36,9 +36,7 @@ impl Settings {
                 ("jwt_algorithms", quoted(&jwt.algorithms.join(","))),
             ]);
         }
-        if let Some(listen) = self.metrics_listen {
-            lines.push(("metrics_listen", quoted(&listen.to_string())));
-        }
+        lines.extend(self.metrics_listen.map(|listen| ("metrics_listen", quoted(&listen.to_string()))));
         for (key, list) in [("http_names", &self.http_names), ("http_origins", &self.http_origins)] {
             if !list.is_empty() {
                 lines.push((key, quoted(&list.join(", "))));
