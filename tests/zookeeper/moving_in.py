@@ -64,7 +64,8 @@ class Proxy:
 
 
 def connect(hosts: str, last_zxid: int = 0) -> Any:
-    client = KazooClient(hosts, timeout=40, auth_data=[("digest", "alice:wonderland")])
+    logins, retry = [("digest", "alice:wonderland")], {"max_tries": -1, "max_delay": 1}
+    client = KazooClient(hosts, timeout=40, auth_data=logins, connection_retry=retry)
     client.last_zxid = last_zxid
     client.start(PATIENCE_S)
     return client

@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -103,6 +104,24 @@ def examples(ensemble: Ensemble) -> None:
         expect(ensemble.ask("kv", "get", "report")[0]["version"], report["version"])
 
 
+def moving(ensemble: Ensemble) -> None:
+    """Runs moving_in.py, with a real ZooKeeper as the source."""
+    python, jars = install.python("kazoo", KAZOO), install.jars("zookeeper")
+    with socket.socket() as reserved:
+        # The server can share this port, but no outgoing connection takes it.
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.bind(("127.0.0.1", 0))
+        port = str(reserved.getsockname()[1])
+        settings = f"clientPort={port} clientPortAddress=127.0.0.1 dataDir=./data forceSync=no"
+        (ensemble.place / "zoo.cfg").write_text(settings.replace(" ", "\n"), encoding="utf-8")
+        main = "org.apache.zookeeper.server.ZooKeeperServerMain"
+        sasl = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"
+        flags = "-Dzookeeper.admin.enableServer=false", f"-Dzookeeper.authProvider.1={sasl}"
+        ensemble.run("source", *java(jars, *flags, main, "zoo.cfg"))
+        arguments = ensemble.tool()[0], port, ensemble.hosts()
+        succeeds(ensemble.run("moving", python, HERE / "moving_in.py", *arguments))
+
+
 def kazoo(ensemble: Ensemble) -> None:
     """Runs the tests that come with kazoo. Some depend on timing, so CI leaves them out."""
     python = install.python("kazoo-suite", KAZOO_SUITE)
@@ -115,7 +134,7 @@ def kazoo(ensemble: Ensemble) -> None:
     print(*(line for line in suite.said() if re.match(r"SKIPPED|\d+ passed", line)), sep="\n")
 
 
-USUAL = [cli, c, curator, examples, kafka]
+USUAL = [cli, c, curator, examples, moving, kafka]
 TESTS = {test.__name__: test for test in [*USUAL, node, kazoo]}
 
 
