@@ -31,6 +31,12 @@ pub fn next_step(error: &Error) -> &'static str {
             "`ringfence watch PREFIX --snapshot` starts from the present state; read without --revision"
         }
         Error::InvalidArgument { .. } => "`ringfence help NOUN VERB` shows what is acceptable",
+        Error::Refused { reason, message, .. } if reason == "INVALID_KEY" && message.contains("ZooKeeper's tree") => {
+            "write the node with a ZooKeeper client, or use a key outside zk/"
+        }
+        Error::Refused { reason, message, .. } if reason == "INVALID_RANGE" && message.contains("ZooKeeper node") => {
+            "`ringfence kv delete KEY/ --prefix` deletes all nodes below KEY"
+        }
         Error::Refused { reason, .. } => after_refusal(reason).unwrap_or(VERSIONS),
         _ => VERSIONS,
     }
