@@ -101,6 +101,14 @@ pub const EXPECTED: &[Expected] = expected! {
     ViewHalfNew, Fleet(Views), false, ["views"], "A view shows a new snapshot before it is complete.";
     OneVoteOpens, Fleet(Breaker), false, ["breaker"], "One process's failures open the breaker of the whole fleet.";
     PartLeavesTokens, Fleet(Rate), false, ["rate"], "A process keeps the tokens of a part of the rate that it has released.";
+    ZkReplyOutOfTurn, ZooKeeper, false, ["zk_replies", "zk_reads"], "A server answers a read while earlier writes still wait.";
+    ZkGroupReversed, ZooKeeper, false, ["zk_writes"], "A server proposes a group of writes in reverse order.";
+    ZkWriteOvertakesRead, ZooKeeper, false, ["zk_reads"], "A write overtakes a waiting read of the same node.";
+    ZkOwnZxid, ZooKeeper, false, ["zk_zxids"], "A reply carries its own revision, even after a newer one.";
+    ZkReplyBeforeEvent, ZooKeeper, false, ["zk_watches"], "A server sends a write's reply before its events.";
+    ZkWatchStays, ZooKeeper, false, ["zk_watches"], "A one-shot watch stays after it has fired.";
+    ZkMissedChangeIgnored, ZooKeeper, false, ["zk_watches"], "A server restores watches without comparing zxids.";
+    ZkLocalSequence, ZooKeeper, false, ["zk_lock"], "Each connection numbers its sequential nodes itself.";
 };
 
 /// What is expected of a mistake.

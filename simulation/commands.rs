@@ -210,6 +210,7 @@ fn many(arguments: &Arguments, options: &Options) -> bool {
     progress.bar.finish_and_clear();
     let wanted = match options.profile {
         Profile::Fleet(pattern) => patterns::marks(pattern),
+        Profile::ZooKeeper => ringfence_simulation::workload::zookeeper::marks::ALL,
         _ => marks::ALL,
     };
     if arguments.json {

@@ -261,6 +261,7 @@ fn history_lines(trace: &Trace, history: &History) {
     history.observed.iter().for_each(|observed| trace.add(&format!("{observed:?}")));
     history.beliefs.iter().for_each(|belief| trace.add(&format!("{belief:?}")));
     history.patterns.iter().for_each(|noted| trace.add(&format!("{noted:?}")));
+    history.zookeeper.iter().for_each(|connection| trace.add(&format!("{connection:?}")));
     history.faults.iter().for_each(|fault: &Fault| trace.add(&format!("{fault:?}")));
 }
 
@@ -277,6 +278,7 @@ fn plan(schedule: &Schedule) -> Plan {
         election_timeout_ms_max: schedule.election_ms * 2,
         sync_time: Duration::from_micros(schedule.sync_us),
         real_disks: schedule.profile.has_real_disks(),
+        zookeeper: schedule.profile == Profile::ZooKeeper,
     }
 }
 
@@ -310,6 +312,9 @@ async fn tell(schedule: &Schedule, recorder: Recorder) -> (History, Vec<Broken>)
     let mut wrong = Vec::new();
     let operator = faults.target().operator();
     all_replaced(&world, operator).await;
+    if world.plan().zookeeper {
+        workload::zookeeper::liveness(&world, WORKS_WITHIN).await;
+    }
     let finished = match clients {
         Clients::Workers(ref mut workers) => workload::final_read(workers).await,
         Clients::Fleet(fleet) => fleet.finish().await,

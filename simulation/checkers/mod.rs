@@ -32,6 +32,7 @@ mod tokens;
 mod transactions;
 mod watches;
 mod weather;
+mod zookeeper;
 
 #[cfg(test)]
 mod hand;
@@ -136,6 +137,12 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("views", "a view equals the state at its revision, and never goes back", patterns::views::check),
     ("breaker", "one bad process opens no breaker for others; all close after the faults", patterns::breaker::check),
     ("rate", "a fleet makes at most rate × time calls, plus those of one second", patterns::rate::check),
+    ("zk_replies", "replies come in the order of requests", zookeeper::replies::check),
+    ("zk_writes", "a session's writes take effect in order, and once", zookeeper::writes::check),
+    ("zk_reads", "a read sees its session's earlier writes, and no later ones", zookeeper::reads::check),
+    ("zk_zxids", "a client's zxids never go back", zookeeper::zxids::check),
+    ("zk_watches", "each event comes once, before any reply that shows the change", zookeeper::watches::check),
+    ("zk_lock", "the lock recipe has one owner, and its czxid grows", zookeeper::lock::check),
 ];
 
 /// What a checker holds the cluster to, in words.

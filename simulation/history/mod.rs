@@ -12,6 +12,7 @@ pub mod looks;
 pub mod patterns;
 pub mod recorder;
 mod servers;
+pub mod zookeeper;
 
 pub use clients::*;
 pub use conditions::{Changed, Condition, Machine};
@@ -80,6 +81,8 @@ pub struct History {
     pub observed: Vec<Observed>,
     /// The observations of processes that use the patterns, in order of time.
     pub patterns: Vec<patterns::Noted>,
+    /// The connections of ZooKeeper clients, in the order in which they began.
+    pub zookeeper: Vec<zookeeper::Connection>,
     /// The log as it was applied.
     pub entries: BTreeMap<u64, Entry>,
     /// In order of time.

@@ -12,6 +12,7 @@ use super::{
     Fault, History, Led, Level, Liveness, Log, Mode, Observed, Renewed, Seen, Server, Time, Told, Voted, Voters, Wants,
     Watch, Weather,
     patterns::{Note, Noted},
+    zookeeper,
 };
 
 /// A history in the making; a clone is the same one.
@@ -107,6 +108,27 @@ impl Recorder {
     pub fn pattern(&self, client: ClientId, process: u64, note: Note) {
         let noted = Noted { at: self.now(), client, process, note };
         self.write(|book| book.history.patterns.push(noted));
+    }
+
+    /// Records a ZooKeeper client's new connection, and returns its index.
+    #[must_use]
+    pub fn zookeeper_connection(&self, connection: zookeeper::Connection) -> usize {
+        let mut index = usize::MAX;
+        self.write(|book| {
+            index = book.history.zookeeper.len();
+            book.history.zookeeper.push(connection);
+        });
+        index
+    }
+
+    /// Records a message on the connection with this index.
+    pub fn zookeeper_message(&self, index: usize, message: zookeeper::Message) {
+        let at = self.now();
+        self.write(|book| {
+            if let Some(connection) = book.history.zookeeper.get_mut(index) {
+                connection.messages.push((at, message));
+            }
+        });
     }
 
     /// A renewal was acknowledged.

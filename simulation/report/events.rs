@@ -41,6 +41,11 @@ pub fn events(history: &History) -> Vec<Event> {
     for noted in &history.patterns {
         all.add(noted.at, Lane::Clients, format!("{}: process {}: {:?}", noted.client, noted.process, noted.note));
     }
+    for connection in &history.zookeeper {
+        for (at, message) in &connection.messages {
+            all.add(*at, Lane::Clients, format!("{}: {} {message}", connection.client, connection.session));
+        }
+    }
     for tried in &history.liveness {
         all.add(tried.from, Lane::Clients, format!("must work from here on: {}", tried.what));
         if let Some(done) = tried.done {

@@ -1,7 +1,7 @@
 //! Transactions of the core as words.
 
 use ringfence_core::{
-    Compare, Op, OpReply, Put, PutClaim, Relation, Span, Target, Txn, TxnReply,
+    Compare, Op, OpReply, Put, PutClaim, PutEnd, Relation, Span, Target, Txn, TxnReply,
     query::{Range, Select, Sort},
 };
 
@@ -76,6 +76,9 @@ fn put(put: &Put) -> String {
         (put.claim == PutClaim::Change, ", a claim or not"),
     ] {
         words.push_str(if is_so { more } else { "" });
+    }
+    if put.end != PutEnd::Never {
+        words.push_str(&format!(" with end {:?}", put.end));
     }
     words + &put.session.map(|session| format!(" of session {}", session.0)).unwrap_or_default()
 }

@@ -125,6 +125,9 @@ impl Schedule {
         if is_fleet {
             schedule.fleet(&mut faults);
         }
+        if profile == Profile::ZooKeeper {
+            schedule.dying_leaders(&mut faults);
+        }
         for family in Family::ALL {
             schedule.family(family, &mut faults);
         }
@@ -169,6 +172,16 @@ impl Schedule {
                 _ => Fault::Stranded { client, ms },
             };
             faults.push((When::At(at), fault));
+        }
+    }
+
+    /// Kills a leader every 8 to 20 seconds.
+    fn dying_leaders(&self, faults: &mut Vec<(When, Fault)>) {
+        let mut chance = Chance::new(self.seed, "dying leaders");
+        let gap_ms = chance.log_uniform(8000, 20_000);
+        for at in (1..).map(|nth| nth * gap_ms).take_while(|at| *at < self.millis()) {
+            let down_ms = Ms(chance.log_uniform(100, 3000));
+            faults.push((When::At(at), Fault::Kill { whom: Whom::Leader, kept: chance.kept(), down_ms }));
         }
     }
 
@@ -272,8 +285,11 @@ impl Schedule {
         if chance.percent(60) {
             return;
         }
-        self.level = LEVEL_NEWEST.saturating_sub(if chance.percent(75) { 1 } else { 2 });
-        if chance.percent(85) {
+        self.level = LEVEL_NEWEST.saturating_sub(if chance.percent(50) { 1 } else { 2 });
+        if self.profile == Profile::ZooKeeper {
+            // Its clients can't work before the upgrade.
+            faults.push((When::At(QUIET_MS), Fault::Rolling { down_ms: Ms(200), gap_ms: Ms(500) }));
+        } else if chance.percent(85) {
             let at = chance.0.random_range(QUIET_MS..self.millis().max(QUIET_MS + 1));
             let (down_ms, gap_ms) = (Ms(chance.log_uniform(50, 2000)), Ms(chance.log_uniform(50, 8000)));
             faults.push((When::At(at), Fault::Rolling { down_ms, gap_ms }));

@@ -349,7 +349,7 @@ faults! {
         /// After how long they are started again, one after the other.
         down_ms: Ms,
     }
-    /// All servers are stopped, one after the other, and started again with a version that understands the next feature level.
+    /// Restarts the servers one by one, with a version that has a newer feature level.
     Rolling = "rolling" in Process {
         /// How long each is down.
         down_ms: Ms,

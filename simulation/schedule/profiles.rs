@@ -30,6 +30,8 @@ pub enum Profile {
     Members,
     /// Real sled in real directories. Processes are killed; disks have no faults.
     Sled,
+    /// ZooKeeper clients and keys that expire, beside the other work.
+    ZooKeeper,
     /// A fleet uses this pattern instead of plain calls, and its processes fail often.
     Fleet(Pattern),
 }
@@ -64,6 +66,7 @@ const TABLE: &[(Profile, &str, &str)] = &[
     (Profile::LostDisk, "lost-disk", "servers that lose their disks and come back empty, while others are down"),
     (Profile::Members, "members", "members that come and go all the time"),
     (Profile::Sled, "sled", "real sled in real directories: processes crash, disks don't"),
+    (Profile::ZooKeeper, "zookeeper", "as default, with ZooKeeper clients and keys that expire"),
     (Profile::Fleet(Pattern::Shards), "shards", "processes that divide work into shares"),
     (Profile::Fleet(Pattern::Sagas), "sagas", "workers of a saga, whose calls to services arrive late"),
     (Profile::Fleet(Pattern::Streams), "streams", "writers and consumers of streams, with retention"),
@@ -125,7 +128,12 @@ impl Profile {
             Profile::Network => matches!(family, Family::Network | Family::Messages | Family::Connections),
             Profile::Disk => family == Family::Disk,
             Profile::Members => family == Family::Members,
-            Profile::Default | Profile::Calm | Profile::Three | Profile::Five | Profile::Fleet(_) => false,
+            Profile::Default
+            | Profile::Calm
+            | Profile::Three
+            | Profile::Five
+            | Profile::ZooKeeper
+            | Profile::Fleet(_) => false,
         }
     }
 }

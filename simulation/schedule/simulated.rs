@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, future::Future, time::Duration};
 
+use ringfence_core::levels::LEVEL_NEWEST;
 use tokio::sync::mpsc;
 use tracing::info;
 
@@ -159,8 +160,8 @@ impl Target for SimulatedTarget {
     }
 
     fn next_version(&self) -> u32 {
-        // A change that was broken off is finished first.
-        self.world.newest_level() + u32::from(!self.world.levels_differ())
+        // A change that was broken off is finished first. Old clusters skip the versions between.
+        (self.world.newest_level() + u32::from(!self.world.levels_differ())).max(LEVEL_NEWEST)
     }
 
     fn version_missed(&self, server: Server) -> Option<u32> {

@@ -39,6 +39,8 @@ mod start;
 mod stop;
 mod watches;
 mod worker;
+#[cfg(madsim)]
+pub mod zookeeper;
 
 pub use last::{final_read, whole_keyspace};
 pub use liveness::{liveness, liveness_at};

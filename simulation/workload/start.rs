@@ -67,6 +67,9 @@ enum Commanding {
     Archivist,
     Contender,
     Looker,
+    Expirer,
+    ZooKeeperPipeliner,
+    ZooKeeperLocker,
 }
 
 /// Starts all workers. They work until they are told to stop.
@@ -75,10 +78,13 @@ pub fn start(testbed: &Testbed, weights: &Weights, seed: u64, stop: Stop) -> Wor
     ringfence_probes::unsure::clear();
     let common = Arc::new(Common::new(testbed, weights, stop));
     let clients = testbed.clients();
+    let all = kinds(weights);
+    #[cfg(madsim)]
+    let all = if testbed.plan().zookeeper { with_zookeeper(all) } else { all };
     let mut machines = Vec::new();
     for (place, client) in clients.iter().enumerate() {
         // All clients in turn, so that each has about as many workers and as many kinds as the others.
-        let mine = kinds(weights).into_iter().enumerate().skip(place).step_by(clients.len());
+        let mine = all.iter().copied().enumerate().skip(place).step_by(clients.len());
         let mine: Vec<(u64, Kind)> = mine.map(|(number, kind)| (number as u64, kind)).collect();
         #[cfg(madsim)]
         machines.push(tokio::spawn(works_on(common.clone(), *client, seed, mine)));
@@ -108,6 +114,13 @@ fn kinds(weights: &Weights) -> Vec<Kind> {
     ];
     let numbers = numbers.into_iter().chain(commands(weights));
     numbers.flat_map(|(kind, number)| (0..number).map(move |_| kind)).collect()
+}
+
+#[cfg(madsim)]
+fn with_zookeeper(mut kinds: Vec<Kind>) -> Vec<Kind> {
+    kinds.extend([Commanding::ZooKeeperPipeliner, Commanding::ZooKeeperLocker].map(Kind::Command).repeat(3));
+    kinds.push(Kind::Command(Commanding::Expirer));
+    kinds
 }
 
 #[cfg(madsim)]
@@ -198,7 +211,7 @@ fn work(kind: Kind, worker: Worker) -> Pin<Box<dyn Future<Output = ()> + Send>> 
 
 #[cfg(madsim)]
 fn command(kind: Commanding, worker: Worker) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-    use super::commands::{backups, claims, connections, raw_watches, rules, settings, transactions};
+    use super::commands::{backups, claims, connections, ends, raw_watches, rules, settings, transactions};
     match kind {
         Commanding::Transactor => Box::pin(transactions::transactor(worker)),
         Commanding::Claimer => Box::pin(claims::claimer(worker)),
@@ -210,6 +223,9 @@ fn command(kind: Commanding, worker: Worker) -> Pin<Box<dyn Future<Output = ()> 
         Commanding::Archivist => Box::pin(backups::archivist(worker)),
         Commanding::Contender => Box::pin(super::plain::contender(worker)),
         Commanding::Looker => Box::pin(super::plain::looker(worker)),
+        Commanding::Expirer => Box::pin(ends::expirer(worker)),
+        Commanding::ZooKeeperPipeliner => Box::pin(super::zookeeper::pipeliner(worker)),
+        Commanding::ZooKeeperLocker => Box::pin(super::zookeeper::locker(worker)),
     }
 }
 

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use madsim::task::NodeId;
 use ringfence_consensus::{Consensus as _, Member, Membership as _};
+use ringfence_core::levels::LEVEL_TREE;
 use ringfence_probes::{hit, hooks::Happening, marks};
 use ringfence_raft::{DataPlace, MemoryDisk, Node};
 use ringfence_replica::Replica;
@@ -12,7 +13,7 @@ use ringfence_service::Service;
 use tokio::sync::oneshot;
 use tracing::info;
 
-use super::{CLIENT_PORT, Machine, PEER_PORT, World, address, ip, observer::Follower};
+use super::{CLIENT_PORT, Machine, PEER_PORT, World, address, ip, observer::Follower, zookeeper_address};
 use crate::{
     history::{self, Condition},
     schedule::Kept,
@@ -373,6 +374,8 @@ impl World {
         settings.node.snapshot_entries = plan.snapshot_entries;
         settings.node.keep_entries = plan.keep_entries;
         settings.node.level = server.level;
+        settings.zookeeper.listen = (plan.zookeeper && server.level >= LEVEL_TREE).then(|| zookeeper_address(id));
+        settings.zookeeper.linearizable_reads = plan.seed.is_multiple_of(5);
         settings
     }
 }

@@ -50,6 +50,7 @@ use net::Net;
 
 const CLIENT_PORT: u16 = 7601;
 const PEER_PORT: u16 = 7611;
+const ZOOKEEPER_PORT: u16 = 7621;
 /// How often the logs on the disks are written down.
 const LOGS_EVERY: Duration = Duration::from_secs(5);
 /// How much faster or slower a clock may run: the allowance of leases is a hundredth of the TTL, shared by two clocks.
@@ -81,6 +82,8 @@ pub struct Plan {
     /// Logs are kept by real sled in a directory of the system, and not on simulated disks. What a kill leaves is all that was
     /// written, and what is on a disk isn't known to the history.
     pub real_disks: bool,
+    /// Servers whose version has ZooKeeper's protocol serve it.
+    pub zookeeper: bool,
 }
 
 impl Default for Plan {
@@ -97,6 +100,7 @@ impl Default for Plan {
             election_timeout_ms_max: 600,
             sync_time: Duration::from_millis(1),
             real_disks: false,
+            zookeeper: false,
         }
     }
 }
@@ -328,6 +332,12 @@ fn clock_begins(seed: u64, machine: Machine) -> u64 {
 /// A number that a machine has in each world of a seed.
 fn drawn(seed: u64, purpose: &str, machine: Machine) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(format!("{purpose}{machine:?}").as_bytes(), seed)
+}
+
+/// The address at which a server accepts ZooKeeper clients.
+#[must_use]
+pub fn zookeeper_address(id: u64) -> SocketAddr {
+    address(id, ZOOKEEPER_PORT)
 }
 
 fn address(id: u64, port: u16) -> SocketAddr {

@@ -133,6 +133,7 @@ fn entry(outcome: &Outcome, effects: Effects) -> Entry {
     });
     let advanced = replies().filter_map(|reply| match reply {
         Reply::RevisionAdvanced { revision } => Some(*revision),
+        Reply::Tree(reply) => Some(reply.revision),
         // It makes the first revision, if nobody has.
         Reply::LevelRaised { level: LEVEL_DOORS.. } => Some(1),
         _ => None,

@@ -139,6 +139,22 @@ bank! {
     OneVoteOpens = "one-vote-opens",
     /// A process keeps the tokens of a part of the rate that it has released.
     PartLeavesTokens = "part-leaves-tokens",
+    /// A server answers a read while earlier writes still wait.
+    ZkReplyOutOfTurn = "zk-reply-out-of-turn",
+    /// A server proposes a group of writes in reverse order.
+    ZkGroupReversed = "zk-group-reversed",
+    /// A write overtakes a waiting read of the same node.
+    ZkWriteOvertakesRead = "zk-write-overtakes-read",
+    /// A reply carries its own revision, even after a newer one.
+    ZkOwnZxid = "zk-own-zxid",
+    /// A server sends a write's reply before its events.
+    ZkReplyBeforeEvent = "zk-reply-before-event",
+    /// A one-shot watch stays after it has fired.
+    ZkWatchStays = "zk-watch-stays",
+    /// A server restores watches without comparing zxids.
+    ZkMissedChangeIgnored = "zk-missed-change-ignored",
+    /// Each connection numbers its sequential nodes itself.
+    ZkLocalSequence = "zk-local-sequence",
 }
 
 thread_local! {

@@ -122,6 +122,7 @@ const ROOMS: &[Room] = &[
             "replica",
             "server",
             "service",
+            "zookeeper-wire",
         ],
     ),
     // The harness judges what it records with the simulation's checkers: there is only one of each.

@@ -1,7 +1,9 @@
-//! A transaction does what its comparisons say of the state before it, all of it in one revision and nothing else, and tells exactly that.
+//! A transaction follows its comparisons, takes effect in one revision, and reports exactly that.
+//! Keys expire at their ends.
 //!
-//! Each is done once more to a plain map ([`model`]), from the state that the log had made by then.
+//! The checker repeats each transaction on a plain map ([`model`]) with the state before it.
 
+mod ends;
 mod model;
 
 use std::collections::BTreeMap;
@@ -14,7 +16,7 @@ use super::{
     facts::{Facts, say},
 };
 use crate::history::{Action, Answer, Call, Ended};
-use model::{Keys, Written, plain};
+use model::{Model, Written, plain};
 
 /// Keys and values that a transaction may write, with those in it.
 pub(super) fn puts(txn: &Txn) -> Vec<(&str, &str)> {
@@ -65,25 +67,40 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             _ => by_value.extend(puts(asked.txn).into_iter().map(|(_, value)| (value, asked))),
         }
     }
-    let mut keys = Keys::new();
+    let mut model = Model::default();
+    let mut levels = facts.history.entries.iter().filter_map(|(index, entry)| Some((*index, entry.level?))).peekable();
     let mut revisions = revisions(facts).into_iter().peekable();
     let mut unchanged = unchanged.into_iter().peekable();
     while let Some((revision, written)) = revisions.next() {
+        let index = facts.made_in.get(&revision).copied().unwrap_or_default();
+        while let Some((_, level)) = levels.next_if(|(raised_in, _)| *raised_in < index) {
+            model.level = level;
+        }
+        model.ends.clock_ms = facts.history.entries.get(&index).and_then(|entry| entry.clock_ms).unwrap_or_default();
         // A value that was there before is one that a later transaction has kept.
         let new = written.values().flatten().filter_map(|version| by_value.remove(text(&version.value)));
         let unanswered = new.collect::<Vec<_>>().first().copied();
-        if let Some(asked) = made.remove(&revision).or(unanswered) {
-            judge(facts, asked, (&keys, revision, &written), findings);
+        let asked = made.remove(&revision).or(unanswered);
+        let mut deleted = written.iter().filter(|(_, version)| version.is_none());
+        let expiry = match asked {
+            Some(_) => model.ends.check_none_due(),
+            None => deleted.try_for_each(|(key, _)| model.ends.expire(key)),
+        };
+        if let Err(what) = expiry {
+            findings.broken(facts.shown_at(index), what);
+        }
+        if let Some(asked) = asked {
+            judge(facts, asked, (&mut model, revision, &written), findings);
         }
         for (key, version) in written {
             match version {
-                Some(version) => drop(keys.insert(key, version)),
-                None => drop(keys.remove(&key)),
+                Some(version) => drop(model.keys.insert(key, version)),
+                None => drop(model.keys.remove(&key)),
             }
         }
         let until = revisions.peek().map_or(u64::MAX, |(next, _)| *next);
         while let Some((revision, all)) = unchanged.next_if(|(revision, _)| *revision < until) {
-            all.into_iter().for_each(|asked| judge(facts, asked, (&keys, revision, &Written::new()), findings));
+            all.into_iter().for_each(|asked| judge(facts, asked, (&mut model, revision, &Written::new()), findings));
         }
     }
     for (revision, asked) in made {
@@ -111,7 +128,7 @@ fn revisions(facts: &Facts<'_>) -> BTreeMap<u64, Written> {
 fn judge(
     facts: &Facts<'_>,
     asked: &Asked<'_>,
-    (before, revision, written): (&Keys, u64, &Written),
+    (before, revision, written): (&mut Model, u64, &Written),
     findings: &mut Findings,
 ) {
     let Asked { call, txn, reply } = asked;
@@ -119,8 +136,9 @@ fn judge(
     if let Ended::Refused(why) = &call.ended {
         return findings.broken(at, format!("refused ({why}), and done in revision {revision}: {}", say(call)));
     }
-    if let Err(wrong) = model::follow(before, txn, *reply, revision, written) {
-        findings.broken(at, format!("{wrong}: {}", say(call)));
+    match model::follow(before, txn, *reply, revision, written) {
+        Ok(ends) => before.ends = ends,
+        Err(wrong) => findings.broken(at, format!("{wrong}: {}", say(call))),
     }
 }
 

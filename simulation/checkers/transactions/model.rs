@@ -4,31 +4,42 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ringfence_core::{
-    Compare, Delete, KeyVersion, Op, OpReply, Put, PutClaim, Relation, Span, Target, Txn, TxnReply,
+    Compare, Delete, KeyVersion, Op, OpReply, Put, PutClaim, PutEnd, Relation, Span, Target, Txn, TxnReply,
+    levels::LEVEL_TREE,
     query::{Range, RangeAnswer, Select, Sort},
 };
 
-use super::tell;
+use super::{ends::Ends, tell};
 
 /// All keys.
 pub(super) type Keys = BTreeMap<Bytes, KeyVersion>;
 /// Keys that were written, or deleted.
 pub(super) type Written = BTreeMap<Bytes, Option<KeyVersion>>;
 
+/// The state between two revisions.
+#[derive(Default)]
+pub(super) struct Model {
+    pub keys: Keys,
+    pub ends: Ends,
+    /// The cluster has at least this feature level.
+    pub level: u32,
+}
+
 /// A version without the time of day, of which nobody promises anything.
 pub(super) fn plain(version: &KeyVersion) -> KeyVersion {
     KeyVersion { wall_ms: 0, ..version.clone() }
 }
 
-/// Does a transaction, and compares what came of it with what the log has, and with what was answered if anything was.
+/// Runs a transaction, and compares the result with the log and the reply. Returns the new ends.
 pub(super) fn follow(
-    before: &Keys,
+    before: &Model,
     txn: &Txn,
     reply: Option<&TxnReply>,
     revision: u64,
     written: &Written,
-) -> Result<(), String> {
-    let mut doing = Doing { before, now: before.clone(), done: Written::new(), revision, written };
+) -> Result<Ends, String> {
+    let mut doing =
+        Doing { before, now: before.keys.clone(), ends: before.ends.clone(), done: Written::new(), revision, written };
     doing.txn(txn, reply)?;
     let keys = doing.done.keys().chain(written.keys());
     for key in keys {
@@ -43,13 +54,14 @@ pub(super) fn follow(
             return Err(format!("in revision {revision} {key} should be {}, and is {}", say(due), say(found)));
         }
     }
-    Ok(())
+    Ok(doing.ends)
 }
 
 struct Doing<'a> {
     /// What comparisons see.
-    before: &'a Keys,
+    before: &'a Model,
     now: Keys,
+    ends: Ends,
     done: Written,
     revision: u64,
     /// What the log has, for names that end with a number.
@@ -75,8 +87,9 @@ impl Doing<'_> {
             match (op, result) {
                 (Op::Put(put), result) => self.put(put, result)?,
                 (Op::Delete(delete), result) => self.delete(delete, result)?,
+                (Op::End(end), None | Some(OpReply::Put { .. })) => self.ends.set(&end.key, end.after_ms),
                 (Op::Range(_), None) => {}
-                (Op::Range(asked), Some(OpReply::Range(answer))) => range(&self.now, asked, answer)?,
+                (Op::Range(asked), Some(OpReply::Range(answer))) => range(&self.now, asked, answer, self.before.level)?,
                 (Op::Txn(inner), None) => self.txn(inner, None)?,
                 (Op::Txn(inner), Some(OpReply::Txn(reply))) => self.txn(inner, Some(reply))?,
                 _ => return Err(format!("an answer of another kind: {result:?}")),
@@ -121,6 +134,11 @@ impl Doing<'_> {
             claim: kept.claim || put.claim == PutClaim::Join,
             deleted: false,
         };
+        match put.end {
+            PutEnd::Never => self.ends.set(&key, None),
+            PutEnd::Keep => {}
+            PutEnd::AfterMs(after_ms) => self.ends.set(&key, Some(after_ms)),
+        }
         self.now.insert(key.clone(), version.clone());
         self.done.insert(key, Some(version));
         Ok(())
@@ -131,6 +149,7 @@ impl Doing<'_> {
         let gone: Vec<KeyVersion> = gone.cloned().collect();
         for version in &gone {
             self.now.remove(&version.key);
+            self.ends.set(&version.key, None);
             self.done.insert(version.key.clone(), None);
         }
         match result {
@@ -163,7 +182,7 @@ fn relates<T: Ord>(relation: Relation, one: &T, other: &T) -> bool {
     }
 }
 
-fn holds(keys: &Keys, compare: &Compare) -> bool {
+fn holds(Model { keys, ends, .. }: &Model, compare: &Compare) -> bool {
     let Compare { span, relation, target, value_required } = compare;
     let absent = KeyVersion::default();
     let mut found: Vec<&KeyVersion> = keys.values().filter(|version| contains(span, &version.key)).collect();
@@ -176,7 +195,8 @@ fn holds(keys: &Keys, compare: &Compare) -> bool {
         Target::CreateRevision(revision) => relates(*relation, &version.create_revision, revision),
         Target::ModRevision(revision) => relates(*relation, &version.mod_revision, revision),
         Target::Version(count) => relates(*relation, &version.version, count),
-        Target::End(_) | Target::Clock(_) => unreachable!("no simulated transaction compares times"),
+        Target::End(end_ms) => relates(*relation, &ends.get(&version.key).unwrap_or(0), end_ms),
+        Target::Clock(clock_ms) => relates(*relation, &ends.clock_ms, clock_ms),
         Target::Session(id) => relates(*relation, &version.session.map_or(0, |id| id.0), id),
         // Those are held against the log where locks are.
         Target::Holds(_) => false,
@@ -196,7 +216,7 @@ fn children(keys: &Keys, path: &Bytes) -> Vec<KeyVersion> {
     found.into_values().collect()
 }
 
-fn range(keys: &Keys, asked: &Range, answer: &RangeAnswer) -> Result<(), String> {
+fn range(keys: &Keys, asked: &Range, answer: &RangeAnswer, level: u32) -> Result<(), String> {
     let selected = match &asked.select {
         Select::Span(span) => keys.values().filter(|version| contains(span, &version.key)).cloned().collect(),
         Select::Children(path) => children(keys, path),
@@ -234,7 +254,8 @@ fn range(keys: &Keys, asked: &Range, answer: &RangeAnswer) -> Result<(), String>
     let told: Vec<KeyVersion> = answer.keys.iter().map(plain).collect();
     // Reads list equal entries by ascending keys. In a transaction that went through the log, a
     // descending range lists them by descending keys, up to feature level 2.
-    let is_due = told == due(asked.descending) || (asked.sort != Sort::Key && told == due(false));
+    let expected = due(asked.descending && asked.sort == Sort::Key);
+    let is_due = told == expected || (level < LEVEL_TREE && told == due(asked.descending));
     if (answer.count, answer.more) == (count, more) && is_due {
         return Ok(());
     }
@@ -242,7 +263,7 @@ fn range(keys: &Keys, asked: &Range, answer: &RangeAnswer) -> Result<(), String>
         let versions = versions.iter().map(|version| tell(Some(version)));
         versions.collect::<Vec<_>>().join(", ")
     };
-    let (said, all) = (list(&told), list(&due(asked.descending)));
+    let (said, all) = (list(&told), list(&expected));
     Err(format!(
         "a range has [{all}] of {count}, more: {more}; and it was told [{said}] of {}, more: {}",
         answer.count, answer.more

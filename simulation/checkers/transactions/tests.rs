@@ -1,6 +1,6 @@
 use bytes::Bytes;
 use ringfence_core::{
-    Compare, Delete, KeyVersion, Op, OpReply, Put, Relation, Span, Target, Txn, TxnReply,
+    Compare, Delete, KeyVersion, Op, OpReply, Put, PutEnd, Relation, Span, Target, Txn, TxnReply,
     query::{Range, RangeAnswer, Select, Sort},
 };
 
@@ -140,4 +140,42 @@ fn what_changed_nothing_is_held_against_its_revision() {
     accepts(check, &asked(delete(), answered(1, 0), &[kept("c", "q", 2, 2, 1)]));
     rejects(check, &asked(delete(), answered(2, 0), &[kept("c", "q", 2, 2, 1)]), "it deleted 1");
     rejects(check, &asked(delete(), answered(3, 1), &[]), "no revision 3");
+}
+
+#[test]
+fn a_key_must_expire_at_its_end() {
+    let at = |clock_ms, entry| (clock_ms, Entry { clock_ms: Some(clock_ms), ..entry });
+    let followed_by = |next| {
+        let expiring = Op::Put(Put { end: PutEnd::AfterMs(50), ..Put::new("a", "x") });
+        let compare = vec![Compare::new("a".into(), Relation::Equal, Target::End(150))];
+        let txns = [
+            Txn { then: vec![expiring], ..Txn::default() },
+            Txn { compare, then: vec![put("b", "y")], otherwise: vec![put("b", "never")] },
+        ];
+        let mut history = calls(txns.map(|txn| call(1, 1, 2, Action::Txn { txn }, Ended::Unknown)).into());
+        log(&mut history, vec![at(100, entry(&[kept("a", "x", 1, 1, 1)])), next]);
+        history
+    };
+    let (expired, wrote) = (|| changes(&[version(2, "a", None)]), |value| entry(&[kept("b", value, 2, 2, 1)]));
+    accepts(check, &followed_by(at(150, expired())));
+    rejects(check, &followed_by(at(149, expired())), "a expired at 149 ms");
+    accepts(check, &followed_by(at(149, wrote("y"))));
+    rejects(check, &followed_by(at(149, wrote("never"))), "b should be b=y");
+    rejects(check, &followed_by(at(150, wrote("y"))), "a outlives its end");
+}
+
+#[test]
+fn ties_must_ascend_from_level_3_on() {
+    let (a, b) = (kept("a", "x", 1, 1, 1), kept("b", "y", 1, 1, 1));
+    let listed = |level, keys: [&KeyVersion; 2]| {
+        let range = Range { sort: Sort::Version, descending: true, ..Range::new(Select::Span(Span::From("a".into()))) };
+        let answer = RangeAnswer { keys: keys.map(KeyVersion::clone).into(), count: 2, ..RangeAnswer::default() };
+        let txn = Txn { then: vec![Op::Range(range)], ..Txn::default() };
+        let mut history = asked(txn, Ended::Ok(Answer::Txn(reply(true, 1, vec![OpReply::Range(answer)]))), &[]);
+        history.entries.insert(0, Entry { level: Some(level), ..Entry::default() });
+        history
+    };
+    accepts(check, &listed(2, [&b, &a]));
+    accepts(check, &listed(3, [&a, &b]));
+    rejects(check, &listed(3, [&b, &a]), "a range has");
 }

@@ -5,8 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringfence_client::{Client, Error};
 use ringfence_core::{
-    Span,
+    SessionKind, Span, State,
     query::{Range, Select},
+    snapshot::Record,
 };
 
 use crate::{
@@ -61,7 +62,18 @@ fn restored(file: &[u8]) -> Result<(Vec<Seen>, u64), String> {
         mod_revision: kept.mod_revision,
     });
     let found = found.collect();
+    let mut surviving = sessions(&state);
+    surviving.retain(|(_, kind)| *kind != SessionKind::Attached);
     let founded = state.restored_from_backup(JUMP).map_err(|why| why.to_string())?;
     founded.verify_invariants()?;
+    if sessions(&founded) != surviving {
+        return Err(format!("it has the sessions {:?} instead of {surviving:?}", sessions(&founded)));
+    }
     Ok((found, header.revision))
+}
+
+fn sessions(state: &State) -> Vec<(u64, SessionKind)> {
+    let session =
+        |record| if let Record::Session(session) = record { Some((session.id.0, session.kind)) } else { None };
+    state.records().map_while(Result::ok).filter_map(session).collect()
 }

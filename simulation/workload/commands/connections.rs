@@ -1,5 +1,5 @@
-//! Sessions that are attached to a connection, whose writes are numbered and done in their order: many are sent at once, are late, and come again; and the
-//! session moves to another connection while some are still on their way.
+//! Sessions that are attached to a connection, and send numbered writes in groups. Groups arrive
+//! late and twice, and sessions move to other connections while groups are in flight.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use rand::RngExt;
 use ringfence_core::{Command, Op, OpenSession, Put, Reply, RequestId, SessionId, SessionKind, Txn};
 
-use super::{Asking, strange};
+use super::{Asking, UNAVAILABLE, ended, strange};
 use crate::{
     history::{Action, Answer, ClientId, Ended, Terms},
     workload::worker::Worker,
@@ -73,15 +73,15 @@ async fn open(worker: &mut Worker) -> Option<Connected> {
 /// Renews the session; false if it is over, or nobody knows.
 async fn renewed(worker: &mut Worker, connected: &Connected) -> bool {
     let (id, sent) = (connected.id, worker.recorder().now());
-    let renewed = worker.asking().ask(move |service| async move { service.renew(vec![id]).await }).await;
-    let lives = renewed.is_ok_and(|ttls| ttls == [Some(connected.ttl_ms)]);
+    let renewed = worker.asking().ask(move |service| async move { service.renew_attached(id).await }).await;
+    let lives = renewed.is_ok_and(|ttl_ms| ttl_ms == Some(connected.ttl_ms));
     if lives {
         worker.recorder().renewed(id.0, connected.ttl_ms, sent);
     }
     lives
 }
 
-/// Hands the session over to a new connection, and learns which write comes next. False if it is over.
+/// Moves the session to a new connection, and learns its next number. False if it is over.
 async fn attach(worker: &mut Worker, connected: &mut Connected) -> bool {
     for _ in 0..5 {
         let connection = worker.rng.random_range(1..=u64::MAX);
@@ -103,61 +103,62 @@ async fn attach(worker: &mut Worker, connected: &mut Connected) -> bool {
     false
 }
 
-/// Sends some writes at once. Where the session moves on, nobody waits for the last of them.
+/// Sends a group, and waits for it unless the session moves. Sometimes a second group races the
+/// first, which no protocol does, to test that the state keeps their order.
 async fn burst(worker: &mut Worker, connected: &mut Connected, moves: bool) {
-    let asking = worker.asking();
-    let number = worker.below(6) as u64 + 1;
-    let writes: Vec<_> = (connected.next..connected.next + number)
-        .map(|sequence| {
-            let write = Write {
-                asking: asking.clone(),
-                me: worker.me(),
-                id: RequestId { session: connected.id, sequence },
-                connection: connected.connection,
-                value: worker.value(),
-            };
-            tokio::spawn(write.send())
-        })
-        .collect();
-    connected.next += number;
-    if moves {
-        return;
+    let (asking, mut groups) = (worker.asking(), Vec::new());
+    for _ in 0..if worker.chance(0.3) { 2 } else { 1 } {
+        let values: Vec<String> = (0..=worker.below(4)).map(|_| worker.value()).collect();
+        let first = RequestId { session: connected.id, sequence: connected.next };
+        connected.next += values.len() as u64;
+        let group = Group { asking: asking.clone(), me: worker.me(), first, connection: connected.connection, values };
+        groups.push(tokio::spawn(group.record()));
     }
-    for write in writes {
-        // It fails only if it panics, which ends the world.
-        drop(write.await);
+    if !moves {
+        // A task fails only if it panics, which ends the world.
+        drop(futures::future::join_all(groups).await);
     }
 }
 
-struct Write {
+struct Group {
     asking: Asking,
     me: ClientId,
-    id: RequestId,
+    first: RequestId,
     connection: u64,
-    value: String,
+    values: Vec<String>,
 }
 
-impl Write {
-    /// Sends it until it is done, or surely never will be.
-    async fn send(self) {
-        let Self { asking, me, id, connection, value } = self;
-        let key = format!("o/{}", id.session);
-        let put = Put::new(key.clone(), value.clone());
-        let command = Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() });
-        let terms = Terms::Order { session: id.session.0, connection, sequence: id.sequence };
-        let call = asking.world.recorder().call(me, Action::PutOn { terms, key, value });
-        let mut unsure = false;
-        for _ in 0..8 {
-            match asking.write_in_order(command.clone(), id, connection).await {
-                Ok(Reply::Txn(reply)) => return call.end(Ended::Ok(Answer::Wrote { revision: reply.revision })),
-                Err(Ended::Refused(why)) if !matches!(why.as_str(), "PredecessorMissing" | "unavailable") => {
-                    return call.end(if unsure { Ended::Unknown } else { Ended::Refused(why) });
-                }
-                Ok(_) | Err(Ended::Unknown | Ended::Ok(_)) => unsure = true,
-                Err(Ended::Refused(_)) => {}
-            }
-            tokio::time::sleep(AGAIN_AFTER).await;
+impl Group {
+    /// Sends the group, and records each write as a call.
+    async fn record(self) {
+        let key = format!("o/{}", self.first.session);
+        let (mut commands, mut calls) = (Vec::new(), Vec::new());
+        for (sequence, value) in (self.first.sequence..).zip(self.values.clone()) {
+            let put = Put::new(key.clone(), value.clone());
+            commands.push(Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() }));
+            let terms = Terms::Order { session: self.first.session.0, connection: self.connection, sequence };
+            calls.push(self.asking.world.recorder().call(self.me, Action::PutOn { terms, key: key.clone(), value }));
         }
-        call.end(if unsure { Ended::Unknown } else { Ended::Refused("given up".to_owned()) });
+        // Calls that get no result are dropped, and so recorded as unknown.
+        for (call, ended) in calls.into_iter().zip(self.send(commands).await) {
+            call.end(ended);
+        }
+    }
+
+    /// Repeats the group until it has replies. After an error, any of its writes may be done.
+    async fn send(&self, commands: Vec<Command>) -> Vec<Ended> {
+        for attempt in 0..8 {
+            let result = |reply| match reply {
+                Ok(Reply::Txn(reply)) => Ended::Ok(Answer::Wrote { revision: reply.revision }),
+                Err(error) if attempt == 0 => ended(&error),
+                _ => Ended::Unknown,
+            };
+            match self.asking.write_in_order(commands.clone(), self.first, self.connection).await {
+                Ok(done) => return done.replies.into_iter().map(result).collect(),
+                Err(Ended::Refused(why)) if !matches!(why.as_str(), "PredecessorMissing" | UNAVAILABLE) => break,
+                Err(_) => tokio::time::sleep(AGAIN_AFTER).await,
+            }
+        }
+        Vec::new()
     }
 }

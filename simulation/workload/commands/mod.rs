@@ -7,6 +7,7 @@
 pub(super) mod backups;
 pub(super) mod claims;
 pub(super) mod connections;
+pub(super) mod ends;
 pub(super) mod raw_watches;
 pub(super) mod rules;
 pub(super) mod settings;
@@ -15,7 +16,7 @@ pub(super) mod transactions;
 use std::{future::Future, time::Duration};
 
 use ringfence_core::{Command, Refusal, Reply, RequestId, query::Query};
-use ringfence_service::{Freshness, Service, ServiceError, gate::Guarded};
+use ringfence_service::{Freshness, InOrder, Service, ServiceError, gate::Guarded};
 
 use super::worker::Worker;
 use crate::{
@@ -66,11 +67,11 @@ impl Asking {
         .await
     }
 
-    /// The same, as the next write of a connection.
-    async fn write_in_order(&self, command: Command, id: RequestId, connection: u64) -> Asked<Reply> {
+    /// The same, as a connection's next group of writes.
+    async fn write_in_order(&self, commands: Vec<Command>, first: RequestId, connection: u64) -> Asked<InOrder> {
         self.ask(move |service| {
-            let command = command.clone();
-            async move { service.write_in_order(command, id, connection).await }
+            let commands = commands.clone();
+            async move { service.write_in_order(commands, first, connection).await }
         })
         .await
     }

@@ -166,6 +166,11 @@ impl Table {
         for &watch in one_shot {
             for connection in self.paths[watch as usize].remove(path).unwrap_or_default() {
                 notify(self.watchers.get_mut(&connection), true);
+                #[cfg(madsim)]
+                if ringfence_probes::on(ringfence_probes::Bug::ZkWatchStays) {
+                    self.paths[watch as usize].entry(path.into()).or_default().insert(connection);
+                    continue;
+                }
                 self.release(connection, watch, path);
             }
         }

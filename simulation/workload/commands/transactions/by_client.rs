@@ -33,6 +33,7 @@ fn asked(core::Txn { compare, then, otherwise }: core::Txn) -> Txn {
 fn comparison(core::Compare { span, relation, target, .. }: core::Compare) -> Compare {
     let (Span::Key(first) | Span::Prefix(first) | Span::From(first) | Span::Between { start: first, .. }) = &span;
     let (what, number) = match target {
+        Target::End(_) | Target::Clock(_) => unreachable!("the public API has no ends"),
         Target::Value(value) => {
             let compare = Compare::value(first);
             let compare = match relation {
@@ -69,6 +70,7 @@ fn each(compare: Compare, span: &Span) -> Compare {
 
 fn op(op: core::Op) -> Op {
     match op {
+        core::Op::End(_) => unreachable!("the public API has no ends"),
         core::Op::Txn(txn) => Op::txn(asked(txn)),
         core::Op::Range(range) => Op::get_with(options(range)),
         core::Op::Delete(core::Delete { span, prev, .. }) => {

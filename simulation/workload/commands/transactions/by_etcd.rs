@@ -68,6 +68,7 @@ fn comparison(Compare { span, relation, target, .. }: Compare) -> pb::Compare {
         Relation::Greater => CompareResult::Greater,
     };
     let (target, operand) = match target {
+        Target::End(_) | Target::Clock(_) => unreachable!("etcd has no ends"),
         Target::Value(value) => (CompareTarget::Value, Some(TargetUnion::Value(value))),
         Target::CreateRevision(revision) => {
             (CompareTarget::Create, Some(TargetUnion::CreateRevision(revision.cast_signed())))
@@ -84,6 +85,7 @@ fn comparison(Compare { span, relation, target, .. }: Compare) -> pb::Compare {
 
 fn op(op: Op) -> Request {
     match op {
+        Op::End(_) => unreachable!("etcd has no ends"),
         Op::Txn(txn) => Request::RequestTxn(asked(txn)),
         Op::Range(range) => Request::RequestRange(read(range)),
         Op::Delete(Delete { span, prev, .. }) => {

@@ -50,9 +50,19 @@ impl Connection<'_> {
                     Waited::Read(revision, answer) => drop(self.queue.set_head(Stage::Done(revision, answer))),
                 }
             }
+            #[cfg(madsim)]
+            if ringfence_probes::on(ringfence_probes::Bug::ZkReplyOutOfTurn) {
+                self.queue.move_read_to_head();
+            }
             match self.queue.slots().front().map(|head| (head.op, &head.stage)) {
                 Some((_, Stage::Read(_))) => self.read()?,
                 Some((op, &Stage::Done(revision, _))) => {
+                    #[cfg(madsim)]
+                    if ringfence_probes::on(ringfence_probes::Bug::ZkReplyBeforeEvent) {
+                        self.seen = self.seen.max(revision);
+                        self.reply();
+                        continue;
+                    }
                     let (state, applied) = self.observed();
                     self.send_events(&state, if op == op::CLOSE_SESSION { applied } else { revision })?;
                     self.reply();
@@ -152,6 +162,10 @@ impl Connection<'_> {
 
     /// Moves the events up to a revision to the output. `state` is at least as new.
     fn send_events(&mut self, state: &State, up_to: Revision) -> Result<(), Closed> {
+        #[cfg(madsim)]
+        if ringfence_probes::on(ringfence_probes::Bug::ZkOwnZxid) {
+            self.seen = up_to;
+        }
         self.seen = self.seen.max(up_to);
         while let Some(notice) = self.client.next_notice(self.seen)? {
             if self.may_see(&notice, state) {

@@ -98,6 +98,13 @@ impl Queue {
         self.slots.front_mut().map(|head| std::mem::replace(&mut head.stage, stage))
     }
 
+    #[cfg(madsim)]
+    pub fn move_read_to_head(&mut self) {
+        if let Some(index) = self.slots.iter().position(|slot| slot.op == op::GET_DATA) {
+            self.slots.make_contiguous()[..=index].rotate_right(1);
+        }
+    }
+
     pub fn pop(&mut self) -> Option<Slot> {
         let slot = self.slots.pop_front()?;
         self.bytes -= slot.bytes;
@@ -115,6 +122,14 @@ impl Queue {
         }
         let (mut commands, mut bytes) = (Vec::with_capacity(count), 0);
         for slot in self.slots.iter_mut().filter(|slot| matches!(slot.stage, Stage::Write(_))).take(count) {
+            #[cfg(madsim)]
+            if ringfence_probes::on(ringfence_probes::Bug::ZkLocalSequence)
+                && let Stage::Write(Request::Create(create)) = &mut slot.stage
+                && matches!(writes::mode(create), Ok((_, true)))
+            {
+                create.flags = ringfence_zookeeper_wire::flags::EPHEMERAL;
+                create.path += &format!("{:010}", slot.number);
+            }
             self.newest_sent = slot.number;
             match std::mem::replace(&mut slot.stage, Stage::Sent(Form::Single { op: slot.op })) {
                 Stage::Write(request) if slot.op != op::CLOSE_SESSION => match writes::translate(request, session, ids)
@@ -131,6 +146,10 @@ impl Queue {
             if bytes >= GROUP_BYTES_MAX {
                 break;
             }
+        }
+        #[cfg(madsim)]
+        if ringfence_probes::on(ringfence_probes::Bug::ZkGroupReversed) {
+            commands.reverse();
         }
         Some(commands)
     }
@@ -156,6 +175,10 @@ impl Queue {
     /// Gives the writes in flight their replies.
     pub fn finish_group(&mut self, replies: Vec<Result<Reply, ServiceError>>) {
         let mut replies = replies.into_iter();
+        #[cfg(madsim)]
+        if ringfence_probes::on(ringfence_probes::Bug::ZkGroupReversed) {
+            replies.as_mut_slice().reverse();
+        }
         for slot in self.slots.iter_mut().take_while(|slot| slot.number <= self.newest_sent) {
             if let Stage::Sent(form) = &slot.stage {
                 let (revision, answer) = form.answer(replies.next().unwrap_or(Err(ServiceError::UnexpectedReply)));
@@ -184,6 +207,10 @@ fn note_paths<'a>(request: &'a Request, read: &mut BTreeSet<&'a str>) -> bool {
 
 /// Whether a write may change one of these nodes, or its list of children.
 fn changes_any(write: &Request, read: &BTreeSet<&str>) -> bool {
+    #[cfg(madsim)]
+    if ringfence_probes::on(ringfence_probes::Bug::ZkWriteOvertakesRead) {
+        return false;
+    }
     let has_parent = |path: &str| path.rfind('/').is_some_and(|slash| read.contains(&path[..slash.max(1)]));
     match write {
         // The path of a sequential node is only the beginning of its name.

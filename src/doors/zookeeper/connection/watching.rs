@@ -53,6 +53,9 @@ impl Connection<'_> {
     fn restore(&self, watches: &SetWatches, state: &State, revision: Revision) -> Result<(), i32> {
         let stat = |path: &str| state.read(&Node(path.as_bytes())).ok().flatten().map(|node| node.stat);
         let is_missed = |revision: Revision| revision.cast_signed() > watches.zxid;
+        #[cfg(madsim)]
+        let is_missed =
+            |revision| is_missed(revision) && !ringfence_probes::on(ringfence_probes::Bug::ZkMissedChangeIgnored);
         let fire =
             |kind, path: &str| self.client.notify(Notice { revision, kind, path: path.as_bytes().into(), once: true });
         // A deletion is one event, even if the client watched both data and children.

@@ -1,0 +1,13 @@
+//! The promises of ZooKeeper's protocol. These checkers compare the clients' messages with the log.
+
+mod calls;
+pub(super) mod lock;
+pub(super) mod reads;
+pub(super) mod replies;
+mod tree;
+pub(super) mod watches;
+pub(super) mod writes;
+pub(super) mod zxids;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,160 @@
+use super::{lock, reads, replies, watches, writes, zxids};
+use crate::{
+    checkers::hand::{accepts, calls, changes, log, rejects, version},
+    history::{History, zookeeper::*},
+};
+
+/// Revisions 1 and up.
+const LOG: [(&str, Option<&str>); 8] = [
+    ("zk/d", Some("v1")),
+    ("zk/d/a", Some("v2")),
+    ("zk/d/a", Some("v3")),
+    ("zk/d/b", Some("v4")),
+    ("zk/d/a", None),
+    ("zk/d/c", Some("twice")),
+    ("zk/d/c", Some("twice")),
+    ("zk/d/c", None),
+];
+
+/// One connection, whose client has seen zxid 1.
+fn history(messages: &[Message]) -> History {
+    let mut history = calls(Vec::new());
+    let entries = (1..).zip(LOG).map(|(revision, (key, value))| (revision, changes(&[version(revision, key, value)])));
+    log(&mut history, entries.collect());
+    let messages = (100..).zip(messages.iter().cloned()).collect();
+    History { zookeeper: vec![Connection { last_zxid: 1, messages, ..Connection::default() }], ..history }
+}
+
+/// The same session on two connections.
+fn moved(first: &[Message], second: &[Message]) -> History {
+    let mut both = history(first);
+    both.zookeeper.extend(history(second).zookeeper);
+    both
+}
+
+fn ask(xid: i32, request: Request) -> Message {
+    Message::Request { xid, request }
+}
+
+fn set(xid: i32, path: &str, data: &[&str]) -> Message {
+    ask(xid, Request::Write(data.iter().map(|data| Change::Set { path: path.into(), data: (*data).into() }).collect()))
+}
+
+fn get(xid: i32) -> Message {
+    ask(xid, Request::Read { kind: ReadKind::Data, path: "/d/a".into(), watch: true })
+}
+
+fn reply(xid: i32, zxid: u64, answer: Answer) -> Message {
+    Message::Reply { xid, zxid, answer }
+}
+
+fn done(xid: i32, zxid: u64) -> Message {
+    reply(xid, zxid, Answer::Done)
+}
+
+fn got(xid: i32, zxid: u64, mzxid: u64) -> Message {
+    reply(xid, zxid, Answer::Node { data: Some(format!("v{mzxid}")), czxid: 2, mzxid })
+}
+
+fn event(kind: EventKind, path: &str) -> Message {
+    Message::Event(kind, path.into())
+}
+
+#[test]
+fn swapped_and_repeated_replies_are_rejected() {
+    accepts(replies::check, &history(&[get(1), get(2), get(3), done(1, 2), done(2, 2)]));
+    rejects(replies::check, &history(&[get(1), get(2), done(2, 2), done(1, 2)]), "#2 is out of turn");
+    rejects(replies::check, &history(&[get(1), done(1, 2), done(1, 2)]), "#1 is out of turn");
+}
+
+#[test]
+fn zxids_that_are_too_old_or_too_new_are_rejected() {
+    accepts(zxids::check, &history(&[get(1), done(1, 1), ask(2, Request::Sync), done(2, 8)]));
+    rejects(zxids::check, &history(&[get(1), get(2), done(1, 3), done(2, 2)]), "back from 3");
+    rejects(zxids::check, &history(&[get(1), done(1, 0)]), "back from 1");
+    rejects(zxids::check, &history(&[get(1), done(1, 9)]), "no server has applied");
+    rejects(zxids::check, &history(&[ask(1, Request::Sync), done(1, 7)]), "behind revision 8");
+}
+
+#[test]
+fn swapped_repeated_and_lost_writes_are_rejected() {
+    let (check, set) = (writes::check, |xid, data: &[&str]| set(xid, "/d/a", data));
+    accepts(check, &moved(&[set(1, &["v2"]), set(2, &["lost"])], &[set(3, &["v3"]), done(3, 4)]));
+    rejects(check, &moved(&[set(1, &["v3"])], &[set(2, &["v2"])]), "an earlier write in 3");
+    rejects(check, &history(&[set(1, &["twice"])]), "twice or in parts");
+    rejects(check, &history(&[set(1, &["v2", "lost"])]), "twice or in parts");
+    rejects(check, &history(&[set(1, &["lost"]), done(1, 3)]), "not done");
+    rejects(check, &history(&[set(1, &["v3"]), done(1, 2)]), "not done");
+    rejects(check, &history(&[set(1, &["v3"]), reply(1, 3, Answer::Failed(-1))]), "failed, but done");
+}
+
+#[test]
+fn the_answer_to_a_deletion_must_fit_the_log() {
+    let deleted = |zxid, answer| {
+        let delete = ask(2, Request::Write(vec![Change::Delete { path: "/d/a".into() }]));
+        history(&[set(1, "/d/a", &["v3"]), delete, done(1, 3), reply(2, zxid, answer)])
+    };
+    accepts(writes::check, &deleted(5, Answer::Done));
+    accepts(writes::check, &deleted(5, Answer::Missing));
+    rejects(writes::check, &deleted(4, Answer::Done), "not done");
+    rejects(writes::check, &deleted(4, Answer::Missing), "explains the error");
+}
+
+#[test]
+fn a_read_must_see_exactly_the_earlier_writes() {
+    let (check, own) = (reads::check, |xid| set(xid, "/d/a", &["v3"]));
+    accepts(check, &history(&[own(1), get(2), set(3, "/d/b", &["v4"]), done(1, 3), got(2, 4, 3)]));
+    rejects(check, &history(&[get(1), got(1, 3, 2)]), "the state had");
+    rejects(check, &moved(&[own(1)], &[get(2), got(2, 2, 2)]), "misses an earlier write");
+    rejects(check, &history(&[get(1), own(2), got(1, 3, 3)]), "sees a later write");
+    let list = || ask(1, Request::Read { kind: ReadKind::Children, path: "/d".into(), watch: false });
+    let listed = |zxid| history(&[list(), reply(1, zxid, Answer::Children(vec!["b".into()]))]);
+    accepts(check, &listed(5));
+    rejects(check, &listed(4), "the state had");
+}
+
+#[test]
+fn late_and_repeated_events_are_rejected() {
+    let watched = |rest: &[Message]| history(&[&[get(1), got(1, 2, 2), ask(2, Request::Sync)], rest].concat());
+    let (check, changed) = (watches::check, || event(EventKind::Changed, "/d/a"));
+    accepts(check, &watched(&[changed(), done(2, 8)]));
+    accepts(check, &watched(&[done(2, 2)]));
+    rejects(check, &watched(&[done(2, 3), changed()]), "lost or late");
+    rejects(check, &watched(&[changed(), changed()]), "repeated");
+    rejects(check, &watched(&[changed(), event(EventKind::Deleted, "/d/a")]), "no watch");
+    rejects(check, &history(&[get(1), changed(), got(1, 2, 2)]), "no watch");
+}
+
+#[test]
+fn a_recursive_watch_must_get_every_event_in_order() {
+    let add = || ask(1, Request::AddWatch(WatchKind::Recursive, "/d".into()));
+    let (created, deleted) = (event(EventKind::Created, "/d/b"), event(EventKind::Deleted, "/d/a"));
+    accepts(watches::check, &history(&[add(), done(1, 3), created, deleted.clone()]));
+    rejects(watches::check, &history(&[add(), done(1, 3), deleted]), "Created /d/b of revision 4 is lost");
+}
+
+#[test]
+fn set_watches_must_report_missed_changes_once() {
+    let restore = |zxid, kind, path: &str| ask(-8, Request::SetWatches { zxid, watches: vec![(kind, path.into())] });
+    for (kind, path, missed, now) in [
+        (WatchKind::Data, "/d/a", EventKind::Changed, 3),
+        (WatchKind::Data, "/d/a", EventKind::Deleted, 5),
+        (WatchKind::Exists, "/d/b", EventKind::Created, 4),
+        (WatchKind::Children, "/d", EventKind::Children, 4),
+    ] {
+        accepts(watches::check, &history(&[restore(2, kind, path), event(missed, path), done(-8, now)]));
+        rejects(watches::check, &history(&[restore(2, kind, path), done(-8, now)]), "lost or late");
+    }
+    let current = || restore(3, WatchKind::Data, "/d/a");
+    rejects(watches::check, &history(&[current(), event(EventKind::Changed, "/d/a"), done(-8, 3)]), "repeated");
+    rejects(watches::check, &history(&[current(), done(-8, 3), get(1), done(1, 5)]), "lost or late");
+}
+
+#[test]
+fn two_owners_and_a_smaller_czxid_are_rejected() {
+    let owns = |path: &str, czxid, zxid| Message::Owns { path: path.into(), czxid, zxid };
+    accepts(lock::check, &history(&[owns("/d/b", 4, 5), owns("/d/a", 2, 2)]));
+    rejects(lock::check, &history(&[owns("/d/a", 2, 2), owns("/d/b", 4, 4)]), "both own");
+    rejects(lock::check, &history(&[owns("/d/c", 6, 6), owns("/d/b", 4, 8)]), "goes back");
+    rejects(lock::check, &history(&[owns("/d/a", 3, 3)]), "has no node");
+}

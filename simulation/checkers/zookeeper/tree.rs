@@ -1,0 +1,105 @@
+//! The nodes at each revision, and the events of their changes, according to the log.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    checkers::facts::Facts,
+    history::{
+        Time,
+        zookeeper::{Change, EventKind, Request, parent},
+    },
+};
+
+#[derive(Clone, Copy)]
+pub(super) struct Node<'a> {
+    pub data: &'a str,
+    pub czxid: u64,
+    pub mzxid: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Event<'a> {
+    pub revision: u64,
+    /// Distinguishes equal events of one revision.
+    pub index: usize,
+    pub kind: EventKind,
+    pub path: &'a str,
+}
+
+#[derive(Default)]
+pub(super) struct Tree<'a> {
+    /// The versions of each path, by revision. `None` is a deletion.
+    versions: BTreeMap<&'a str, BTreeMap<u64, Option<Node<'a>>>>,
+    /// The revisions that wrote each data.
+    written: BTreeMap<&'a str, Vec<u64>>,
+    events: Vec<Event<'a>>,
+}
+
+impl<'a> Tree<'a> {
+    pub fn of(facts: &Facts<'a>) -> Self {
+        let stored = facts.history.entries.values().flat_map(|entry| &entry.versions);
+        let created = stored.filter(|version| version.create_revision == version.mod_revision);
+        let created: BTreeSet<_> = created.map(|version| (version.mod_revision, &version.key[..])).collect();
+        let mut tree = Self::default();
+        for (_, version) in &facts.versions {
+            let Some(path) = version.key.strip_prefix("zk") else { continue };
+            let is_new = created.contains(&(version.revision, version.key.as_bytes()));
+            tree.add(version.revision, path, version.value.as_deref(), is_new);
+        }
+        tree
+    }
+
+    fn add(&mut self, revision: u64, path: &'a str, data: Option<&'a str>, is_new: bool) {
+        use EventKind::{Changed, Children, Created, Deleted};
+        let (czxid, kinds): (u64, &[EventKind]) = match (self.node(path, revision), data) {
+            (_, None) => (0, &[Deleted, Children]),
+            (None, _) => (revision, &[Created, Children]),
+            (Some(_), _) if is_new => (revision, &[Deleted, Children, Created, Children]),
+            (Some(before), _) => (before.czxid, &[Changed]),
+        };
+        for &kind in kinds {
+            self.events.push(Event {
+                revision,
+                kind,
+                path: if kind == Children { parent(path) } else { path },
+                index: self.events.len(),
+            });
+        }
+        self.versions.entry(path).or_default().insert(revision, data.map(|data| Node { data, czxid, mzxid: revision }));
+        if let Some(data) = data {
+            self.written.entry(data).or_default().push(revision);
+        }
+    }
+
+    pub fn node(&self, path: &str, revision: u64) -> Option<Node<'a>> {
+        *self.versions.get(path)?.range(..=revision).next_back()?.1
+    }
+
+    /// The sorted names of a node's children.
+    pub fn children(&self, path: &str, revision: u64) -> Vec<String> {
+        let children =
+            self.versions.keys().filter(|child| parent(child) == path && self.node(child, revision).is_some());
+        children.map(|child| child[path.len() + 1..].to_owned()).collect()
+    }
+
+    /// The events of the revisions after `after`, up to and including `until`.
+    pub fn events(&self, after: u64, until: u64) -> impl Iterator<Item = Event<'a>> + '_ {
+        let first = self.events.partition_point(|event| event.revision <= after);
+        self.events[first..].iter().copied().take_while(move |event| event.revision <= until)
+    }
+
+    /// The revisions that wrote this data.
+    pub fn revisions(&self, data: &str) -> &[u64] {
+        self.written.get(data).map_or(&[], Vec::as_slice)
+    }
+
+    /// The revision in which a request took effect, if it has data to recognise it by.
+    pub fn revision(&self, request: &Request) -> Option<u64> {
+        request.changes().iter().filter_map(Change::data).find_map(|data| self.revisions(data).first().copied())
+    }
+}
+
+/// The moment at which the first server applied a revision.
+pub(super) fn applied_at(facts: &Facts<'_>, revision: u64) -> Time {
+    facts.made_in.get(&revision).map_or(facts.history.end, |index| facts.shown_at(*index))
+}

@@ -1,0 +1,67 @@
+//! A session's writes take effect in the order in which it sent them, also across connections. An
+//! acknowledged write takes effect once, a failed one never, and an unanswered one at most once.
+
+use super::{
+    calls::{self, Call, Reply},
+    tree::{Tree, applied_at},
+};
+use crate::{
+    checkers::{Findings, facts::Facts},
+    history::zookeeper::{Answer, Change, EventKind, parent},
+};
+
+pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+    let tree = Tree::of(facts);
+    for calls in calls::by_session(facts.history) {
+        let mut last = 0;
+        for call in calls.iter().filter(|call| !call.request.changes().is_empty()) {
+            match judge(&tree, call, last) {
+                Ok(revision) => last = revision.unwrap_or(last),
+                Err(what) => {
+                    let revision = tree.revision(call.request).unwrap_or_default().max(last);
+                    let at = call.reply.map_or_else(|| applied_at(facts, revision), |reply| reply.at);
+                    findings.broken(at, format!("{what}: {call}"));
+                }
+            }
+        }
+    }
+}
+
+/// Returns the write's revision, if known. The session's previous write made the revision `last`.
+fn judge(tree: &Tree<'_>, call: &Call<'_>, last: u64) -> Result<Option<u64>, String> {
+    let (changes, made) = (call.request.changes(), tree.revision(call.request));
+    let written: Vec<&[u64]> = changes.iter().filter_map(Change::data).map(|data| tree.revisions(data)).collect();
+    if written.iter().any(|revisions| *revisions != made.as_slice()) {
+        return Err(format!("done twice or in parts, in revisions {written:?}"));
+    }
+    if let Some(made) = made.filter(|made| *made <= last) {
+        return Err(format!("done in revision {made}, but an earlier write in {last}"));
+    }
+    let Some(Reply { zxid, answer, .. }) = call.reply else { return Ok(made) };
+    let from = last.max(call.seen);
+    if *answer == Answer::Done {
+        // A deletion has no data, so the earliest one that fits stands for it.
+        let mut deletions = tree.events(from, zxid).filter(|event| event.kind == EventKind::Deleted);
+        let made = match changes {
+            [Change::Delete { path }] => deletions.find(|event| event.path == path).map(|event| event.revision),
+            _ => made.filter(|made| *made <= zxid),
+        };
+        return made.map(Some).ok_or_else(|| "acknowledged, but not done by its zxid".to_owned());
+    }
+    if let Some(made) = made {
+        return Err(format!("failed, but done in revision {made}"));
+    }
+    let has_cause = (from..=zxid).any(|revision| changes.iter().any(|change| fails(tree, change, answer, revision)));
+    if has_cause { Ok(None) } else { Err(format!("no revision from {from} to {zxid} explains the error")) }
+}
+
+/// Whether a change can get this error at a revision.
+fn fails(tree: &Tree<'_>, change: &Change, error: &Answer, revision: u64) -> bool {
+    let exists = |path: &str| path.is_empty() || tree.node(path, revision).is_some();
+    match (error, change) {
+        (Answer::Exists, Change::Create { path, .. }) => exists(path),
+        (Answer::Missing, Change::Create { path, .. }) => !exists(parent(path)),
+        (Answer::Missing, _) => !exists(change.path()),
+        _ => matches!(error, Answer::Failed(_)),
+    }
+}

@@ -1,0 +1,187 @@
+//! The messages that ZooKeeper clients sent and received, without pings.
+
+use std::fmt;
+
+use super::{ClientId, Server, Time};
+
+/// A connection that a server has accepted for a session.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Connection {
+    /// The client's machine.
+    pub client: ClientId,
+    /// The server.
+    pub server: Server,
+    /// The session.
+    pub session: u64,
+    /// The newest zxid that the client had seen before, also in an earlier session.
+    pub last_zxid: u64,
+    /// In the order in which the client sent and read them.
+    pub messages: Vec<(Time, Message)>,
+}
+
+/// A message, or the conclusion that the client drew from one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Message {
+    /// The client sent a request. Its xid is unique on the connection.
+    Request { xid: i32, request: Request },
+    /// The client read a reply.
+    Reply { xid: i32, zxid: u64, answer: Answer },
+    /// The client read an event of a watch.
+    Event(EventKind, String),
+    /// The client owns the lock, since its node was the first in a listing at `zxid`.
+    Owns { path: String, czxid: u64, zxid: u64 },
+}
+
+/// A request. Each text is a path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request {
+    /// One change, or a multi of several.
+    Write(Vec<Change>),
+    /// A read, which may set a one-shot watch.
+    Read { kind: ReadKind, path: String, watch: bool },
+    /// Brings the server up to date.
+    Sync,
+    /// Sets a persistent or recursive watch.
+    AddWatch(WatchKind, String),
+    /// Restores the watches of an earlier connection, as of `zxid`.
+    SetWatches { zxid: u64, watches: Vec<(WatchKind, String)> },
+    /// Ends the session.
+    Close,
+}
+
+/// A change to one node. No two changes have the same data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Creates a node. A queued one is ephemeral and sequential.
+    Create { path: String, data: String, is_queued: bool },
+    /// Sets the data of any version.
+    Set { path: String, data: String },
+    /// Deletes any version.
+    Delete { path: String },
+}
+
+/// The requests `exists`, `getData` and `getChildren`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadKind {
+    Exists,
+    Data,
+    Children,
+}
+
+/// The kinds of watches, as `setWatches` lists them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WatchKind {
+    Data,
+    Exists,
+    Children,
+    Persistent,
+    Recursive,
+}
+
+/// The kinds of events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum EventKind {
+    Deleted,
+    Created,
+    Changed,
+    Children,
+}
+
+/// The contents of a reply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// The request succeeded.
+    Done,
+    /// A node, with its data if the request asked for it.
+    Node { data: Option<String>, czxid: u64, mzxid: u64 },
+    /// The sorted names of a node's children.
+    Children(Vec<String>),
+    /// The node or its parent doesn't exist.
+    Missing,
+    /// The node exists already.
+    Exists,
+    /// Any other error, by its code.
+    Failed(i32),
+}
+
+/// Returns the path of a node's parent; empty for the root's children.
+#[must_use]
+pub fn parent(path: &str) -> &str {
+    path.rsplit_once('/').map_or("", |(parent, _)| parent)
+}
+
+impl Request {
+    /// The changes of a write; none for other requests.
+    #[must_use]
+    pub fn changes(&self) -> &[Change] {
+        if let Self::Write(changes) = self { changes } else { &[] }
+    }
+
+    /// The watch that a read or `addWatch` has set if it got this answer.
+    #[must_use]
+    pub fn watch(&self, answer: &Answer) -> Option<(WatchKind, &str)> {
+        match (self, answer) {
+            (Self::AddWatch(kind, path), Answer::Done) => Some((*kind, path)),
+            (Self::Read { watch: false, .. }, _) => None,
+            (Self::Read { path, .. }, Answer::Node { .. }) => Some((WatchKind::Data, path)),
+            (Self::Read { path, .. }, Answer::Children(_)) => Some((WatchKind::Children, path)),
+            (Self::Read { kind: ReadKind::Exists, path, .. }, Answer::Missing) => Some((WatchKind::Exists, path)),
+            _ => None,
+        }
+    }
+}
+
+impl Change {
+    /// The node's path, without a sequence number.
+    #[must_use]
+    pub fn path(&self) -> &str {
+        let (Self::Create { path, .. } | Self::Set { path, .. } | Self::Delete { path }) = self;
+        path
+    }
+
+    /// The data that it writes.
+    #[must_use]
+    pub fn data(&self) -> Option<&str> {
+        match self {
+            Self::Create { data, .. } | Self::Set { data, .. } => Some(data),
+            Self::Delete { .. } => None,
+        }
+    }
+}
+
+impl WatchKind {
+    /// Whether the watch stays after an event.
+    #[must_use]
+    pub fn persists(self) -> bool {
+        matches!(self, Self::Persistent | Self::Recursive)
+    }
+
+    /// Whether a watch on the path `watched` gets an event.
+    #[must_use]
+    pub fn gets(self, watched: &str, event: EventKind, path: &str) -> bool {
+        let Some(rest) = path.strip_prefix(watched) else { return false };
+        match self {
+            Self::Data | Self::Exists => rest.is_empty() && event != EventKind::Children,
+            Self::Children => rest.is_empty() && matches!(event, EventKind::Children | EventKind::Deleted),
+            Self::Persistent => rest.is_empty(),
+            Self::Recursive => (rest.is_empty() || rest.starts_with('/')) && event != EventKind::Children,
+        }
+    }
+}
+
+impl fmt::Display for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "session {} at server {}", self.session, self.server)
+    }
+}
+
+impl fmt::Display for Message {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Request { xid, request } => write!(f, "#{xid} {request:?}"),
+            Self::Reply { xid, zxid, answer } => write!(f, "#{xid} → at {zxid} {answer:?}"),
+            Self::Event(kind, path) => write!(f, "event {kind:?} {path}"),
+            Self::Owns { path, czxid, .. } => write!(f, "owns the lock with {path}, czxid {czxid}"),
+        }
+    }
+}
