@@ -98,6 +98,7 @@ fn the_answer_to_a_deletion_must_fit_the_log() {
     accepts(writes::check, &deleted(5, Answer::Missing));
     rejects(writes::check, &deleted(4, Answer::Done), "not done");
     rejects(writes::check, &deleted(4, Answer::Missing), "explains the error");
+    rejects(writes::check, &deleted(1 << 60, Answer::Exists), "explains the error");
 }
 
 #[test]

@@ -51,7 +51,9 @@ fn judge(tree: &Tree<'_>, call: &Call<'_>, last: u64) -> Result<Option<u64>, Str
     if let Some(made) = made {
         return Err(format!("failed, but done in revision {made}"));
     }
-    let has_cause = (from..=zxid).any(|revision| changes.iter().any(|change| fails(tree, change, answer, revision)));
+    // Operators can advance the revision by billions, so only those with changes are tried.
+    let mut revisions = tree.events(from, zxid).map(|event| event.revision).chain((from <= zxid).then_some(from));
+    let has_cause = revisions.any(|revision| changes.iter().any(|change| fails(tree, change, answer, revision)));
     if has_cause { Ok(None) } else { Err(format!("no revision from {from} to {zxid} explains the error")) }
 }
 
