@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use ringfence_core::{Entry, Refusal, Reply, Request};
-use ringfence_proto::v1;
+use ringfence_proto::{peer::Report, v1};
 
 use crate::{
     Admin, AdminDone, AdminError, ForwardError, Leadership, Member, NodeStatus, ProposeError, Proposed, ReadIndexError,
@@ -100,4 +100,13 @@ pub trait Membership: Consensus {
     /// # Errors
     /// See [`ForwardError`].
     async fn forward_status(&self, to: u64, deadline: Duration) -> Result<v1::MemberStatus, ForwardError>;
+
+    /// Exchanges reports with another member; see [`crate::Forwards::exchange`]. Cancel safe.
+    ///
+    /// # Errors
+    /// See [`ForwardError`].
+    async fn exchange(&self, to: u64, report: Report, deadline: Duration) -> Result<Report, ForwardError>;
+
+    /// The other member that was last heard as leader, and the time since.
+    fn leader_heard(&self) -> Option<(u64, Duration)>;
 }

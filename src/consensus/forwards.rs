@@ -1,7 +1,7 @@
 //! What a member does for other members, beyond the log.
 
 use ringfence_core::{Refusal, Reply, Request};
-use ringfence_proto::v1;
+use ringfence_proto::{peer::Report, v1};
 
 use crate::{ProposeError, ReadIndexError};
 
@@ -29,4 +29,12 @@ pub trait Forwards: Send + Sync + 'static {
     /// This member's account of itself. The message is the record that members exchange, so that
     /// nothing is lost between versions; `Cluster.Status` shows it as it is.
     async fn status(&self) -> v1::MemberStatus;
+
+    /// Takes another member's figures for the operators' page, and returns this member's.
+    fn exchange(&self, _from: u64, _report: Report) -> Report {
+        Report::default()
+    }
+
+    /// Notes that the leader of `term` has begun to hand over.
+    fn handover_began(&self, _term: u64) {}
 }

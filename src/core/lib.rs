@@ -55,6 +55,7 @@ mod ends;
 mod export;
 mod hash;
 mod ids;
+pub mod inspect;
 mod keyspace;
 pub mod levels;
 mod lifecycle;

@@ -23,6 +23,8 @@ pub struct Outcome {
     pub granted: Vec<Grant>,
     /// Claims that are gone, owners and waiters.
     pub ended: Vec<Grant>,
+    /// One for each claim in `ended`, in the same order.
+    pub tenures: Vec<Tenure>,
     /// Names of queues whose owners or whose owners' values changed, sorted, each once.
     pub queues: Vec<Bytes>,
     /// Sessions that expired.
@@ -54,6 +56,17 @@ pub struct Grant {
     pub session: SessionId,
     /// The claim's fencing token.
     pub token: Token,
+}
+
+/// Facts about an ended claim that the state no longer has.
+#[derive(Clone, Debug)]
+pub struct Tenure {
+    /// The description of the claim's session.
+    pub session_owner: Arc<str>,
+    /// The leader's wall clock when the claim was made.
+    pub claimed_wall_ms: u64,
+    /// The same when it was granted; `None` if it was still waiting.
+    pub granted_wall_ms: Option<u64>,
 }
 
 /// The answer to a request that wasn't refused.

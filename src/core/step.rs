@@ -13,7 +13,7 @@ use crate::command::{Command, Request, RequestId, Revision, SessionId, Token};
 use crate::hash::{self, Digest};
 use crate::keyspace::{Draft, KeyWrite, PackedVersion};
 use crate::limits::{self, DELETE_KEYS_MAX, EXPIRIES_PER_ENTRY_MAX};
-use crate::outcome::{Event, Grant, Outcome, Reply};
+use crate::outcome::{Event, Grant, Outcome, Reply, Tenure};
 use crate::refusal::Refusal;
 use crate::retry::FirstReply;
 use crate::state::State;
@@ -260,6 +260,12 @@ impl<'a> Step<'a> {
         let before = self.delete(draft, &queued.key);
         let ended = Grant { name: name.clone(), key: queued.key.clone(), session: queued.session, token };
         self.outcome.ended.push(ended);
+        let session = self.state.sessions.get(queued.session);
+        self.outcome.tenures.push(Tenure {
+            session_owner: session.map(|session| session.owner.clone()).unwrap_or_default(),
+            claimed_wall_ms: queued.claimed_wall_ms,
+            granted_wall_ms: owner.then_some(queued.granted_wall_ms),
+        });
         if owner {
             self.queues.insert(name.clone());
         }

@@ -132,6 +132,16 @@ impl Forwarder<'_> {
         answer.status.ok_or_else(|| ForwardError::Unknown("the answer is of a newer version".to_owned()))
     }
 
+    /// See [`ringfence_consensus::Membership::exchange`].
+    ///
+    /// # Errors
+    /// See [`ForwardError`].
+    pub async fn exchange(&self, report: pb::Report) -> Result<pb::Report, ForwardError> {
+        let request = pb::ExchangeRequest { sender: self.sender(), report: Some(report) };
+        let mut client = self.client()?;
+        self.within(client.exchange(request)).await
+    }
+
     /// Whether the member takes part, and the number of its start. `None` if it doesn't answer.
     pub async fn standing(&self) -> Option<(Stage, u64)> {
         let answer = self.ask_status().await.ok()?;

@@ -43,6 +43,11 @@ impl LeaderContact {
         self.inner.last.lock().map(|(last, _)| last)
     }
 
+    /// Returns the leader that was heard last, and the time since.
+    pub fn silence(&self) -> Option<(u64, Duration)> {
+        self.inner.last.lock().map(|(last, at)| (last, at.elapsed()))
+    }
+
     /// Waits until a different leader is heard; register before reading the state. Cancel safe.
     pub fn changed(&self) -> tokio::sync::futures::Notified<'_> {
         self.inner.changed.notified()

@@ -209,6 +209,7 @@ impl pb::peer_server::Peer for PeerService {
             return Err(Status::resource_exhausted("the member's disk is full, or stalls"));
         }
         let from = codec::vote_from(message.from.as_ref()).map_err(|error| invalid(&error))?;
+        self.forwards.handover_began(from.leader_id.term);
         let last = message.last.as_ref().map(codec::log_id_from);
         let request = TransferLeaderRequest::<TypeConfig>::new(from, message.to, last);
         let answer = self.raft.handle_transfer_leader(request).await.map_err(unavailable)?;
@@ -264,6 +265,13 @@ impl pb::peer_server::Peer for PeerService {
         let (stage, start) = (self.standing.stage().to_message(), self.standing.start());
         let status = Some(self.forwards.status().await);
         Ok(Response::new(pb::StatusResponse { status, stage: stage.into(), start }))
+    }
+
+    async fn exchange(&self, request: Request<pb::ExchangeRequest>) -> Result<Response<pb::Report>, Status> {
+        let pb::ExchangeRequest { sender, report } = request.into_inner();
+        self.check(sender.as_ref())?;
+        let from = sender.map_or(0, |sender| sender.node);
+        Ok(Response::new(self.forwards.exchange(from, report.unwrap_or_default())))
     }
 }
 

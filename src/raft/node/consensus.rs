@@ -14,7 +14,7 @@ use ringfence_consensus::{
     Proposed, ReadIndexError,
 };
 use ringfence_core::{Entry, Refusal, Reply, Request};
-use ringfence_proto::v1;
+use ringfence_proto::{peer::Report, v1};
 
 use super::Node;
 use crate::{network::forward::Forwarder, runtime::Runtime, standing::Stage, types::Proposal};
@@ -173,6 +173,15 @@ impl Membership for Node {
     async fn forward_status(&self, to: u64, deadline: Duration) -> Result<v1::MemberStatus, ForwardError> {
         let address = self.address(to)?;
         self.forwarder(to, &address, deadline).status().await
+    }
+
+    async fn exchange(&self, to: u64, report: Report, deadline: Duration) -> Result<Report, ForwardError> {
+        let address = self.address(to)?;
+        self.forwarder(to, &address, deadline).exchange(report).await
+    }
+
+    fn leader_heard(&self) -> Option<(u64, Duration)> {
+        self.inner.heard.silence()
     }
 }
 
