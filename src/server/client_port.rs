@@ -70,7 +70,8 @@ fn lasts(path: &str) -> bool {
 #[cfg(not(madsim))]
 fn requests(Backend { callers, members, settings, .. }: &Backend<'_>, etcd: &ringfence_etcd::Door) -> axum::Router {
     let (service, callers) = (callers.anonymous().clone(), callers.clone());
-    let http = ringfence_http::Door::new(service.clone(), members.clone());
+    let temporary = settings.data_dir().is_none_or(|path| crate::config::dev_data::is_temporary(path));
+    let http = ringfence_http::Door::new(service.clone(), members.clone(), temporary);
     let routes = http.routes().merge(ringfence_etcd::gateway::routes(etcd));
     let routes = routes.fallback(ringfence_http::problem::no_such_path);
     let identified =

@@ -27,6 +27,7 @@ use ringfence_service::{
 #[cfg(not(madsim))]
 use ringfence_service::{
     audit::{Claims, Trail},
+    history::{self, History},
     holding::Holding,
 };
 use tokio::time::{Instant, timeout};
@@ -213,6 +214,10 @@ impl Server {
         Holding::follow(&replica, proposer.consensus());
         let reader = Reader::new(replica.clone(), &proposer, stopping.clone());
         let forwarded = Forwarded::new(proposer.clone(), reader.clone(), slot.clone());
+        #[cfg(not(madsim))]
+        let history = History::follow(&replica);
+        #[cfg(not(madsim))]
+        let forwarded = forwarded.with_history(history.clone());
         let joins = settings.join || settings.members.is_empty();
         let node_settings = NodeSettings { joins, ..settings.node.clone() };
         let node = Node::start(node_settings, replica.clone(), Arc::new(forwarded)).await?;
@@ -241,8 +246,13 @@ impl Server {
         }
 
         let headers = Headers::new(settings.node.cluster, settings.node.id, shared, replica.clone());
+        let member = Member::new(proposer.clone(), reader, hub, headers, stopping.clone());
+        #[cfg(not(madsim))]
+        let member = member.with_history(history.clone());
+        #[cfg(not(madsim))]
+        tokio::spawn(history::record(history, account.clone(), settings.data_dir().cloned(), stopping.clone()));
         let callers = Callers::new(
-            Member::new(proposer.clone(), reader, hub, headers, stopping.clone()),
+            member,
             bounds,
             trail,
             #[cfg(not(madsim))]
@@ -296,6 +306,10 @@ impl Server {
 
     async fn end(&self) {
         let Some(serving) = self.serving.lock().take() else { return };
+        #[cfg(not(madsim))]
+        if futures::FutureExt::now_or_never(self.node.failed()).is_none() {
+            history::announce_stop(&self.callers, &self.node).await;
+        }
         self.stopping.stop();
         if !serving.stop(DRAIN_TIMEOUT).await {
             tracing::warn!("calls were still open at the end of the time for them, and are cut off");

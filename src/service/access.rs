@@ -35,8 +35,16 @@ impl Service {
     /// # Errors
     /// [`ServiceError::Unidentified`], also while rules aren't enforced; an error of a read.
     pub async fn standing(&self) -> Result<Standing, ServiceError> {
-        let (replica, principal) = (&self.member().replica, self.principal());
         self.member().catch_up().await?;
+        self.local_standing()
+    }
+
+    /// As [`Service::standing`], by the locally applied rules.
+    ///
+    /// # Errors
+    /// [`ServiceError::Unidentified`].
+    pub fn local_standing(&self) -> Result<Standing, ServiceError> {
+        let (replica, principal) = (&self.member().replica, self.principal());
         principal.check(replica)?;
         let user = replica.read(&UserNamed(principal.name().to_owned()));
         Ok(Standing {
@@ -136,6 +144,26 @@ impl Service {
     /// [`ServiceError::Unidentified`] if the name or the password is wrong; an error of a read.
     #[cfg(not(madsim))]
     pub async fn login(&self, user: String, password: String, life: Duration) -> Result<String, ServiceError> {
+        self.member().catch_up().await?;
+        self.identities().login(self.member(), self.principal(), self.audit(), user, password, life).await
+    }
+
+    /// As [`Service::login`], but falls back on the locally applied users if no leader answers. A
+    /// token for an outdated password fails on every member that has applied the change.
+    ///
+    /// # Errors
+    /// As [`Service::login`].
+    #[cfg(not(madsim))]
+    pub async fn login_even_without_leader(
+        &self,
+        user: String,
+        password: String,
+        life: Duration,
+    ) -> Result<String, ServiceError> {
+        /// Longer than an election, and short enough for a person who waits.
+        const LEADER_PATIENCE: Duration = Duration::from_secs(2);
+        self.taking_part().await?;
+        let _ = tokio::time::timeout(LEADER_PATIENCE, self.member().catch_up()).await;
         self.identities().login(self.member(), self.principal(), self.audit(), user, password, life).await
     }
 

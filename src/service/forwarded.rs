@@ -1,10 +1,17 @@
 //! Serves the requests that followers forward to this leader.
 
+#[cfg(not(madsim))]
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use ringfence_consensus::{Forwards, ProposeError, ReadIndexError};
 use ringfence_core::{Refusal, Reply, Request};
+#[cfg(not(madsim))]
+use ringfence_proto::peer::Report;
 use ringfence_proto::v1;
 
+#[cfg(not(madsim))]
+use crate::history::History;
 use crate::{
     account::AccountSlot,
     proposer::{Proposer, WriteError},
@@ -16,12 +23,27 @@ pub struct Forwarded {
     proposer: Proposer,
     reader: Reader,
     account: AccountSlot,
+    #[cfg(not(madsim))]
+    history: Arc<History>,
 }
 
 impl Forwarded {
     /// `account` answers other members' questions about this one's status.
     pub fn new(proposer: Proposer, reader: Reader, account: AccountSlot) -> Self {
-        Self { proposer, reader, account }
+        Self {
+            proposer,
+            reader,
+            account,
+            #[cfg(not(madsim))]
+            history: Arc::default(),
+        }
+    }
+
+    /// Uses the server's history instead of an empty one.
+    #[cfg(not(madsim))]
+    #[must_use]
+    pub fn with_history(self, history: Arc<History>) -> Self {
+        Self { history, ..self }
     }
 
     fn leader(&self) -> Option<u64> {
@@ -55,5 +77,15 @@ impl Forwards for Forwarded {
 
     async fn status(&self) -> v1::MemberStatus {
         self.account.status()
+    }
+
+    #[cfg(not(madsim))]
+    fn exchange(&self, from: u64, report: Report) -> Report {
+        self.history.exchange(from, &report)
+    }
+
+    #[cfg(not(madsim))]
+    fn handover_began(&self, term: u64) {
+        self.history.handover_began(term);
     }
 }

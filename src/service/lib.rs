@@ -27,7 +27,8 @@
 //! **Invariants.** A write is sent twice only if it surely wasn't done, or if twice is as good as
 //! once. An answer's header has the revision of the state that the answer was made from.
 //!
-//! [`levels`], [`spilling`] and [`state_bound`] run in the background.
+//! [`levels`], [`spilling`] and [`state_bound`] run in the background. So does `history`, which
+//! operators read through `visible`.
 
 mod access;
 pub mod account;
@@ -38,10 +39,14 @@ pub mod errors;
 pub mod forwarded;
 pub mod gate;
 pub mod headers;
+#[cfg(not(madsim))]
+pub mod history;
 pub mod holding;
 #[cfg(not(madsim))]
 pub mod identity;
 pub mod issuer;
+#[cfg(not(madsim))]
+mod keyset;
 pub mod large;
 #[cfg(test)]
 mod level_tests;
@@ -63,6 +68,8 @@ pub mod streams;
 pub mod trace;
 pub mod underway;
 mod usage;
+#[cfg(not(madsim))]
+pub mod visible;
 mod waiting;
 #[cfg(test)]
 mod waiting_tests;

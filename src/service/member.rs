@@ -7,6 +7,8 @@ use ringfence_core::{Refusal, Reply, Request, levels::LEVEL_NEWEST};
 use ringfence_replica::{Replica, Stopping};
 use tokio::time::sleep;
 
+#[cfg(not(madsim))]
+use crate::history::History;
 use crate::{
     errors::ServiceError,
     headers::Headers,
@@ -32,6 +34,8 @@ pub struct Member {
     pub(crate) stopping: Stopping,
     pub(crate) withdrawals: Withdrawals,
     contact: QuorumContact,
+    #[cfg(not(madsim))]
+    pub(crate) history: Arc<History>,
 }
 
 /// Why a member ends its streams and waits. Their clients should continue through another member.
@@ -56,7 +60,25 @@ impl Member {
     pub fn new(proposer: Proposer, reader: Reader, hub: Arc<Hub>, headers: Headers, stopping: Stopping) -> Self {
         let (replica, contact) = (hub.replica.clone(), QuorumContact::new(reader.clone()));
         let withdrawals = Withdrawals::start(proposer.clone(), stopping.clone());
-        Self { proposer, reader, replica, hub, headers, stopping, withdrawals, contact }
+        Self {
+            proposer,
+            reader,
+            replica,
+            hub,
+            headers,
+            stopping,
+            withdrawals,
+            contact,
+            #[cfg(not(madsim))]
+            history: Arc::default(),
+        }
+    }
+
+    /// Uses the server's history instead of an empty one.
+    #[cfg(not(madsim))]
+    #[must_use]
+    pub fn with_history(self, history: Arc<History>) -> Self {
+        Self { history, ..self }
     }
 
     /// Waits until this member has applied every acknowledged write, or says why it takes no part.

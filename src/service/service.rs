@@ -239,6 +239,8 @@ impl Service {
     pub fn fresh(&self, freshness: Freshness) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             self.count().await?;
+            #[cfg(not(madsim))]
+            self.member().history.reads.add_one();
             if let Freshness::AtLeast(revision) = freshness {
                 return Ok(self.member().reader.at_least(revision).await?);
             }

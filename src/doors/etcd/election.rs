@@ -47,6 +47,8 @@ impl election_server::Election for Election {
         {
             proclaim(&service, key, *create_revision, *session, value.clone()).await?;
         }
+        #[cfg(not(madsim))]
+        service.note_election(&name);
         let won = claim(&service, name.clone(), lease, value.clone()).await?;
         if won.value != value {
             proclaim(&service, &won.key, won.token, won.session, value).await?;

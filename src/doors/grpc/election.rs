@@ -52,6 +52,8 @@ impl election_server::Election for Election {
             attempt: attempt(request.attempt),
             only_if_free: false,
         };
+        #[cfg(not(madsim))]
+        self.service.note_election(&claim.name);
         let view = self.service.claim(claim, patience).await.map_err(status)?;
         Ok(Response::new(v1::ElectionCampaignResponse {
             header: header(&self.service, view.token.max(view.mod_revision)),

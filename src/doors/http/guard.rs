@@ -37,7 +37,10 @@ use axum::{
 };
 use ringfence_service::members::Members;
 
-use crate::Problem;
+use crate::{
+    Problem,
+    neighbours::{self, PULSE_PATH},
+};
 
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
@@ -76,7 +79,7 @@ impl Guard {
         routes.layer(middleware::from_fn_with_state(self, pass))
     }
 
-    /// The configured origin that sends the request and may read the answer, if one does.
+    /// The other origin that sends the request and may read the answer, if one does.
     fn check(&self, request: &Request) -> Result<Option<HeaderValue>, Problem> {
         let (headers, authority) = (request.headers(), authority(request)?);
         if !may_be_a_browser(headers) {
@@ -104,6 +107,10 @@ impl Guard {
                 "FOREIGN_ORIGIN",
                 format!("a page of another site ({who}) asks for this; if it may, add its origin to http_origins"),
             )),
+            _ if only_reads && request.uri().path() == PULSE_PATH => {
+                let is_page = |origin: &&HeaderValue| neighbours::is_page(origin, &self.0.members.all(), &self.0.names);
+                Ok(headers.get(ORIGIN).filter(is_page).cloned())
+            }
             _ => Ok(None),
         }
     }
@@ -175,6 +182,7 @@ fn foreign(headers: &HeaderMap, authority: Option<&Authority>) -> Option<String>
 async fn pass(State(guard): State<Guard>, request: Request, next: Next) -> Response {
     let is_preflight =
         request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
+    let is_pulse = request.uri().path() == PULSE_PATH;
     let (mut response, origin) = match guard.check(&request) {
         Ok(Some(origin)) if is_preflight => (preflight(), Some(origin)),
         Ok(origin) => (next.run(request).await, origin),
@@ -184,8 +192,10 @@ async fn pass(State(guard): State<Guard>, request: Request, next: Next) -> Respo
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(RESOURCE_POLICY, HeaderValue::from_static("same-origin"));
     headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
-    headers.entry(CONTENT_SECURITY_POLICY).or_insert(RUN_NOTHING);
-    if !guard.0.origins.is_empty() {
+    let of_page = headers.remove(CONTENT_SECURITY_POLICY);
+    let of_page = of_page.map(|policy| neighbours::widen(&policy, &guard.0.members.all()).unwrap_or(policy));
+    headers.insert(CONTENT_SECURITY_POLICY, of_page.unwrap_or(RUN_NOTHING));
+    if is_pulse || !guard.0.origins.is_empty() {
         headers.append(VARY, HeaderValue::from_static("Origin"));
     }
     if let Some(origin) = origin {

@@ -11,14 +11,16 @@
 //! in `/v1/openapi.json` is made from the same tables.
 //!
 //! Read [`api`], then `api/keys.rs` for a read and a write, and `api/hold.rs` for a lock that lasts
-//! as long as its request.
+//! as long as its request. `browse/` has the operators' searches.
 
 #![cfg(not(madsim))]
 
 pub mod api;
+mod browse;
 pub mod guard;
 pub mod inlets;
 pub mod monitoring;
+mod neighbours;
 pub mod overview;
 pub mod page;
 pub mod problem;

@@ -36,6 +36,22 @@ impl From<&[u8]> for KeyName {
     }
 }
 
+/// The common start of keys.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Prefix {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prefix: Text,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prefix_base64: Text,
+}
+
+impl From<&[u8]> for Prefix {
+    fn from(prefix: &[u8]) -> Self {
+        let (prefix, prefix_base64) = text(prefix);
+        Self { prefix, prefix_base64 }
+    }
+}
+
 /// A key.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Key {
@@ -113,19 +129,14 @@ impl From<&ClaimView> for Claim {
     fn from(claim: &ClaimView) -> Self {
         let ((name, name_base64), (value, value_base64)) = (text(&claim.name), text(&claim.value));
         let (key, key_base64) = text(&claim.key);
-        let (mode, permits) = match claim.mode {
-            Mode::Exclusive => ("exclusive", None),
-            Mode::Shared => ("shared", None),
-            Mode::Semaphore(permits) => ("semaphore", Some(permits)),
-        };
         Self {
             name,
             name_base64,
             token: claim.token,
             session: claim.session.to_string(),
             session_owner: claim.session_owner.clone(),
-            mode,
-            permits,
+            mode: mode_name(claim.mode),
+            permits: if let Mode::Semaphore(permits) = claim.mode { Some(permits) } else { None },
             owner: claim.owner,
             value,
             value_base64,
@@ -135,6 +146,14 @@ impl From<&ClaimView> for Claim {
             key,
             key_base64,
         }
+    }
+}
+
+pub(crate) fn mode_name(mode: Mode) -> &'static str {
+    match mode {
+        Mode::Exclusive => "exclusive",
+        Mode::Shared => "shared",
+        Mode::Semaphore(_) => "semaphore",
     }
 }
 

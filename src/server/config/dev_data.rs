@@ -24,6 +24,11 @@ pub struct DevData {
     _owner: File,
 }
 
+/// Whether a data directory is a [`DevData`].
+pub fn is_temporary(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(PREFIX)) && path.join(OWNER).exists()
+}
+
 impl DevData {
     /// Makes one within this directory, and removes those whose processes are gone.
     ///

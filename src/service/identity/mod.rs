@@ -122,7 +122,6 @@ impl Identities {
         password: String,
         life: Duration,
     ) -> Result<String, ServiceError> {
-        member.catch_up().await?;
         // An unknown name may be a password in the wrong field, so the audit trail doesn't get it.
         // It takes as long to refuse as a wrong password.
         let nobody = |_| Arc::new(User { name: String::new(), password: Bytes::new(), roles: Vec::new() });

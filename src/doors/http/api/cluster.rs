@@ -2,7 +2,6 @@
 
 use axum::http::Method;
 use ringfence_consensus::Admin;
-use ringfence_service::Standing;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -13,16 +12,16 @@ use super::{
     params::{Kind, Param},
     route::{Gives, schema},
 };
-use crate::{overview, shapes::Cluster};
+use crate::{neighbours::PULSE_PATH, overview, shapes::Cluster};
 
 const NODE: Param =
-    Param::new("node", "Who is to lead; whoever is best up to date unless given.", Kind::Number(1, i64::MAX as u64));
+    Param::new("node", "The new leader; the most up-to-date voter unless given.", Kind::Number(1, i64::MAX as u64));
 
 pub const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/v1/cluster",
-        about: "What each member says of itself.",
+        about: "Each member's status.",
         params: &[],
         headers: &[],
         takes: None,
@@ -41,18 +40,18 @@ pub const ROUTES: &[Route] = &[
     },
     Route {
         method: Method::GET,
-        path: "/v1/whoami",
-        about: "Who asks, by its token or certificate, and what it may do.",
+        path: PULSE_PATH,
+        about: "A sign of life, which the other members' pages may read.",
         params: &[],
         headers: &[],
         takes: None,
-        gives: Gives::Json(schema::<Caller>),
-        handler: |ask| Box::pin(who_am_i(ask)),
+        gives: Gives::Json(schema::<Pulse>),
+        handler: |ask| Box::pin(pulse(ask)),
     },
     Route {
         method: Method::GET,
         path: "/v1/overview",
-        about: "What is wrong now, with what to do about it; the members, longest waits, and rates.",
+        about: "Present problems with advice; the members, counts, longest waits and rates.",
         params: &[],
         headers: &[],
         takes: None,
@@ -68,24 +67,20 @@ struct Leads {
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Caller {
-    /// Empty for an anonymous caller.
-    principal: String,
-    roles: Vec<String>,
-    /// It may do everything, by its roles.
-    admin: bool,
-    /// It has the token of the machine, and may do everything here.
-    machine: bool,
-    /// Roles are on.
-    enforced: bool,
-    /// When the caller's token ends, in milliseconds since 1970; null without a token that ends.
-    until_wall_ms: Option<u64>,
+struct Pulse {
+    /// The answering member.
+    node: u64,
+    leader: Option<u64>,
+    members: usize,
+    /// The members that answered the last poll.
+    up: usize,
 }
 
-async fn who_am_i(ask: Ask) -> Answer {
-    let Standing { principal, has_the_machine: machine, roles, admin, enforced } = ask.service.standing().await?;
-    let until_wall_ms = ask.service.principal().until_wall_ms();
-    ask.found(&Caller { principal, roles, admin, machine, enforced, until_wall_ms })
+async fn pulse(ask: Ask) -> Answer {
+    let (members, leader) = (ask.service.roster().members, ask.door.members.own_status().leader);
+    let up = members.values().filter(|member| member.status.reachable).count();
+    let (node, leader) = (ask.service.header(0).member, (leader > 0).then_some(leader));
+    ask.found(&Pulse { node, leader, members: members.len(), up })
 }
 
 async fn status(ask: Ask) -> Answer {

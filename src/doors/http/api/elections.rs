@@ -43,7 +43,10 @@ pub const ROUTES: &[Route] = &[
         headers: &[],
         takes: Some("What the leader says to everybody, such as its address."),
         gives: Gives::Lines,
-        handler: |ask| Box::pin(hold::hold(ask)),
+        handler: |ask| {
+            ask.service.note_election(&ask.name);
+            Box::pin(hold::hold(ask))
+        },
     },
 ];
 

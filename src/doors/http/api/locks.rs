@@ -3,10 +3,14 @@
 
 use axum::http::Method;
 use ringfence_core::{
-    Which,
+    Refusal, Which,
+    limits::REASON_BYTES_MAX,
     query::{Queue, Queues},
 };
-use ringfence_service::writes::{ForceRelease, Release};
+use ringfence_service::{
+    ServiceError,
+    writes::{ForceRelease, Release},
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -27,7 +31,8 @@ const AFTER: Param = Param::new("after", "Only names above this one.", Kind::Tex
 const TOKEN: Param = Param::new("token", "The claim's token.", Kind::Number(1, i64::MAX as u64));
 const TOKEN_NEEDED: Param = TOKEN.needed();
 const SESSION: Param = Param::new("session", "The session that claims.", Kind::Session).needed();
-pub const REASON: Param = Param::new("reason", "Why, for the member's log.", Kind::Text);
+pub const REASON: Param =
+    Param::new("reason", "The reason, for the member's log. A lock's history keeps its first 1024 bytes.", Kind::Text);
 
 pub const ROUTES: &[Route] = &[
     Route {
@@ -155,7 +160,14 @@ async fn release(ask: Ask) -> Answer {
 
 async fn force_release(ask: Ask) -> Answer {
     let token = ask.params.number(&TOKEN).ok_or_else(Problem::unexpected)?;
-    let released = ask.service.write(ForceRelease(ask.name.clone(), token, String::new()), None).await?;
+    let mut reason = String::from_utf8_lossy(&ask.params.text(&REASON).unwrap_or_default()).trim().to_owned();
+    reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
+    let release = |reason| ask.service.write(ForceRelease(ask.name.clone(), token, reason), None);
+    let released = match release(reason).await {
+        // During an upgrade the replicated log can't carry the reason yet.
+        Err(ServiceError::Refused(Refusal::LevelTooLow { .. })) => release(String::new()).await?,
+        released => released?,
+    };
     let object = format!("{} token {token}", ask.name.escape_ascii());
     ask.note("a lock was released by force", &object, ask.params.text(&REASON));
     done(&Claim::from(&released))

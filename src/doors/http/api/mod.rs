@@ -2,7 +2,9 @@
 //! all.
 
 mod accept;
+mod access;
 mod ask;
+mod browse;
 mod cluster;
 mod elections;
 mod events;
@@ -49,9 +51,9 @@ pub struct Door {
 }
 
 impl Door {
-    /// Builds it from its parts. Call it within the runtime.
-    pub fn new(service: Service, members: Members) -> Self {
-        let overview = Overview::begin(&service, &members);
+    /// Call it within the runtime. `temporary`: this member's data ends with its process.
+    pub fn new(service: Service, members: Members, temporary: bool) -> Self {
+        let overview = Overview::begin(&service, &members, temporary);
         Self { service, members, overview }
     }
 
@@ -62,9 +64,18 @@ impl Door {
 }
 
 fn all() -> impl Iterator<Item = &'static Route> {
-    [keys::ROUTES, locks::ROUTES, elections::ROUTES, sessions::ROUTES, cluster::ROUTES, openapi::ROUTES]
-        .into_iter()
-        .flatten()
+    [
+        keys::ROUTES,
+        locks::ROUTES,
+        elections::ROUTES,
+        sessions::ROUTES,
+        cluster::ROUTES,
+        browse::ROUTES,
+        access::ROUTES,
+        openapi::ROUTES,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// Reads the route, name and parameters from a request's first line.

@@ -3,12 +3,13 @@
 use std::sync::LazyLock;
 
 use axum::http::Method;
-use ringfence_core::limits::NAME_BYTES_MAX;
 use schemars::{SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Map, Value, json};
 
 use super::{
-    Answer, Ask, Route, all,
+    Answer, Ask, Route,
+    access::{LOGIN_PATH, Login},
+    all,
     events::WATCH,
     params::{Kind, Param},
     route::{Gives, schema},
@@ -25,9 +26,6 @@ pub const ROUTES: &[Route] = &[Route {
     gives: Gives::Json(schema::<Map<String, Value>>),
     handler: |ask| Box::pin(describe(ask)),
 }];
-
-/// Names of locks and elections have no control characters.
-const LOCK_NAME: &str = r"^[^\x00-\x1f\x7f-\x9f]+$";
 
 const KNOWN: Param = Param::new(
     "If-None-Match",
@@ -68,6 +66,10 @@ fn description() -> Value {
         if let Some(about) = route.takes {
             let content = json!({"application/octet-stream": {"schema": {"type": "string"}}});
             operation["requestBody"] = json!({"description": about, "content": content});
+        }
+        if route.path == LOGIN_PATH {
+            let content = json!({"application/json": {"schema": schema::<Login>(&mut generator)}});
+            operation["requestBody"] = json!({"description": route.takes, "required": true, "content": content});
         }
         let path = paths.entry(route.path).or_insert_with(|| json!({}));
         path[route.method.as_str().to_lowercase()] = operation;
@@ -113,7 +115,7 @@ fn parameters(route: &Route) -> Vec<Value> {
     let name = named.map(|(name, _)| {
         let schema = match name {
             "session" => super::params::Kind::Session.schema(),
-            "name" => json!({"type": "string", "maxLength": NAME_BYTES_MAX, "pattern": LOCK_NAME}),
+            "name" => Kind::LockName.schema(),
             _ => json!({"type": "string", "minLength": 1}),
         };
         json!({"name": name, "in": "path", "required": true, "schema": schema})

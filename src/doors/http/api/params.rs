@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringfence_core::SessionId;
+use ringfence_core::{SessionId, limits::NAME_BYTES_MAX};
 use ringfence_input::values;
 use serde_json::{Value, json};
 
@@ -53,6 +53,12 @@ pub enum Kind {
     Number(u64, u64),
     /// Any bytes, percent-encoded.
     Text,
+    /// Text of at most so many characters.
+    ShortText(usize),
+    /// The name of a lock or an election, which has no control characters.
+    LockName,
+    /// One of these words, in any case.
+    Choice(&'static [&'static str]),
     /// `500ms`, `10s`, `1m30s`; a bare number is seconds.
     Time,
     /// A session's id, as it is told.
@@ -72,6 +78,11 @@ impl Kind {
                 json!({"type": "integer", "format": "int64", "minimum": least, "maximum": most.min(i64::MAX as u64)})
             }
             Self::Text => json!({"type": "string"}),
+            Self::ShortText(most) => json!({"type": "string", "maxLength": most}),
+            Self::LockName => {
+                json!({"type": "string", "maxLength": NAME_BYTES_MAX, "pattern": r"^[^\x00-\x1f\x7f-\x9f]+$"})
+            }
+            Self::Choice(words) => json!({"type": "string", "enum": words}),
             Self::Time => {
                 json!({"type": "string", "pattern": "^([0-9]+([.][0-9]+)?(ms|s|m|h|d)?)+$", "examples": ["10s", "1m30s"]})
             }
@@ -88,6 +99,7 @@ enum Given {
     Flag(bool),
     Number(u64),
     Text(Bytes),
+    Choice(&'static str),
     Time(Duration),
     Session(SessionId),
     Holds(Bytes, u64),
@@ -151,6 +163,11 @@ impl Params {
         if let Some(Given::Text(text)) = self.get(param) { Some(text.clone()) } else { None }
     }
 
+    /// The chosen word, if one is given.
+    pub fn choice(&self, param: &Param) -> Option<&'static str> {
+        if let Some(Given::Choice(word)) = self.get(param) { Some(word) } else { None }
+    }
+
     /// A time, if it is given.
     pub fn time(&self, param: &Param) -> Option<Duration> {
         if let Some(Given::Time(time)) = self.get(param) { Some(*time) } else { None }
@@ -169,7 +186,7 @@ impl Params {
 
 impl Param {
     fn read(&self, value: Bytes) -> Result<Given, String> {
-        if matches!(self.kind, Kind::Text | Kind::Tag) {
+        if matches!(self.kind, Kind::Text | Kind::LockName | Kind::Tag) {
             return Ok(Given::Text(value));
         }
         let text = std::str::from_utf8(&value).map_err(|_| "it is not UTF-8".to_owned())?;
@@ -183,7 +200,12 @@ impl Param {
             Kind::Time => values::duration(text).map(Given::Time),
             Kind::Session => values::session_id(text).map(|id| Given::Session(SessionId(id))),
             Kind::Holds => values::holds(text).map(|(name, token)| Given::Holds(name.into(), token)),
-            Kind::Text | Kind::Tag => Ok(Given::Text(value)),
+            Kind::Choice(words) => {
+                let word = words.iter().copied().find(|word| word.eq_ignore_ascii_case(values::bare(text)));
+                word.map(Given::Choice).ok_or_else(|| format!("it must be one of {}", words.join(", ")))
+            }
+            Kind::ShortText(most) if text.chars().count() > most => Err(format!("it has more than {most} characters")),
+            Kind::Text | Kind::ShortText(_) | Kind::LockName | Kind::Tag => Ok(Given::Text(value)),
         }
     }
 }

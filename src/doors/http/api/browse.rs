@@ -1,0 +1,197 @@
+//! The routes of the operators' searches and of the recent past. They answer from this member's
+//! state, and leave out what the caller may not see.
+
+use std::time::Duration;
+
+use axum::http::Method;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::{
+    Answer, Ask, Route,
+    ask::LIMIT,
+    params::{Kind, Param},
+    route::{Gives, schema},
+};
+use crate::browse::{
+    events::RecentEvents,
+    keys::{self, KeyRow, Level, Listing},
+    lock::{LockRow, LockStory},
+    locks::{self, FoundLocks, HostRow, LockSearch, Only, Sort},
+    search::{Needle, Search},
+    sessions::{self, FoundSessions, SessionRow},
+    timeline::Timeline,
+};
+
+const LAST_DEFAULT: Duration = Duration::from_secs(6 * 3600);
+const EACH_DEFAULT: u64 = 5;
+
+const QUERY: Param = Param::new("q", "Text to find anywhere, in any case.", Kind::ShortText(256));
+const HOST: Param = Param::new("host", "Only those of clients on this host.", Kind::Text);
+const SESSION: Param = Param::new("session", "Only those of this session.", Kind::Session);
+const PREFIX: Param = Param::new("prefix", "Only names with this prefix.", Kind::Text);
+const OFFSET: Param = Param::new("offset", "Entries to skip.", Kind::Number(0, u32::MAX as u64));
+const ONLY: Param = Param::new("only", "Only locks of this kind.", Kind::Choice(&["queued", "elections"]));
+const SORT: Param = Param::new(
+    "sort",
+    "The order, `wait` unless given. Names ascend; times and counts descend.",
+    Kind::Choice(&["name", "holder", "held", "waiting", "wait"]),
+);
+const REVERSE: Param = Param::new("reverse", "Reverses the order.", Kind::Flag);
+const NAME: Param = Param::new("name", "The lock's name.", Kind::LockName).needed();
+const AFTER: Param = Param::new("after", "The last key or folder of the page before.", Kind::Text);
+const CLAIMS: Param = Param::new("claims", "Includes the claims of locks.", Kind::Flag);
+const EACH: Param = Param::new("limit", "Results of each kind, 5 unless given.", Kind::Number(1, 50));
+const LAST: Param = Param::new("last", "The time to cover, 6h unless given. Members keep 24h.", Kind::Time);
+
+pub const ROUTES: &[Route] = &[
+    Route {
+        method: Method::GET,
+        path: "/v1/browse/locks",
+        about: "Searches locks by name, holder and note, and counts them.",
+        params: &[&QUERY, &PREFIX, &HOST, &SESSION, &ONLY, &SORT, &REVERSE, &OFFSET, &LIMIT],
+        headers: &[],
+        takes: None,
+        gives: Gives::Json(schema::<FoundLocks>),
+        handler: |ask| Box::pin(find_locks(ask)),
+    },
+    Route {
+        method: Method::GET,
+        path: "/v1/browse/lock",
+        about: "A lock's holders, queue and history.",
+        params: &[&NAME, &LIMIT],
+        headers: &[],
+        takes: None,
+        gives: Gives::Json(schema::<LockStory>),
+        handler: |ask| Box::pin(show_lock(ask)),
+    },
+    Route {
+        method: Method::GET,
+        path: "/v1/browse/sessions",
+        about: "Searches sessions by description and id.",
+        params: &[&QUERY, &HOST, &SESSION, &OFFSET, &LIMIT],
+        headers: &[],
+        takes: None,
+        gives: Gives::Json(schema::<FoundSessions>),
+        handler: |ask| Box::pin(find_sessions(ask)),
+    },
+    Route {
+        method: Method::GET,
+        path: "/v1/browse/keys",
+        about: "One level of keys: folders with counts, and keys with previews.",
+        params: &[&PREFIX, &CLAIMS, &AFTER, &LIMIT],
+        headers: &[],
+        takes: None,
+        gives: Gives::Json(schema::<Listing>),
+        handler: |ask| Box::pin(list_keys(ask)),
+    },
+    Route {
+        method: Method::GET,
+        path: "/v1/search",
+        about: "Finds a few hosts, locks, keys and sessions.",
+        params: &[&QUERY, &EACH],
+        headers: &[],
+        takes: None,
+        gives: Gives::Json(schema::<SearchResults>),
+        handler: |ask| Box::pin(find_all(ask)),
+    },
+    Route {
+        method: Method::GET,
+        path: "/v1/timeline",
+        about: "The load, the members' states and the changes of leader.",
+        params: &[&LAST],
+        headers: &[],
+        takes: None,
+        gives: Gives::Json(schema::<Timeline>),
+        handler: |ask| Box::pin(timeline(ask)),
+    },
+    Route {
+        method: Method::GET,
+        path: "/v1/events",
+        about: "Changes of members and leaders, forced releases and expired holds.",
+        params: &[&OFFSET, &LIMIT],
+        headers: &[],
+        takes: None,
+        gives: Gives::Json(schema::<RecentEvents>),
+        handler: |ask| Box::pin(events(ask)),
+    },
+];
+
+#[derive(Serialize, JsonSchema)]
+struct SearchResults {
+    hosts: Vec<HostRow>,
+    locks: Vec<LockRow>,
+    keys: Vec<KeyRow>,
+    sessions: Vec<SessionRow>,
+}
+
+fn search(ask: &Ask) -> Search {
+    let host = ask.params.text(&HOST).map(|host| String::from_utf8_lossy(&host).trim().to_owned());
+    Search {
+        needle: Needle::new(&ask.params.text(&QUERY).unwrap_or_default()),
+        host: host.filter(|host| !host.is_empty()),
+        session: ask.params.session(&SESSION),
+        offset: ask.params.number(&OFFSET).unwrap_or(0) as usize,
+        limit: ask.limit(),
+    }
+}
+
+async fn find_locks(ask: Ask) -> Answer {
+    let search = LockSearch {
+        search: search(&ask),
+        prefix: ask.params.text(&PREFIX).unwrap_or_default(),
+        only: ask.params.choice(&ONLY).map(|only| if only == "queued" { Only::Queued } else { Only::Elections }),
+        sort: match ask.params.choice(&SORT) {
+            Some("name") => Sort::Name,
+            Some("holder") => Sort::Holder,
+            Some("held") => Sort::Held,
+            Some("waiting") => Sort::Waiting,
+            _ => Sort::Wait,
+        },
+        reverse: ask.params.flag(&REVERSE),
+    };
+    ask.found(&ask.service.browse(move |visible| search.run(visible)).await?)
+}
+
+async fn show_lock(ask: Ask) -> Answer {
+    let (name, limit) = (ask.params.text(&NAME).unwrap_or_default(), ask.limit());
+    ask.found(&ask.service.browse(move |visible| LockStory::find(visible, &name, limit)).await??)
+}
+
+async fn find_sessions(ask: Ask) -> Answer {
+    let search = search(&ask);
+    ask.found(&ask.service.browse(move |visible| sessions::find(visible, &search)).await?)
+}
+
+async fn list_keys(ask: Ask) -> Answer {
+    let level = Level {
+        prefix: ask.params.text(&PREFIX).unwrap_or_default(),
+        after: ask.params.text(&AFTER),
+        with_claims: ask.params.flag(&CLAIMS),
+        limit: ask.limit(),
+    };
+    let (mut listing, last) = ask.service.browse(move |visible| level.list(visible)).await?;
+    listing.next = last.map(|last| ask.next_page(&last));
+    ask.found(&listing)
+}
+
+async fn find_all(ask: Ask) -> Answer {
+    let search = Search { limit: ask.params.number(&EACH).unwrap_or(EACH_DEFAULT) as usize, ..search(&ask) };
+    let results = ask.service.browse(move |visible| SearchResults {
+        hosts: locks::hosts(visible, &search.needle, search.limit),
+        keys: keys::find(visible, &search.needle, search.limit),
+        sessions: sessions::find(visible, &search).sessions,
+        locks: LockSearch { search, ..LockSearch::default() }.run(visible).locks,
+    });
+    ask.found(&results.await?)
+}
+
+async fn timeline(ask: Ask) -> Answer {
+    let (service, last) = (ask.service.clone(), ask.params.time(&LAST).unwrap_or(LAST_DEFAULT));
+    ask.found(&ask.service.browse(move |visible| Timeline::of(visible, &service.roster(), last)).await?)
+}
+
+async fn events(ask: Ask) -> Answer {
+    let (service, Search { offset, limit, .. }) = (ask.service.clone(), search(&ask));
+    ask.found(&ask.service.browse(move |visible| RecentEvents::of(visible, &service.roster(), offset, limit)).await?)
+}

@@ -1,0 +1,118 @@
+//! Shows keys as folders, one level at a time.
+
+use bytes::Bytes;
+use ringfence_core::{KeyVersion, Span};
+use ringfence_service::visible::Visible;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::search::{Needle, preview};
+use crate::shapes::{KeyName, Prefix};
+
+const PREVIEW_BYTES: usize = 80;
+/// Counting a folder's keys stops here, so that a listing doesn't visit the whole tree.
+const COUNTED_MAX: usize = 1000;
+
+/// One page of a folder.
+#[derive(Debug, Default, Serialize, JsonSchema)]
+pub struct Listing {
+    folders: Vec<Folder>,
+    keys: Vec<KeyRow>,
+    /// The next page's path; null on the last page.
+    pub next: Option<String>,
+    revision: u64,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct Folder {
+    #[serde(flatten)]
+    prefix: Prefix,
+    /// The keys at any depth, up to 1000.
+    keys: usize,
+    /// The folder has more keys than that.
+    more: bool,
+    /// The last write to one of its keys; null if it has more than were counted.
+    modified_wall_ms: Option<u64>,
+}
+
+/// A key in a list.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct KeyRow {
+    #[serde(flatten)]
+    key: KeyName,
+    /// The value's first 80 bytes; null if it isn't text.
+    preview: Option<String>,
+    /// The value's size.
+    bytes: usize,
+    version: u64,
+    mod_revision: u64,
+    modified_wall_ms: u64,
+    claim: bool,
+}
+
+impl From<KeyVersion<&[u8]>> for KeyRow {
+    fn from(KeyVersion { key, value, version, mod_revision, wall_ms, claim, .. }: KeyVersion<&[u8]>) -> Self {
+        let (preview, bytes) = (preview(value, PREVIEW_BYTES), value.len());
+        Self { key: key.into(), preview, bytes, version, mod_revision, modified_wall_ms: wall_ms, claim }
+    }
+}
+
+/// A request for one page of a folder.
+pub struct Level {
+    pub prefix: Bytes,
+    /// The last key or folder of the page before.
+    pub after: Option<Bytes>,
+    pub with_claims: bool,
+    pub limit: usize,
+}
+
+impl Level {
+    /// Returns the page, and its last entry if more follow.
+    pub fn list(&self, visible: &Visible) -> (Listing, Option<Vec<u8>>) {
+        let mut listing = Listing { revision: visible.revision(), ..Listing::default() };
+        let shown = |keys: Span| visible.keys(&keys).filter(|version| self.with_claims || !version.claim);
+        let mut last = self.after.as_deref();
+        while let Some(first) = self.rest(last).and_then(|rest| shown(rest).next()) {
+            if listing.folders.len() + listing.keys.len() == self.limit {
+                return (listing, last.map(<[u8]>::to_vec));
+            }
+            let folder = self.folder_of(first.key);
+            last = Some(folder.unwrap_or(first.key));
+            let Some(folder) = folder else {
+                listing.keys.push(first.into());
+                continue;
+            };
+            let inside = shown(Span::Prefix(Bytes::copy_from_slice(folder))).take(COUNTED_MAX + 1);
+            let (count, wall_ms) = inside.fold((0, 0), |(count, newest), key| (count + 1, key.wall_ms.max(newest)));
+            let (keys, more) = (count.min(COUNTED_MAX), count > COUNTED_MAX);
+            let modified_wall_ms = (!more).then_some(wall_ms);
+            listing.folders.push(Folder { prefix: folder.into(), keys, more, modified_wall_ms });
+        }
+        (listing, None)
+    }
+
+    /// The folder of this level that contains a key, with its slash.
+    fn folder_of<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
+        let slash = key.strip_prefix(&self.prefix[..])?.iter().position(|byte| *byte == b'/')?;
+        Some(&key[..=self.prefix.len() + slash])
+    }
+
+    /// The keys that follow an entry.
+    fn rest(&self, last: Option<&[u8]>) -> Option<Span> {
+        let start = match last.map(|last| (last, self.folder_of(last))) {
+            Some((_, Some(folder))) => Span::end_of_prefix(folder)?,
+            Some((key, None)) => Bytes::from([key, b"\0"].concat()).max(self.prefix.clone()),
+            None => self.prefix.clone(),
+        };
+        Some(match Span::end_of_prefix(&self.prefix) {
+            Some(end) => Span::Between { start, end },
+            None => Span::From(start),
+        })
+    }
+}
+
+/// Finds keys by name, without claims.
+pub fn find(visible: &Visible, needle: &Needle, limit: usize) -> Vec<KeyRow> {
+    let all = visible.keys(&Span::From(Bytes::new()));
+    all.filter(|version| !version.claim && needle.is_in(version.key)).take(limit).map(KeyRow::from).collect()
+}

@@ -1,0 +1,197 @@
+//! One lock: its row in a list, and its whole story.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ringfence_core::{ClaimView, Mode, SessionId, query::QueueAnswer};
+use ringfence_service::{
+    ServiceError,
+    history::{Ending, Hold},
+    visible::{Bond, Visible},
+};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::{client::Client, search::preview};
+use crate::shapes::{Name, mode_name};
+
+/// Bytes of a claim's value that are shown and searched.
+pub const NOTE_BYTES: usize = 200;
+
+/// A holder or a waiter.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct ClaimRow {
+    #[serde(flatten)]
+    pub client: Client,
+    token: u64,
+    /// `exclusive`, `shared` or `semaphore`.
+    mode: &'static str,
+    /// The first 200 bytes of the claim's value; null if it isn't text.
+    note: Option<String>,
+    claimed_wall_ms: u64,
+    granted_wall_ms: Option<u64>,
+}
+
+impl From<&ClaimView> for ClaimRow {
+    fn from(claim: &ClaimView) -> Self {
+        Self {
+            client: Client::new(claim.session, &claim.session_owner),
+            token: claim.token,
+            mode: mode_name(claim.mode),
+            note: preview(&claim.value, NOTE_BYTES),
+            claimed_wall_ms: claim.claimed_wall_ms,
+            granted_wall_ms: claim.owner.then_some(claim.granted_wall_ms),
+        }
+    }
+}
+
+/// A lock's name, kind and counts.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+struct LockHead {
+    #[serde(flatten)]
+    name: Name,
+    /// A client has campaigned for this name.
+    election: bool,
+    /// Null unless it is a semaphore.
+    permits: Option<u32>,
+    owning: u64,
+    waiting: u64,
+}
+
+impl LockHead {
+    fn new(visible: &Visible, name: &[u8], queue: &QueueAnswer) -> Self {
+        let permits = match queue.owners.first().map(|holder| holder.mode) {
+            Some(Mode::Semaphore(named)) => queue.permits.or(Some(named)),
+            Some(_) => None,
+            None => queue.permits,
+        };
+        let (owning, waiting) = (queue.owning, queue.waiting);
+        Self { name: name.into(), election: visible.is_election(name), permits, owning, waiting }
+    }
+}
+
+/// A lock in a list.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct LockRow {
+    #[serde(flatten)]
+    head: LockHead,
+    /// The arrival of the first waiter.
+    waiting_since_wall_ms: Option<u64>,
+    /// The oldest holder.
+    pub holder: ClaimRow,
+}
+
+impl LockRow {
+    pub fn find(visible: &Visible, name: &Bytes) -> Option<Self> {
+        let queue = visible.queue(name, 1).ok()?;
+        Some(Self {
+            head: LockHead::new(visible, name, &queue),
+            waiting_since_wall_ms: queue.waiters.first().map(|waiter| waiter.claimed_wall_ms),
+            holder: queue.owners.first()?.into(),
+        })
+    }
+}
+
+/// A lock with its queue and its past.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct LockStory {
+    #[serde(flatten)]
+    head: LockHead,
+    holders: Vec<Holder>,
+    /// In the order in which they will get the lock.
+    waiters: Vec<ClaimRow>,
+    /// The median of the holds in `history`.
+    usual_hold_ms: Option<u64>,
+    /// Holds that ended earlier may be missing.
+    history_since_wall_ms: u64,
+    /// The last 100 holds that have ended, newest first.
+    history: Vec<PastHold>,
+    /// The last 100 waits that ended without the lock, newest first.
+    gave_up: Vec<PastWait>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct Holder {
+    #[serde(flatten)]
+    claim: ClaimRow,
+    /// Null if the caller may not see the session.
+    lease: Option<Lease>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, JsonSchema)]
+struct Lease {
+    ttl_ms: u64,
+    renewed_ms_ago: u64,
+    /// The locks that the session holds.
+    locks: usize,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct PastHold {
+    #[serde(flatten)]
+    client: Client,
+    token: u64,
+    claimed_wall_ms: u64,
+    from_wall_ms: u64,
+    to_wall_ms: u64,
+    /// `released`, `forced`, `expired`, or `closed` with its session.
+    ended: &'static str,
+    /// The user who forced the release or closed the session.
+    by: Option<String>,
+    reason: Option<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct PastWait {
+    claimed_wall_ms: u64,
+    to_wall_ms: u64,
+}
+
+impl LockStory {
+    /// Reads a lock with up to `limit` holders, and as many waiters.
+    pub fn find(visible: &Visible, name: &Bytes, limit: usize) -> Result<Self, ServiceError> {
+        let (queue, past, mut leases) = (visible.queue(name, limit)?, visible.history_of(name), BTreeMap::new());
+        let holder = |claim: &ClaimView| Holder {
+            claim: claim.into(),
+            lease: *leases.entry(claim.session).or_insert_with(|| lease(visible, claim.session)),
+        };
+        let wait = |wait: &Hold<_>| PastWait { claimed_wall_ms: wait.claimed_wall_ms, to_wall_ms: wait.ended_wall_ms };
+        Ok(Self {
+            head: LockHead::new(visible, name, &queue),
+            holders: queue.owners.iter().map(holder).collect(),
+            waiters: queue.waiters.iter().map(ClaimRow::from).collect(),
+            usual_hold_ms: past.usual_hold_ms(),
+            history_since_wall_ms: past.since_wall_ms,
+            history: past.holds.iter().map(past_hold).collect(),
+            gave_up: past.gave_up.iter().map(wait).collect(),
+        })
+    }
+}
+
+fn lease(visible: &Visible, id: SessionId) -> Option<Lease> {
+    let session = visible.session(id)?;
+    let locks = visible.bonds(session).filter(|bond| matches!(bond, Bond::Holds(_))).count();
+    Some(Lease { ttl_ms: session.ttl_ms, renewed_ms_ago: visible.renewed_ms_ago(session), locks })
+}
+
+fn past_hold(hold: &Hold<&[u8]>) -> PastHold {
+    PastHold {
+        client: Client::new(hold.session, &String::from_utf8_lossy(hold.owner)),
+        token: hold.token,
+        claimed_wall_ms: hold.claimed_wall_ms,
+        from_wall_ms: hold.granted_wall_ms.unwrap_or(hold.claimed_wall_ms),
+        to_wall_ms: hold.ended_wall_ms,
+        ended: match hold.ending {
+            Ending::Released => "released",
+            Ending::Forced => "forced",
+            Ending::Expired => "expired",
+            Ending::Closed => "closed",
+        },
+        by: unless_empty(hold.by),
+        reason: unless_empty(hold.reason),
+    }
+}
+
+pub fn unless_empty(text: &[u8]) -> Option<String> {
+    (!text.is_empty()).then(|| String::from_utf8_lossy(text).into_owned())
+}

@@ -1,0 +1,183 @@
+//! Searches, filters, sorts and counts locks.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use bytes::Bytes;
+use ringfence_core::inspect::{ClaimRef, QueueRef};
+use ringfence_service::visible::Visible;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::{
+    client::Described,
+    lock::{LockRow, NOTE_BYTES},
+    search::{HostCount, Needle, Search, busiest},
+};
+
+/// A kind of locks.
+#[derive(Clone, Copy, Debug)]
+pub enum Only {
+    Queued,
+    Elections,
+}
+
+/// The column that orders a list.
+#[derive(Clone, Copy, Debug, Default)]
+pub enum Sort {
+    Name,
+    Holder,
+    Held,
+    Waiting,
+    #[default]
+    Wait,
+}
+
+/// A search for locks.
+#[derive(Debug, Default)]
+pub struct LockSearch {
+    pub search: Search,
+    pub prefix: Bytes,
+    pub only: Option<Only>,
+    pub sort: Sort,
+    pub reverse: bool,
+}
+
+/// One page of the locks that were found.
+#[derive(Debug, Default, Serialize, JsonSchema)]
+pub struct FoundLocks {
+    pub locks: Vec<LockRow>,
+    /// All locks that the caller may see.
+    total: usize,
+    /// The locks that pass all filters.
+    found: usize,
+    counts: KindCounts,
+    /// The busiest hosts among holders and waiters, ignoring the filter `host`.
+    hosts: Vec<HostCount>,
+}
+
+/// The locks that pass all filters but `only`.
+#[derive(Debug, Default, Serialize, JsonSchema)]
+struct KindCounts {
+    all: usize,
+    queued: usize,
+    elections: usize,
+}
+
+impl LockSearch {
+    pub fn run(&self, visible: &Visible) -> FoundLocks {
+        let (mut answer, mut rows) = (FoundLocks::default(), Vec::new());
+        let (mut by_host, mut hosts, mut clients) = (BTreeMap::new(), Vec::new(), Clients::new(visible));
+        for (place, queue) in visible.locks().enumerate() {
+            answer.total += 1;
+            if !self.matches(visible, queue) {
+                continue;
+            }
+            let (is_queued, is_election) = (queue.waiting() > 0, visible.is_election(queue.name));
+            let is_of_kind = self.only.is_none_or(|only| match only {
+                Only::Queued => is_queued,
+                Only::Elections => is_election,
+            });
+            hosts.clear();
+            hosts.extend(queue.claims().filter_map(|claim| clients.of(&claim).host));
+            hosts.sort_unstable();
+            hosts.dedup();
+            if is_of_kind {
+                hosts.iter().for_each(|host| *by_host.entry(*host).or_default() += 1);
+            }
+            if self.search.host.is_some() && !hosts.iter().any(|host| self.search.is_wanted_host(host)) {
+                continue;
+            }
+            answer.counts.all += 1;
+            answer.counts.queued += usize::from(is_queued);
+            answer.counts.elections += usize::from(is_election);
+            if is_of_kind {
+                rows.push(((self.rank(&mut clients, queue), place), queue.name));
+            }
+        }
+        let found = rows.len();
+        let page = self.search.page(rows, |a, b| if self.reverse { b.0.cmp(&a.0) } else { a.0.cmp(&b.0) });
+        let locks = page.filter_map(|(_, name)| LockRow::find(visible, name)).collect();
+        FoundLocks { locks, found, hosts: busiest(by_host), ..answer }
+    }
+
+    fn matches(&self, visible: &Visible, queue: QueueRef<'_>) -> bool {
+        let Search { needle, session, .. } = &self.search;
+        let is_in_claim = |claim: ClaimRef<'_>| {
+            let value = visible.value_of(&claim);
+            needle.is_in(&value[..value.len().min(NOTE_BYTES)])
+                || needle.is_in(visible.owner_of(&claim))
+                || needle.begins(claim.session)
+        };
+        queue.name.starts_with(&self.prefix)
+            && session.is_none_or(|session| queue.claims().any(|claim| claim.session == session))
+            && (needle.is_in(queue.name) || queue.claims().take(queue.owning()).any(is_in_claim))
+    }
+
+    fn rank<'a>(&self, clients: &mut Clients<'a>, queue: QueueRef<'_>) -> Rank<'a> {
+        let holder = || queue.claims().next();
+        match self.sort {
+            Sort::Name => Rank::Last,
+            Sort::Holder => {
+                let client = holder().map(|claim| clients.of(&claim));
+                client.map_or(Rank::Last, |client| Rank::Holder(client.program, client.host))
+            }
+            Sort::Held => holder().and_then(|claim| claim.granted_wall_ms).map_or(Rank::Last, Rank::Since),
+            Sort::Waiting => Rank::Count(Reverse(queue.waiting())),
+            Sort::Wait => waiting_since_wall_ms(queue).map_or(Rank::Last, Rank::Since),
+        }
+    }
+}
+
+/// A row's value in the sorted column.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Rank<'a> {
+    Holder(&'a str, Option<&'a str>),
+    Since(u64),
+    Count(Reverse<usize>),
+    Last,
+}
+
+/// The time at which the first waiter arrived.
+pub fn waiting_since_wall_ms(queue: QueueRef<'_>) -> Option<u64> {
+    (queue.waiting() > 0).then(|| queue.claims().nth(queue.owning()))?.map(|claim| claim.claimed_wall_ms)
+}
+
+/// Parses each session's description once, since a session may have thousands of claims.
+struct Clients<'a> {
+    visible: &'a Visible,
+    known: BTreeMap<u64, Described<'a>>,
+}
+
+impl<'a> Clients<'a> {
+    fn new(visible: &'a Visible) -> Self {
+        Self { visible, known: BTreeMap::new() }
+    }
+
+    fn of(&mut self, claim: &ClaimRef<'_>) -> Described<'a> {
+        *self.known.entry(claim.session.0).or_insert_with(|| Described::parse(self.visible.owner_of(claim)))
+    }
+}
+
+/// A host, with the claims of its clients.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct HostRow {
+    host: String,
+    holds: usize,
+    waits: usize,
+}
+
+/// Finds hosts by name. The shortest come first, so an exact match leads.
+pub fn hosts(visible: &Visible, needle: &Needle, limit: usize) -> Vec<HostRow> {
+    let of_sessions = visible.sessions().filter_map(|session| Described::parse(session.owner).host);
+    let mut found: BTreeMap<_, (usize, usize)> =
+        of_sessions.filter(|host| needle.is_in(host)).map(|host| ((host.len(), host), (0, 0))).collect();
+    let mut clients = Clients::new(visible);
+    for claim in visible.locks().flat_map(QueueRef::claims) {
+        if let Some(host) = clients.of(&claim).host.filter(|host| needle.is_in(host)) {
+            let (holds, waits) = found.entry((host.len(), host)).or_default();
+            *(if claim.granted_wall_ms.is_some() { holds } else { waits }) += 1;
+        }
+    }
+    let found = found.into_iter().take(limit);
+    found.map(|((_, host), (holds, waits))| HostRow { host: host.to_owned(), holds, waits }).collect()
+}

@@ -1,0 +1,13 @@
+//! The operators' searches and their JSON. Each reads a
+//! [`Visible`](ringfence_service::visible::Visible), so it finds only what the caller may see.
+//!
+//! A search visits all candidates without copying them, and builds rows for one page only.
+
+pub mod client;
+pub mod events;
+pub mod keys;
+pub mod lock;
+pub mod locks;
+pub mod search;
+pub mod sessions;
+pub mod timeline;

@@ -1,0 +1,116 @@
+//! The parts that all searches share: matching, paging, previews and counts by host.
+
+use std::{cmp::Ordering, collections::BTreeMap};
+
+use ringfence_core::SessionId;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+/// Hosts that a list offers as filters.
+const HOSTS_MAX: usize = 20;
+
+/// Text to find anywhere, in any case. Empty text matches everything.
+#[derive(Clone, Debug, Default)]
+pub struct Needle(String);
+
+impl Needle {
+    pub fn new(typed: &[u8]) -> Self {
+        let typed = String::from_utf8_lossy(typed);
+        Self(lowercase(typed.trim_matches(|letter: char| letter.is_whitespace() || letter == '\u{feff}')))
+    }
+
+    pub fn is_in(&self, text: impl AsRef<[u8]>) -> bool {
+        let (text, needle) = (text.as_ref(), self.0.as_bytes());
+        let Some(first) = needle.first() else { return true };
+        if needle.is_ascii() {
+            let matches = |part: &[u8]| part[0].to_ascii_lowercase() == *first && part.eq_ignore_ascii_case(needle);
+            return text.windows(needle.len()).any(matches);
+        }
+        !text.is_ascii() && lowercase(&String::from_utf8_lossy(text)).contains(&self.0)
+    }
+
+    /// Whether it begins a session's id. Fewer than six digits would match by chance.
+    pub fn begins(&self, session: SessionId) -> bool {
+        let digits = self.0.len();
+        (6..=16).contains(&digits) && u64::from_str_radix(&self.0, 16) == Ok(session.0 >> (64 - 4 * digits))
+    }
+}
+
+/// Converts letter by letter, so that the result doesn't depend on a letter's place in its word.
+fn lowercase(text: &str) -> String {
+    text.chars().flat_map(char::to_lowercase).collect()
+}
+
+/// The filters and the page that lists of locks and sessions have in common.
+#[derive(Clone, Debug, Default)]
+pub struct Search {
+    pub needle: Needle,
+    pub host: Option<String>,
+    pub session: Option<SessionId>,
+    pub offset: usize,
+    pub limit: usize,
+}
+
+impl Search {
+    pub fn is_wanted_host(&self, host: &str) -> bool {
+        self.host.as_ref().is_some_and(|wanted| wanted.eq_ignore_ascii_case(host))
+    }
+
+    /// Sorts only as much as the page needs.
+    pub fn page<T>(&self, mut rows: Vec<T>, order: impl Fn(&T, &T) -> Ordering) -> impl Iterator<Item = T> {
+        let end = self.offset.saturating_add(self.limit);
+        if end < rows.len() {
+            rows.select_nth_unstable_by(end, &order);
+            rows.truncate(end);
+        }
+        rows.sort_unstable_by(order);
+        rows.into_iter().skip(self.offset)
+    }
+}
+
+/// A host, and the number of rows that its filter would leave.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct HostCount {
+    host: String,
+    count: usize,
+}
+
+/// The hosts with the most rows, ties by name.
+pub fn busiest(counts: BTreeMap<&str, usize>) -> Vec<HostCount> {
+    let mut hosts: Vec<_> = counts.into_iter().collect();
+    hosts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    hosts.into_iter().take(HOSTS_MAX).map(|(host, count)| HostCount { host: host.to_owned(), count }).collect()
+}
+
+/// The start of a value, cut between two characters. `None` if it isn't text.
+pub fn preview(value: &[u8], bytes_max: usize) -> Option<String> {
+    let start = &value[..value.len().min(bytes_max)];
+    let text = match std::str::from_utf8(start) {
+        Err(cut) if cut.error_len().is_none() && value.len() > bytes_max => {
+            std::str::from_utf8(&start[..cut.valid_up_to()])
+        }
+        whole => whole,
+    };
+    text.ok().filter(|text| !text.contains('\0')).map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_found_as_people_type_it() {
+        let needle = |typed: &str| Needle::new(typed.as_bytes());
+        assert!(needle("\u{feff} MIGR\r\n").is_in(b"\xff/Migrate") && needle("größe").is_in("a/GRÖßE"));
+        assert!(needle(" ").is_in("") && !needle("migrate").is_in("migr") && !needle("ö").is_in("o"));
+        let session = SessionId(0x0a1b_2c3d_0000_0001);
+        assert!(needle("0A1B2C").begins(session) && needle("0a1b2c3d00000001").begins(session));
+        assert!(!needle("0a").begins(session) && !needle("a1b2c3").begins(session));
+    }
+
+    #[test]
+    fn a_preview_ends_between_characters() {
+        assert_eq!(preview("aäb".as_bytes(), 2).as_deref(), Some("a"));
+        assert_eq!([&b"a\xc3"[..], b"\xffabc", b"a\0"].map(|value| preview(value, 2)), [None, None, None]);
+    }
+}

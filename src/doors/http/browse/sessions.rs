@@ -1,0 +1,101 @@
+//! Searches sessions, and groups them by host.
+
+use std::collections::BTreeMap;
+
+use ringfence_core::inspect::SessionRef;
+use ringfence_service::visible::{Bond, Visible};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::{
+    client::{Client, Described},
+    search::{HostCount, Search, busiest},
+};
+use crate::shapes::Name;
+
+/// Locks that a session's row names.
+const LOCKS_NAMED: usize = 5;
+
+/// One page of the sessions that were found, by host and program.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct FoundSessions {
+    pub sessions: Vec<SessionRow>,
+    /// All sessions that the caller may see.
+    total: usize,
+    /// The sessions that pass all filters.
+    found: usize,
+    /// The busiest hosts, ignoring the filter `host`.
+    hosts: Vec<HostCount>,
+}
+
+/// A session in a list.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct SessionRow {
+    #[serde(flatten)]
+    client: Client,
+    ttl_ms: u64,
+    renewed_ms_ago: u64,
+    opened_wall_ms: u64,
+    /// The locks that it holds.
+    holds: usize,
+    /// The locks that it waits for.
+    waits: usize,
+    /// Its keys, without claims.
+    keys: usize,
+    may_close: bool,
+    /// Its first five claims.
+    locks: Vec<SessionLock>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct SessionLock {
+    #[serde(flatten)]
+    name: Name,
+    /// False: it waits.
+    holds: bool,
+}
+
+pub fn find(visible: &Visible, search: &Search) -> FoundSessions {
+    let (mut total, mut rows, mut by_host) = (0, Vec::new(), BTreeMap::new());
+    for session in visible.sessions() {
+        total += 1;
+        let is_found = search.needle.is_in(session.owner) || search.needle.begins(session.id);
+        if !is_found || search.session.is_some_and(|wanted| wanted != session.id) {
+            continue;
+        }
+        let Described { program, host, .. } = Described::parse(session.owner);
+        host.into_iter().for_each(|host| *by_host.entry(host).or_default() += 1);
+        if search.host.is_none() || host.is_some_and(|host| search.is_wanted_host(host)) {
+            rows.push(((host.is_none(), host, program, session.id), session));
+        }
+    }
+    let found = rows.len();
+    let sessions = search.page(rows, |a, b| a.0.cmp(&b.0)).map(|(_, session)| row(visible, session)).collect();
+    FoundSessions { sessions, total, found, hosts: busiest(by_host) }
+}
+
+fn row(visible: &Visible, session: SessionRef<'_>) -> SessionRow {
+    let mut row = SessionRow {
+        client: Client::new(session.id, session.owner),
+        ttl_ms: session.ttl_ms,
+        renewed_ms_ago: visible.renewed_ms_ago(session),
+        opened_wall_ms: session.opened_wall_ms,
+        holds: 0,
+        waits: 0,
+        keys: 0,
+        may_close: visible.may_close(session.id),
+        locks: Vec::new(),
+    };
+    for bond in visible.bonds(session) {
+        let (count, lock) = match bond {
+            Bond::Holds(name) => (&mut row.holds, Some((name, true))),
+            Bond::Waits(name) => (&mut row.waits, Some((name, false))),
+            Bond::Key => (&mut row.keys, None),
+        };
+        *count += 1;
+        if let Some((name, holds)) = lock.filter(|_| row.locks.len() < LOCKS_NAMED) {
+            row.locks.push(SessionLock { name: name.as_ref().into(), holds });
+        }
+    }
+    row
+}

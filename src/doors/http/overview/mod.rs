@@ -1,0 +1,248 @@
+//! The operators' overview: present problems with advice, the members, counts, the longest waits,
+//! and the last hour's rates.
+//!
+//! One view serves all requests for two seconds, so that a hundred open pages cost as much as one.
+//! It needs no leader.
+
+mod nodes;
+mod summary;
+mod troubles;
+
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use ringfence_core::{ClaimView, query::QueueSummary};
+use ringfence_proto::v1::MemberStatus;
+use ringfence_service::{Service, longest_waits::LongestWaits, members::Members, proposer::wall_ms};
+use schemars::JsonSchema;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use self::{
+    nodes::Node,
+    summary::{Counts, Summaries, Summary},
+    troubles::{Finding, Onsets, Trouble, long_wait, troubles},
+};
+use crate::{
+    browse::lock::LockRow,
+    shapes::{Claim, Cluster, Lock, Member},
+};
+
+/// The time for which a view is reused.
+const LOOK_PAUSE: Duration = Duration::from_secs(2);
+/// The waits are reused for this multiple of the time that their search took: 2 % of one processor.
+const WAITS_SHARE: u32 = 50;
+/// The time between two checks for a leader.
+const TICK: Duration = Duration::from_secs(1);
+/// Ticks between two samples of the rates.
+const SAMPLE_TICKS: u32 = 10;
+/// An hour of them.
+const SAMPLES: usize = 360;
+/// The number of waits in a view.
+const WAITS: usize = 100;
+
+/// The overview.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct View {
+    /// The time of this view, by this member's clock.
+    taken_wall_ms: u64,
+    /// The last time with a leader. The data may be that old.
+    led_wall_ms: u64,
+    /// The start of the present leader's term.
+    leader_since_wall_ms: Option<u64>,
+    /// This member's data ends with its process.
+    temporary: bool,
+    /// Worst first, with the stuck queues that the caller may see.
+    problems: Vec<Finding>,
+    nodes: Vec<Node>,
+    counts: Counts,
+    /// The ten longest waits that the caller may see, without elections.
+    queues: Vec<LockRow>,
+    /// The problems in their short form, worst first.
+    troubles: Vec<Trouble>,
+    cluster: Cluster,
+    /// Locks with waiters, the longest wait first; null if the caller may not list locks.
+    waits: Option<Vec<Wait>>,
+    rates: Rates,
+}
+
+/// A lock that somebody waits for.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+struct Wait {
+    #[serde(flatten)]
+    lock: Lock,
+    /// The oldest waiter.
+    longest: Claim,
+    since_wall_ms: u64,
+}
+
+/// Changes and log entries in each of the last steps, oldest first.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+struct Rates {
+    step_ms: u64,
+    changes: VecDeque<u64>,
+    entries: VecDeque<u64>,
+}
+
+/// The cached view and waits, with the times when they expire.
+#[derive(Default)]
+struct Last {
+    view: Option<(Instant, View)>,
+    waits: LongestWaits,
+    waits_until: Option<Instant>,
+}
+
+/// See the module.
+pub struct Overview {
+    members: Members,
+    service: Service,
+    last: tokio::sync::Mutex<Last>,
+    rates: Mutex<Rates>,
+    led_wall_ms: AtomicU64,
+    onsets: Mutex<Onsets>,
+    summaries: Summaries,
+    temporary: bool,
+}
+
+impl Overview {
+    /// Begins to count. Call it within the runtime.
+    pub fn begin(service: &Service, members: &Members, temporary: bool) -> Arc<Self> {
+        let rates = Rates { step_ms: (TICK * SAMPLE_TICKS).as_millis() as u64, ..Rates::default() };
+        let overview = Arc::new(Self {
+            members: members.clone(),
+            service: service.clone(),
+            last: tokio::sync::Mutex::default(),
+            rates: Mutex::new(rates),
+            led_wall_ms: AtomicU64::new(wall_ms()),
+            onsets: Mutex::default(),
+            summaries: Summaries::default(),
+            temporary,
+        });
+        tokio::spawn(overview.clone().count());
+        overview
+    }
+
+    async fn count(self: Arc<Self>) {
+        let figures = || {
+            let status = self.members.own_status();
+            (status.revision, status.applied_index, status.caught_up())
+        };
+        let mut before = figures();
+        for tick in 1_u32.. {
+            tokio::select! {
+                biased;
+                () = self.service.stopping() => return,
+                () = sleep(TICK) => {}
+            }
+            let leader = Some(self.members.own_status().leader).filter(|id| *id > 0);
+            if leader.is_some() {
+                self.led_wall_ms.store(wall_ms(), Ordering::Relaxed);
+            }
+            if !tick.is_multiple_of(SAMPLE_TICKS) {
+                continue;
+            }
+            let statuses: Vec<_> = self.service.roster().members.into_values().map(|member| member.status).collect();
+            self.onsets.lock().update(&troubles(leader, &statuses));
+            let now = figures();
+            // Entries that a start replays from disk don't count.
+            if before.2 {
+                let mut rates = self.rates.lock();
+                push(&mut rates.changes, now.0.saturating_sub(before.0));
+                push(&mut rates.entries, now.1.saturating_sub(before.1));
+            }
+            before = now;
+        }
+    }
+
+    /// The newest view, with the counts and waits that this caller may see.
+    pub async fn view(&self, caller: &Service) -> View {
+        let Summary { counts, queues, stuck } = self.summaries.of(caller).await.unwrap_or_default();
+        let mut last = self.last.lock().await;
+        let mut view = View { counts, queues, ..self.newest(&mut last).await };
+        view.problems.extend(stuck);
+        view.problems.sort_by_key(|problem| (problem.severity, problem.kind));
+        let wait = |(queue, waiter): &(QueueSummary, ClaimView)| Wait {
+            lock: queue.into(),
+            longest: waiter.into(),
+            since_wall_ms: waiter.claimed_wall_ms,
+        };
+        View { waits: last.waits.shown_to(caller).map(|waits| waits.iter().map(wait).collect()), ..view }
+    }
+
+    async fn newest(&self, last: &mut Last) -> View {
+        if let Some((until, view)) = &last.view
+            && Instant::now() < *until
+        {
+            return view.clone();
+        }
+        let (cluster, statuses) = cluster(&self.service, &self.members).await;
+        if last.waits_until.is_none_or(|until| until <= Instant::now()) {
+            let (service, begun) = (self.service.clone(), Instant::now());
+            let found = tokio::task::spawn_blocking(move || LongestWaits::find(&service, WAITS));
+            last.waits = found.await.unwrap_or_default();
+            last.waits_until = Some(Instant::now() + begun.elapsed() * WAITS_SHARE);
+        }
+        let taken_wall_ms = wall_ms();
+        let led_wall_ms = match cluster.leader {
+            Some(_) => taken_wall_ms,
+            None => self.led_wall_ms.load(Ordering::Relaxed),
+        };
+        let (mut troubles, roster) = (troubles(cluster.leader, &statuses), self.service.roster());
+        let mut onsets = self.onsets.lock();
+        onsets.update(&troubles);
+        let problems = troubles.iter().map(|it| onsets.explain(it, &statuses, &roster, led_wall_ms)).collect();
+        troubles.extend(last.waits.since_wall_ms().and_then(|since_ms| long_wait(since_ms, taken_wall_ms)));
+        troubles.sort();
+        let rates = self.rates.lock().clone();
+        let takeover = roster.takeovers.get(&cluster.term).filter(|takeover| Some(takeover.leader) == cluster.leader);
+        let view = View {
+            taken_wall_ms,
+            led_wall_ms,
+            leader_since_wall_ms: takeover.map(|takeover| takeover.wall_ms),
+            temporary: self.temporary,
+            problems,
+            nodes: nodes::nodes(cluster.leader, &statuses, &roster),
+            counts: Counts::default(),
+            queues: Vec::new(),
+            troubles,
+            cluster,
+            waits: None,
+            rates,
+        };
+        last.view = Some((Instant::now() + LOOK_PAUSE, view.clone()));
+        view
+    }
+}
+
+fn push(samples: &mut VecDeque<u64>, sample: u64) {
+    if samples.len() == SAMPLES {
+        samples.pop_front();
+    }
+    samples.push_back(sample);
+}
+
+/// Asks all members, and returns the cluster with their statuses.
+pub async fn cluster(service: &Service, members: &Members) -> (Cluster, Vec<MemberStatus>) {
+    let mut statuses = members.other_statuses().await;
+    let own = members.own_status();
+    let leader = own.leader;
+    statuses.push(own);
+    statuses.sort_by_key(nodes::id_of);
+    let header = service.header(0);
+    let cluster = Cluster {
+        leader: (leader > 0).then_some(leader),
+        term: header.term,
+        revision: header.revision,
+        cluster_id: format!("{:016x}", header.cluster),
+        answered_by: header.member,
+        members: statuses.iter().map(Member::from).collect(),
+    };
+    (cluster, statuses)
+}

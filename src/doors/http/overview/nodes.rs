@@ -1,0 +1,53 @@
+//! Each member's present state: its fresh status, joined with its recorded past.
+
+use ringfence_proto::v1::MemberStatus;
+use ringfence_service::history::{MemberState, Roster};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{browse::timeline::state_name, neighbours};
+
+/// A member's state.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Node {
+    id: u64,
+    /// `leads`, `up`, `stopped` (cleanly) or `down`.
+    state: &'static str,
+    /// The start of this state, once it is recorded.
+    since_wall_ms: Option<u64>,
+    /// The URL of its page, without a scheme.
+    page: Option<String>,
+    /// Committed log entries that it hasn't applied.
+    behind_entries: Option<u64>,
+    sync_p99_ms: Option<f64>,
+    disk_total_bytes: Option<u64>,
+}
+
+pub fn id_of(status: &MemberStatus) -> u64 {
+    status.member.as_ref().map_or(0, |member| member.node_id)
+}
+
+pub fn nodes(leader: Option<u64>, statuses: &[MemberStatus], roster: &Roster) -> Vec<Node> {
+    let committed = statuses.iter().map(|status| status.committed_index).max().unwrap_or(0);
+    let node = |status: &MemberStatus| {
+        let id = id_of(status);
+        let record = roster.members.get(&id);
+        let recorded = record.and_then(|record| record.states.back().copied());
+        let state = match (status.reachable, recorded) {
+            (true, _) if leader == Some(id) => MemberState::Leads,
+            (true, _) => MemberState::Up,
+            (false, Some((_, MemberState::Stopped))) => MemberState::Stopped,
+            (false, _) => MemberState::Down,
+        };
+        Node {
+            id,
+            state: state_name(state),
+            since_wall_ms: recorded.filter(|(_, recorded)| *recorded == state).map(|(wall_ms, _)| wall_ms),
+            page: status.member.as_ref().and_then(|member| neighbours::page_of(&member.client_address)),
+            behind_entries: status.reachable.then(|| committed.saturating_sub(status.applied_index)),
+            sync_p99_ms: record.filter(|_| status.reachable).and_then(|record| record.sync_p99_ms),
+            disk_total_bytes: record.and_then(|record| record.disk_total_bytes),
+        }
+    };
+    statuses.iter().map(node).collect()
+}

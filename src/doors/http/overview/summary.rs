@@ -1,0 +1,130 @@
+//! The part of the overview that depends on the caller's rights: counts and queues.
+
+use std::time::Duration;
+
+use ringfence_core::inspect::QueueRef;
+use ringfence_service::{
+    Service,
+    proposer::wall_ms,
+    visible::{Permissions, Visible},
+};
+use schemars::JsonSchema;
+use serde::Serialize;
+use tokio::{sync::Mutex, time::Instant};
+
+use super::troubles::{Finding, Kind, Severity};
+use crate::browse::{lock::LockRow, locks::waiting_since_wall_ms};
+
+/// Queues in a summary, and findings about them.
+const QUEUES: usize = 10;
+/// The longest waits that are compared with their lock's history.
+const EXAMINED_MAX: usize = 100;
+/// A queue is stuck once its first waiter has waited this long, and this many usual holds.
+const STUCK_MS: u64 = 10 * 60 * 1000;
+const STUCK_HOLDS: u64 = 10;
+/// A summary serves for this multiple of the time that it took: 2 % of one processor.
+const REUSE_FACTOR: u32 = 50;
+const REUSE_MAX: Duration = Duration::from_secs(10);
+/// Callers with different rights whose summaries are cached.
+const CACHED_MAX: usize = 64;
+
+/// The things that the caller may see.
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+pub struct Counts {
+    /// Elections included.
+    locks: usize,
+    elections: usize,
+    sessions: usize,
+    /// Without claims.
+    keys: usize,
+    /// Claims that wait for locks, without the candidates of elections.
+    waiting: usize,
+}
+
+#[derive(Clone, Default)]
+pub struct Summary {
+    pub counts: Counts,
+    pub queues: Vec<LockRow>,
+    pub stuck: Vec<Finding>,
+}
+
+/// Caches summaries with their expiry, so that many open pages cost as much as one.
+#[derive(Default)]
+pub struct Summaries(Mutex<Vec<(Permissions, Instant, Summary)>>);
+
+impl Summaries {
+    /// `None` if the caller's credentials are invalid, or this member is overloaded.
+    pub async fn of(&self, caller: &Service) -> Option<Summary> {
+        let mut cached = self.0.lock().await;
+        cached.retain(|(_, until, _)| Instant::now() < *until);
+        let rights = caller.permissions().ok()?;
+        if let Some((.., summary)) = cached.iter().find(|(known, ..)| *known == rights) {
+            return Some(summary.clone());
+        }
+        let timed = |visible: &Visible| {
+            let began = Instant::now();
+            (summarize(visible), visible.permissions().clone(), began.elapsed())
+        };
+        let (summary, rights, took) = caller.survey(timed).await.ok()?;
+        if cached.len() < CACHED_MAX {
+            cached.push((rights, Instant::now() + REUSE_MAX.min(took * REUSE_FACTOR), summary.clone()));
+        }
+        Some(summary)
+    }
+}
+
+fn summarize(visible: &Visible) -> Summary {
+    let mut counts = Counts { sessions: visible.sessions().count(), keys: visible.count_keys(), ..Counts::default() };
+    let mut queued = Vec::new();
+    for queue in visible.locks() {
+        counts.locks += 1;
+        if visible.is_election(queue.name) {
+            counts.elections += 1;
+        } else if let Some(since_ms) = waiting_since_wall_ms(queue) {
+            counts.waiting += queue.waiting();
+            queued.push((since_ms, queue));
+        }
+    }
+    queued.sort_by_key(|(since_ms, _)| *since_ms);
+    let queues = queued.iter().take(QUEUES).filter_map(|(_, queue)| LockRow::find(visible, queue.name)).collect();
+    let stuck = queued.iter().take(EXAMINED_MAX).filter(|(since_ms, queue)| {
+        is_stuck(wall_ms().saturating_sub(*since_ms), || visible.history_of(queue.name).usual_hold_ms())
+    });
+    let stuck = stuck.take(QUEUES).filter_map(|(since_ms, queue)| finding(visible, *queue, *since_ms)).collect();
+    Summary { counts, queues, stuck }
+}
+
+fn is_stuck(waited_ms: u64, usual_hold_ms: impl FnOnce() -> Option<u64>) -> bool {
+    waited_ms >= STUCK_MS && usual_hold_ms().is_none_or(|usual_ms| waited_ms / STUCK_HOLDS >= usual_ms)
+}
+
+fn finding(visible: &Visible, queue: QueueRef<'_>, since_wall_ms: u64) -> Option<Finding> {
+    let lock = LockRow::find(visible, queue.name)?;
+    let verb = if queue.waiting() == 1 { "waits" } else { "wait" };
+    let lease = match visible.session(queue.claims().next()?.session) {
+        Some(session) if visible.renewed_ms_ago(session) < session.ttl_ms / 3 * 2 => ", and its lease is alive",
+        Some(_) => ", and is late with renewing its lease",
+        None => "",
+    };
+    Some(Finding {
+        kind: Kind::Queue,
+        severity: Severity::Warning,
+        title: format!("{} {verb} for {}", queue.waiting(), String::from_utf8_lossy(queue.name)),
+        detail: format!("{} holds it{lease}.", lock.holder.client),
+        since_wall_ms,
+        node: None,
+        lock: Some(lock),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_queue_is_stuck_after_ten_minutes_and_ten_usual_holds() {
+        let stuck = |waited: u64, usual: Option<u64>| is_stuck(waited * 60_000, || usual.map(|usual| usual * 60_000));
+        assert!(stuck(10, None) && stuck(10, Some(1)) && stuck(40, Some(4)));
+        assert!(!stuck(9, None) && !stuck(9, Some(0)) && !stuck(39, Some(4)));
+    }
+}

@@ -1,0 +1,300 @@
+//! Finds the cluster's problems in the members' statuses, and remembers when each began.
+
+use std::collections::BTreeMap;
+
+use ringfence_proto::v1::MemberStatus;
+use ringfence_service::{
+    history::{MemberState, Roster},
+    proposer::wall_ms,
+};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::nodes::id_of;
+use crate::browse::lock::LockRow;
+
+/// More entries than this behind, a member lags. A busy cluster commits as many in a second.
+const LAG_ENTRIES: u64 = 10_000;
+/// With less than this free, a disk is nearly full: a snapshot and the log's next part fit.
+const DISK_FREE_BYTES: u64 = 1 << 30;
+/// So long before its end a certificate should be renewed: two weeks.
+const CERTIFICATE_NEAR_MS: u64 = 14 * DAY_MS;
+const DAY_MS: u64 = 24 * 3600 * 1000;
+/// A wait that is worth a word.
+const LONG_WAIT_MS: u64 = 5 * 60 * 1000;
+
+/// A problem in its short form. Scripts may compare `what`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+pub struct Trouble {
+    severity: Severity,
+    what: String,
+    /// The action to take.
+    advice: String,
+    #[serde(skip)]
+    kind: Kind,
+    #[serde(skip)]
+    node: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// Clients wait or fail.
+    Critical,
+    /// They will, if something else happens.
+    Warning,
+    /// Worth knowing.
+    Notice,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "FindingKind")]
+pub enum Kind {
+    NoLeader,
+    MemberDown,
+    MemberStopped,
+    Recovering,
+    Disk,
+    Certificate,
+    Behind,
+    Memory,
+    Upgrade,
+    Queue,
+}
+
+/// A problem with its cause, its start and its subject.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct Finding {
+    pub kind: Kind,
+    pub severity: Severity,
+    pub title: String,
+    /// The cause and the next step.
+    pub detail: String,
+    pub since_wall_ms: u64,
+    pub node: Option<u64>,
+    pub lock: Option<LockRow>,
+}
+
+/// The time at which each present trouble was first seen.
+#[derive(Default)]
+pub struct Onsets(BTreeMap<(Kind, Severity, Option<u64>), u64>);
+
+impl Onsets {
+    /// Notes the new troubles, and forgets those that are over.
+    pub fn update(&mut self, troubles: &[Trouble]) {
+        self.0 = troubles.iter().map(|it| ((it.kind, it.severity, it.node), self.of(it))).collect();
+    }
+
+    fn of(&self, trouble: &Trouble) -> u64 {
+        self.0.get(&(trouble.kind, trouble.severity, trouble.node)).copied().unwrap_or_else(wall_ms)
+    }
+
+    /// Adds the start and the cause to a trouble.
+    pub fn explain(&self, trouble: &Trouble, statuses: &[MemberStatus], roster: &Roster, led_wall_ms: u64) -> Finding {
+        let Trouble { severity, what: title, advice: detail, kind, node } = trouble.clone();
+        let finding = Finding { kind, severity, title, detail, since_wall_ms: self.of(trouble), node, lock: None };
+        match (kind, statuses.iter().find(|status| Some(id_of(status)) == node)) {
+            (Kind::NoLeader, _) => Finding { since_wall_ms: led_wall_ms, ..finding },
+            (Kind::MemberDown, Some(status)) => absence(finding, status, roster),
+            _ => finding,
+        }
+    }
+}
+
+/// Tells a clean stop from a failure.
+fn absence(finding: Finding, status: &MemberStatus, roster: &Roster) -> Finding {
+    let (id, member) = (id_of(status), status.member.clone().unwrap_or_default());
+    let since_wall_ms = match roster.members.get(&id).and_then(|member| member.states.back().copied()) {
+        Some((since_wall_ms, MemberState::Stopped)) => {
+            let title = format!("Node {id} is stopped");
+            let detail = "It was shut down cleanly. Start it again, or remove it from the cluster.".to_owned();
+            return Finding { kind: Kind::MemberStopped, title, detail, since_wall_ms, ..finding };
+        }
+        Some((since_wall_ms, MemberState::Down)) => since_wall_ms,
+        _ => finding.since_wall_ms,
+    };
+    let (address, error) = (member.peer_address, &status.error);
+    let detail = if error.contains("connection refused") {
+        format!("{address} refuses connections. Start its process, or read its log to see why it stopped.")
+    } else {
+        let cause = error.split_once(&format!("{address}: ")).map_or(error.as_str(), |(_, cause)| cause);
+        format!("{address}: {cause}. Check its process, its log and the network.")
+    };
+    let severity = if member.voter { Severity::Critical } else { Severity::Warning };
+    Finding { severity, title: format!("Node {id} is down"), detail, since_wall_ms, ..finding }
+}
+
+pub fn long_wait(since_ms: u64, now_ms: u64) -> Option<Trouble> {
+    let minutes = now_ms.saturating_sub(since_ms) / 60_000;
+    (minutes * 60_000 >= LONG_WAIT_MS).then(|| Trouble {
+        kind: Kind::Queue,
+        node: None,
+        severity: Severity::Notice,
+        what: format!("A lock has been waited for during {minutes} minutes"),
+        advice: "See who has it under Locks. If its owner hangs, end that; release the lock by force only if the \
+                 owner's writes are fenced by the token."
+            .to_owned(),
+    })
+}
+
+/// Finds troubles in the members' statuses.
+pub fn troubles(leader: Option<u64>, statuses: &[MemberStatus]) -> Vec<Trouble> {
+    let mut troubles = Vec::new();
+    let mut add = |node, kind, severity, what: String, advice: &str| {
+        troubles.push(Trouble { severity, what, advice: advice.to_owned(), kind, node });
+    };
+    if leader.is_none() {
+        let voters = statuses.iter().filter(|status| status.member.as_ref().is_some_and(|member| member.voter));
+        let (all, there) = (voters.clone().count(), voters.filter(|status| status.reachable).count());
+        add(
+            None,
+            Kind::NoLeader,
+            Severity::Critical,
+            format!("Nobody leads: {there} of {all} voters answer"),
+            "Writes and fresh reads wait. A majority must run and reach each other: start those that are down, and \
+             look at the network between them.",
+        );
+    }
+    for status in statuses {
+        let id = id_of(status);
+        member_troubles(id, status, &mut |kind, severity, what, advice| add(Some(id), kind, severity, what, advice));
+    }
+    let level = statuses.iter().map(|status| status.cluster_level).max().unwrap_or(0);
+    let versions: Vec<_> =
+        statuses.iter().filter(|status| status.reachable).map(|status| (&status.version, &status.commit)).collect();
+    let is_mixed = versions.windows(2).any(|pair| pair[0] != pair[1]);
+    if is_mixed || statuses.iter().all(|status| status.reachable && status.level > level) {
+        add(
+            None,
+            Kind::Upgrade,
+            Severity::Notice,
+            "An upgrade is half done: members are of different versions".to_owned(),
+            "Upgrade the others, too: what is new works once all members have it.",
+        );
+    }
+    troubles
+}
+
+fn member_troubles(id: u64, status: &MemberStatus, add: &mut impl FnMut(Kind, Severity, String, &str)) {
+    if !status.reachable {
+        let advice = "Is its process running, and can members reach its peer port? Its log says why it stopped. If it \
+                      is gone for good, remove it (ringfence cluster remove), and add another.";
+        return add(Kind::MemberDown, Severity::Warning, format!("Node {id} doesn't answer: {}", status.error), advice);
+    }
+    if !status.waits_for.is_empty() {
+        let advice = "It takes part by itself as soon as the members that it needs are there.";
+        return add(
+            Kind::Recovering,
+            Severity::Warning,
+            format!("Node {id} is recovering: {}", status.waits_for),
+            advice,
+        );
+    }
+    if status.disk_full {
+        let advice = "It takes no writes and doesn't lead until there is room. Free some, or give it a larger disk.";
+        add(Kind::Disk, Severity::Critical, format!("The disk of node {id} is full"), advice);
+    } else if status.disk_free_bytes < DISK_FREE_BYTES {
+        let free = status.disk_free_bytes >> 20;
+        let advice = "Free some room before the member stops taking writes.";
+        add(
+            Kind::Disk,
+            Severity::Warning,
+            format!("The disk of node {id} is nearly full: {free} MiB are free"),
+            advice,
+        );
+    }
+    for (port, ends_wall_ms) in
+        [("client", status.client_certificate_ends_wall_ms), ("peer", status.peer_certificate_ends_wall_ms)]
+    {
+        certificate_trouble(id, port, ends_wall_ms, add);
+    }
+    if status.disk_stalled {
+        let advice = "It doesn't lead until that is over. Look for what else uses the disk, and at its health.";
+        add(Kind::Disk, Severity::Warning, format!("The disk of node {id} stalls"), advice);
+    }
+    let behind = status.committed_index.saturating_sub(status.applied_index);
+    if !status.caught_up() || behind > LAG_ENTRIES {
+        let advice = "It catches up by itself. Don't stop another member before it has.";
+        add(Kind::Behind, Severity::Warning, format!("Node {id} is behind by {behind} log entries"), advice);
+    }
+    let most = status.state_bytes_max;
+    if most > 0 && status.state_memory_bytes > most / 10 * 9 {
+        let share = status.state_memory_bytes.saturating_mul(100) / most;
+        let advice = "Beyond it, keys are refused. Delete what isn't needed, or raise state_bytes_max on all members.";
+        add(Kind::Memory, Severity::Warning, format!("Node {id} has {share} % of the keys that it may have"), advice);
+    }
+}
+
+/// A port without TLS has no certificate, and 0 as its end.
+fn certificate_trouble(id: u64, port: &str, ends_wall_ms: u64, add: &mut impl FnMut(Kind, Severity, String, &str)) {
+    let left_ms = ends_wall_ms.saturating_sub(wall_ms());
+    let advice =
+        "Replace the files of the certificate and its key. The member takes them over by itself within seconds.";
+    if ends_wall_ms > 0 && left_ms == 0 {
+        let what = format!("The certificate of node {id}'s {port} port has expired: new connections are refused");
+        add(Kind::Certificate, Severity::Critical, what, advice);
+    } else if ends_wall_ms > 0 && left_ms < CERTIFICATE_NEAR_MS {
+        let what = match left_ms / DAY_MS {
+            0 => format!("The certificate of node {id}'s {port} port expires within a day"),
+            1 => format!("The certificate of node {id}'s {port} port expires in 1 day"),
+            days => format!("The certificate of node {id}'s {port} port expires in {days} days"),
+        };
+        add(Kind::Certificate, Severity::Warning, what, advice);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringfence_proto::v1;
+
+    use super::*;
+
+    fn member(id: u64) -> MemberStatus {
+        MemberStatus {
+            member: Some(v1::Member { node_id: id, voter: true, ..v1::Member::default() }),
+            reachable: true,
+            caught_up: Some(true),
+            disk_free_bytes: 1 << 40,
+            version: "1".to_owned(),
+            ..MemberStatus::default()
+        }
+    }
+
+    fn found(leader: Option<u64>, statuses: &[MemberStatus]) -> Vec<(Severity, String)> {
+        troubles(leader, statuses).into_iter().map(|trouble| (trouble.severity, trouble.what)).collect()
+    }
+
+    #[test]
+    fn a_healthy_cluster_has_no_trouble() {
+        assert_eq!(found(Some(1), &[member(1), member(2), member(3)]), []);
+    }
+
+    #[test]
+    fn what_is_wrong_is_named() {
+        let silent = MemberStatus { reachable: false, error: "no answer".to_owned(), ..member(2) };
+        let full = MemberStatus { disk_full: true, ..member(3) };
+        let newer = MemberStatus {
+            version: "2".to_owned(),
+            client_certificate_ends_wall_ms: 1,
+            peer_certificate_ends_wall_ms: wall_ms() + 3 * DAY_MS + 1000,
+            ..member(1)
+        };
+        let found = found(None, &[newer, silent, full]);
+        let told: Vec<_> = found.iter().map(|(severity, what)| (*severity, what.as_str())).collect();
+        assert_eq!(
+            told,
+            [
+                (Severity::Critical, "Nobody leads: 2 of 3 voters answer"),
+                (
+                    Severity::Critical,
+                    "The certificate of node 1's client port has expired: new connections are refused"
+                ),
+                (Severity::Warning, "The certificate of node 1's peer port expires in 3 days"),
+                (Severity::Warning, "Node 2 doesn't answer: no answer"),
+                (Severity::Critical, "The disk of node 3 is full"),
+                (Severity::Notice, "An upgrade is half done: members are of different versions"),
+            ]
+        );
+    }
+}

@@ -1,0 +1,99 @@
+//! Packs ended holds into two buffers, so that recording one needs no allocation of its own.
+
+use ringfence_core::{SessionId, Token};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Holds in a full chunk.
+const RECORDS: usize = 512;
+/// Bytes of names, owners and reasons in a full chunk.
+const TEXT_BYTES: usize = 32 << 10;
+
+/// The way in which a claim ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// A client released it, or deleted its key.
+    Released,
+    /// An operator released it by force.
+    Forced,
+    /// Its session expired.
+    Expired,
+    /// A client closed its session.
+    Closed,
+}
+
+/// A claim that has ended. Times are the leaders' wall clock; `T` is the type of its texts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Hold<T> {
+    /// The lock's name.
+    pub name: T,
+    /// The description of the claim's session.
+    pub owner: T,
+    /// The user who forced the release or closed the session; empty if anonymous.
+    pub by: T,
+    /// The reason for a forced release; may be empty.
+    pub reason: T,
+    /// The claim's session.
+    pub session: SessionId,
+    /// The fencing token.
+    pub token: Token,
+    /// The time of the claim.
+    pub claimed_wall_ms: u64,
+    /// The time of the grant; `None` if the claim never got the lock.
+    pub granted_wall_ms: Option<u64>,
+    /// The time of the end.
+    pub ended_wall_ms: u64,
+    /// The cause of the end.
+    pub ending: Ending,
+}
+
+impl<T> Hold<T> {
+    pub(super) fn map<U>(&self, mut convert: impl FnMut(&T) -> U) -> Hold<U> {
+        let Self { session, token, claimed_wall_ms, granted_wall_ms, ended_wall_ms, ending, .. } = *self;
+        let (name, owner) = (convert(&self.name), convert(&self.owner));
+        let (by, reason) = (convert(&self.by), convert(&self.reason));
+        Hold { name, owner, by, reason, session, token, claimed_wall_ms, granted_wall_ms, ended_wall_ms, ending }
+    }
+}
+
+/// The start and the end of a text in its chunk.
+type Place = (u32, u32);
+
+/// Holds in the order of their ends.
+#[derive(Clone, Default)]
+pub(super) struct Chunk {
+    /// Each with the hash of its name.
+    records: Vec<(u64, Hold<Place>)>,
+    text: Vec<u8>,
+}
+
+impl Chunk {
+    /// Adds a hold. If it doesn't fit, begins a new chunk and returns the full one.
+    pub fn push(&mut self, hold: &Hold<&[u8]>) -> Option<Self> {
+        let is_full = self.records.len() == RECORDS || self.text.len() + text_bytes(hold) > TEXT_BYTES;
+        let empty = || Self { records: Vec::with_capacity(RECORDS), text: Vec::with_capacity(TEXT_BYTES) };
+        let full = is_full.then(|| std::mem::replace(self, empty()));
+        let placed = hold.map(|text| {
+            let start = self.text.len();
+            self.text.extend_from_slice(text);
+            (start as u32, self.text.len() as u32)
+        });
+        self.records.push((xxh3_64(hold.name), placed));
+        full
+    }
+
+    /// Visits the holds whose name's hash passes the filter, with that hash.
+    pub fn newest_first(&self, wanted: impl Fn(u64) -> bool) -> impl Iterator<Item = (u64, Hold<&[u8]>)> {
+        let text = |&(start, end): &Place| &self.text[start as usize..end as usize];
+        let records = self.records.iter().rev().filter(move |(hash, _)| wanted(*hash));
+        records.map(move |(hash, hold)| (*hash, hold.map(text)))
+    }
+
+    /// The end of the newest hold.
+    pub fn last_wall_ms(&self) -> u64 {
+        self.records.last().map_or(0, |(_, hold)| hold.ended_wall_ms)
+    }
+}
+
+fn text_bytes(hold: &Hold<&[u8]>) -> usize {
+    hold.name.len() + hold.owner.len() + hold.by.len() + hold.reason.len()
+}

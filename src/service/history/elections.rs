@@ -1,0 +1,78 @@
+//! The names that clients use as elections.
+//!
+//! The state doesn't tell elections from locks. So the member that serves a campaign marks the
+//! name, and members pass their marks on for as long as the name has a queue.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use ringfence_core::{Span, State};
+use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Further elections appear as locks. So many marks fit in a report of 400 KB.
+const MARKS_MAX: usize = 50_000;
+/// A mark outlasts its queue by this time, since a campaign marks the name before it claims it.
+const GRACE: Duration = Duration::from_secs(15);
+
+/// Marks by the hashes of their names.
+#[derive(Default)]
+pub(crate) struct Elections(Mutex<BTreeMap<u64, Mark>>);
+
+struct Mark {
+    seen: Instant,
+    /// This member saw the campaign or the queue. Other marks aren't passed on, or members would
+    /// remind each other for ever.
+    is_confirmed: bool,
+}
+
+/// The sorted hashes of the marked names at one moment.
+pub(crate) struct ElectionNames(Vec<u64>);
+
+impl ElectionNames {
+    pub fn contains(&self, name: &[u8]) -> bool {
+        !self.0.is_empty() && self.0.binary_search(&xxh3_64(name)).is_ok()
+    }
+}
+
+impl Elections {
+    pub fn mark(&self, name: &[u8]) {
+        let mut marks = self.0.lock();
+        if marks.len() < MARKS_MAX {
+            marks.insert(xxh3_64(name), Mark { seen: Instant::now(), is_confirmed: true });
+        }
+    }
+
+    pub fn names(&self) -> ElectionNames {
+        ElectionNames(self.0.lock().keys().copied().collect())
+    }
+
+    /// The marks for other members.
+    pub(super) fn confirmed(&self) -> Vec<u64> {
+        self.0.lock().iter().filter(|(_, mark)| mark.is_confirmed).map(|(hash, _)| *hash).collect()
+    }
+
+    /// Adds another member's marks.
+    pub(super) fn learn(&self, hashes: &[u64]) {
+        let (mut marks, seen) = (self.0.lock(), Instant::now());
+        for hash in hashes {
+            if marks.len() < MARKS_MAX {
+                marks.entry(*hash).or_insert(Mark { seen, is_confirmed: false });
+            }
+        }
+    }
+
+    /// Confirms the marks that have a queue, and drops the old ones. Call it on a blocking thread.
+    pub(super) fn review(&self, state: &State) {
+        let names = self.names();
+        if names.0.is_empty() {
+            return;
+        }
+        let alive = state.queues_in(&Span::From(Bytes::new())).filter(|queue| names.contains(queue.name));
+        let alive: Vec<u64> = alive.map(|queue| xxh3_64(queue.name)).collect();
+        let (mut marks, seen) = (self.0.lock(), Instant::now());
+        marks.extend(alive.into_iter().map(|hash| (hash, Mark { seen, is_confirmed: true })));
+        marks.retain(|_, mark| seen.duration_since(mark.seen) < GRACE);
+    }
+}

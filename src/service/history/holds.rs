@@ -1,0 +1,254 @@
+//! The history of all locks, built from the applied log.
+//!
+//! Applying only appends to a chunk. A background task later drops each lock's holds beyond its
+//! newest hundred, so that one busy lock doesn't push out the history of the others.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    sync::Arc,
+};
+
+use parking_lot::Mutex;
+use ringfence_core::{Command, Entry, Grant, Outcome, Reply, SessionId, State, Token};
+use ringfence_replica::Observer;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::chunk::{Chunk, Ending, Hold};
+use crate::proposer::wall_ms;
+
+/// Holds that a lock keeps. It also keeps as many waits that ended without the lock.
+pub(super) const HOLDS_PER_LOCK: usize = 100;
+/// Chunks of all locks together, 80 KiB each. Beyond that the oldest is dropped.
+pub(super) const CHUNKS_MAX: usize = 200;
+/// Thinning waits for this many new chunks, so it visits each hold only a few times.
+const CHUNKS_PER_THINNING: usize = CHUNKS_MAX / 4;
+/// Forced releases that are kept as events, and expiries. They have separate bounds, since one
+/// dead client can cause thousands of expiries.
+const INCIDENTS_MAX: usize = 1000;
+/// Stands for all claims of a session. No claim has this token.
+const ALL_CLAIMS: Token = 0;
+
+type Incident = Arc<Hold<Vec<u8>>>;
+
+/// Records every claim that ends.
+#[derive(Default)]
+pub(crate) struct Holds(Mutex<Log>);
+
+#[derive(Default)]
+struct Log {
+    /// Oldest first.
+    full: VecDeque<Arc<Chunk>>,
+    open: Chunk,
+    chunks_since_thinning: usize,
+    /// Holds that ended earlier may be missing. `None` until an entry is applied.
+    since_wall_ms: Option<u64>,
+    forced: VecDeque<Incident>,
+    expired: VecDeque<Incident>,
+    causes: Causes,
+}
+
+impl Observer for Holds {
+    fn applied(&self, _index: u64, _outcome: &Outcome) {}
+
+    fn decided(&self, _leader: u64, _index: u64, entry: &Entry, outcome: &Outcome) {
+        let mut log = self.0.lock();
+        log.since_wall_ms.get_or_insert(entry.wall_ms);
+        if outcome.ended.is_empty() {
+            return;
+        }
+        log.causes.index(entry, outcome);
+        for (claim, tenure) in outcome.ended.iter().zip(&outcome.tenures) {
+            let (ending, by, reason) = log.causes.of(claim, entry);
+            log.push(&Hold {
+                name: &claim.name,
+                owner: tenure.session_owner.as_bytes(),
+                by: by.as_bytes(),
+                reason: reason.as_bytes(),
+                session: claim.session,
+                token: claim.token,
+                claimed_wall_ms: tenure.claimed_wall_ms,
+                granted_wall_ms: tenure.granted_wall_ms,
+                ended_wall_ms: entry.wall_ms,
+                ending,
+            });
+        }
+    }
+
+    fn installed(&self, _index: u64, _state: &State) {
+        self.0.lock().since_wall_ms = None;
+    }
+}
+
+impl Log {
+    fn push(&mut self, hold: &Hold<&[u8]>) {
+        if let Some(full) = self.open.push(hold) {
+            self.full.push_back(Arc::new(full));
+            self.chunks_since_thinning += 1;
+            self.trim();
+        }
+        let incidents = match hold.ending {
+            Ending::Forced => &mut self.forced,
+            Ending::Expired if hold.granted_wall_ms.is_some() => &mut self.expired,
+            _ => return,
+        };
+        if incidents.len() == INCIDENTS_MAX {
+            incidents.pop_front();
+        }
+        incidents.push_back(Arc::new(hold.map(|text| text.to_vec())));
+    }
+
+    fn trim(&mut self) {
+        for dropped in self.full.drain(..self.full.len().saturating_sub(CHUNKS_MAX)) {
+            self.since_wall_ms = self.since_wall_ms.map(|since_ms| since_ms.max(dropped.last_wall_ms()));
+        }
+    }
+}
+
+/// The requests of one entry that end claims: session, token and position, sorted. An expiry has
+/// no position. All entries reuse the buffer.
+#[derive(Default)]
+struct Causes(Vec<(SessionId, Token, Option<usize>)>);
+
+impl Causes {
+    fn index(&mut self, entry: &Entry, outcome: &Outcome) {
+        self.0.clear();
+        self.0.extend(outcome.expired.iter().map(|session| (*session, ALL_CLAIMS, None)));
+        for (position, (request, reply)) in entry.requests.iter().zip(&outcome.replies).enumerate() {
+            match (&request.command, reply) {
+                (_, Ok(Reply::Released(claim))) => self.0.push((claim.session, claim.token, Some(position))),
+                (Command::CloseSession { id }, Ok(_)) => self.0.push((*id, ALL_CLAIMS, Some(position))),
+                _ => {}
+            }
+        }
+        self.0.sort_unstable();
+    }
+
+    /// Returns how a claim ended, by which user, and for which reason.
+    fn of<'a>(&self, claim: &Grant, entry: &'a Entry) -> (Ending, &'a str, &'a str) {
+        let causes = |token| {
+            let first = self.0.partition_point(|cause| (cause.0, cause.1) < (claim.session, token));
+            self.0[first..].iter().take_while(move |cause| (cause.0, cause.1) == (claim.session, token))
+        };
+        for (_, _, position) in [claim.token, ALL_CLAIMS].into_iter().flat_map(causes) {
+            let Some(request) = position.map(|position| &entry.requests[position]) else {
+                return (Ending::Expired, "", "");
+            };
+            let by = request.by.as_ref().map_or("", |caller| &caller.principal);
+            // Claims of one transaction share their token, so the name must match too.
+            match &request.command {
+                Command::Release { name, .. } if *name == claim.name => break,
+                Command::ForceRelease { name, reason, .. } if *name == claim.name => {
+                    return (Ending::Forced, by, reason);
+                }
+                Command::CloseSession { .. } => return (Ending::Closed, by, ""),
+                _ => {}
+            }
+        }
+        (Ending::Released, "", "")
+    }
+}
+
+impl Holds {
+    /// Shares the full chunks and copies the open one, so that readers never delay applying.
+    pub fn snapshot(&self) -> HoldsSnapshot {
+        let log = self.0.lock();
+        HoldsSnapshot {
+            chunks: log.full.iter().cloned().chain([Arc::new(log.open.clone())]).collect(),
+            incidents: log.forced.iter().chain(&log.expired).cloned().collect(),
+            since_wall_ms: log.since_wall_ms.unwrap_or_else(wall_ms),
+        }
+    }
+
+    pub(super) fn needs_thinning(&self) -> bool {
+        self.0.lock().chunks_since_thinning >= CHUNKS_PER_THINNING
+    }
+
+    /// Drops the holds that no lock's history shows any more. Call it on a blocking thread.
+    pub(super) fn thin(&self) {
+        let old = {
+            let mut log = self.0.lock();
+            log.chunks_since_thinning = 0;
+            log.full.clone()
+        };
+        let (Some(last), Some(thinned)) = (old.back(), thinned(&old)) else { return };
+        let mut log = self.0.lock();
+        // Applying may have added and dropped chunks meanwhile.
+        if let Some(position) = log.full.iter().position(|chunk| Arc::ptr_eq(chunk, last)) {
+            let newer = log.full.split_off(position + 1);
+            log.full = thinned.into_iter().chain(newer).collect();
+            log.trim();
+        }
+    }
+}
+
+/// Repacks the chunks without the surplus of busy locks. `None` if the newest ones have none.
+fn thinned(chunks: &VecDeque<Arc<Chunk>>) -> Option<Vec<Arc<Chunk>>> {
+    let (mut counts, mut kept, mut has_surplus) = (HashMap::<u64, [usize; 2]>::new(), Vec::new(), false);
+    for (age, chunk) in chunks.iter().rev().enumerate() {
+        if age == CHUNKS_PER_THINNING && !has_surplus {
+            return None;
+        }
+        for (hash, hold) in chunk.newest_first(|_| true) {
+            let count = &mut counts.entry(hash).or_default()[usize::from(hold.granted_wall_ms.is_some())];
+            *count += 1;
+            if *count <= HOLDS_PER_LOCK {
+                kept.push(hold);
+            } else {
+                has_surplus = true;
+            }
+        }
+    }
+    let mut open = Chunk::default();
+    let mut packed: Vec<_> = kept.iter().rev().filter_map(|hold| open.push(hold)).map(Arc::new).collect();
+    packed.push(Arc::new(open));
+    Some(packed)
+}
+
+/// The history of all locks at one moment.
+pub(crate) struct HoldsSnapshot {
+    pub(super) chunks: Vec<Arc<Chunk>>,
+    /// Forced releases, then expiries; each oldest first.
+    pub incidents: Vec<Incident>,
+    since_wall_ms: u64,
+}
+
+/// The past of one lock.
+#[derive(Debug, Default)]
+pub struct LockHistory<'a> {
+    /// The last holds, newest first.
+    pub holds: Vec<Hold<&'a [u8]>>,
+    /// The last waits that ended without the lock, newest first.
+    pub gave_up: Vec<Hold<&'a [u8]>>,
+    /// Holds that ended earlier may be missing.
+    pub since_wall_ms: u64,
+}
+
+impl HoldsSnapshot {
+    pub fn of(&self, name: &[u8]) -> LockHistory<'_> {
+        let wanted = xxh3_64(name);
+        let mut history = LockHistory { since_wall_ms: self.since_wall_ms, ..LockHistory::default() };
+        let found = self.chunks.iter().rev().flat_map(|chunk| chunk.newest_first(move |hash| hash == wanted));
+        for (_, hold) in found.filter(|(_, hold)| hold.name == name) {
+            match hold.granted_wall_ms {
+                Some(_) => history.holds.push(hold),
+                None if history.gave_up.len() < HOLDS_PER_LOCK => history.gave_up.push(hold),
+                None => {}
+            }
+            if history.holds.len() == HOLDS_PER_LOCK {
+                history.since_wall_ms = history.since_wall_ms.max(hold.granted_wall_ms.unwrap_or(0));
+                break;
+            }
+        }
+        history
+    }
+}
+
+impl LockHistory<'_> {
+    /// The median time for which the lock was held.
+    pub fn usual_hold_ms(&self) -> Option<u64> {
+        let held_ms = |hold: &Hold<_>| Some(hold.ended_wall_ms.saturating_sub(hold.granted_wall_ms?));
+        let mut times: Vec<u64> = self.holds.iter().filter_map(held_ms).collect();
+        times.sort_unstable();
+        times.get(times.len().checked_sub(1)? / 2).copied()
+    }
+}

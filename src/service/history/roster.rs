@@ -1,0 +1,207 @@
+//! The members' states over time, as this member saw them, and the changes of leader.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ringfence_proto::{
+    peer::{Report, Takeover, TakeoverReason},
+    v1::MemberStatus,
+};
+
+/// Changes of state that are kept for each member, and events for all: one a minute for a day.
+const CHANGES_MAX: usize = 1440;
+/// Changes of leader that are kept.
+const TAKEOVERS_MAX: usize = 100;
+/// Members start one after the other, so one that never answered isn't down before this time.
+const START_GRACE_MS: u64 = 10_000;
+
+/// A member's state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberState {
+    /// It is the leader.
+    Leads,
+    /// It answers.
+    Up,
+    /// It announced that it was told to stop.
+    Stopped,
+    /// It doesn't answer, and announced nothing.
+    Down,
+}
+
+/// The kind of a [`MemberEvent`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberChange {
+    /// It stopped answering.
+    Down,
+    /// It stopped cleanly.
+    Stopped,
+    /// It answers again.
+    Up,
+    /// A new process answers, with its version if that has changed.
+    Restarted(Option<String>),
+    /// It joined the cluster.
+    Added,
+    /// It left the cluster.
+    Removed,
+}
+
+/// A change of one member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberEvent {
+    /// The time by this member's clock.
+    pub wall_ms: u64,
+    /// The node id.
+    pub node: u64,
+    /// The change.
+    pub change: MemberChange,
+}
+
+/// One member's past.
+#[derive(Clone, Debug, Default)]
+pub struct MemberRecord {
+    /// Each state with the wall time of its start, oldest first.
+    pub states: VecDeque<(u64, MemberState)>,
+    /// The newest status, or the reason why there is none.
+    pub status: MemberStatus,
+    /// The size of its disk, if it reports one.
+    pub disk_total_bytes: Option<u64>,
+    /// The 99th percentile of its log syncs, in the last step that had any.
+    pub sync_p99_ms: Option<f64>,
+    listed_wall_ms: u64,
+    last_answer: Option<Answer>,
+    /// The process that announced its stop.
+    stopped_process: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+struct Answer {
+    wall_ms: u64,
+    /// Members of earlier versions don't identify their process.
+    process: Option<u64>,
+    uptime_ms: u64,
+    version: String,
+}
+
+impl MemberRecord {
+    /// The present state.
+    pub fn state(&self) -> Option<MemberState> {
+        self.states.back().map(|(_, state)| *state)
+    }
+
+    fn is_up(&self) -> bool {
+        matches!(self.state(), Some(MemberState::Leads | MemberState::Up))
+    }
+
+    fn enter(&mut self, wall_ms: u64, state: MemberState) {
+        if self.state() != Some(state) {
+            let wall_ms = self.states.back().map_or(wall_ms, |(last_ms, _)| wall_ms.max(*last_ms));
+            push(&mut self.states, (wall_ms, state));
+        }
+    }
+
+    fn answered(&mut self, mut answer: Answer, state: MemberState) -> Option<MemberChange> {
+        let (wall_ms, last) = (answer.wall_ms, self.last_answer.take());
+        let restarted = last.as_ref().filter(|last| match last.process.zip(answer.process) {
+            Some((before, now)) => before != now,
+            None => answer.uptime_ms < last.uptime_ms,
+        });
+        let is_new_process = answer.process.map_or(restarted.is_some(), |now| Some(now) != self.stopped_process);
+        if self.state() == Some(MemberState::Stopped) && !is_new_process {
+            // It still answers while it stops.
+            self.last_answer = last;
+            return None;
+        }
+        let change = if let Some(last) = restarted {
+            if self.is_up() {
+                // It crashed and came back between two polls.
+                self.enter(wall_ms.saturating_sub(answer.uptime_ms), MemberState::Down);
+            }
+            Some(MemberChange::Restarted((last.version != answer.version).then(|| answer.version.clone())))
+        } else {
+            answer.process = answer.process.or(last.and_then(|last| last.process));
+            (self.state().is_some() && !self.is_up()).then_some(MemberChange::Up)
+        };
+        self.last_answer = Some(answer);
+        self.enter(wall_ms, state);
+        change
+    }
+}
+
+/// The past of the cluster's members. Every caller may see it, like their status.
+#[derive(Clone, Debug, Default)]
+pub struct Roster {
+    /// The present members by node id.
+    pub members: BTreeMap<u64, MemberRecord>,
+    /// Oldest first.
+    pub events: VecDeque<MemberEvent>,
+    /// The changes of leader by term.
+    pub takeovers: BTreeMap<u64, Takeover>,
+}
+
+impl Roster {
+    /// Sets the list of members. A member that replays old changes passes `is_news: false`.
+    pub(super) fn list(&mut self, wall_ms: u64, ids: &[u64], is_news: bool) {
+        let removed = self.members.keys().filter(|id| !ids.contains(id)).map(|id| (*id, MemberChange::Removed));
+        let added = ids.iter().filter(|id| !self.members.contains_key(id)).map(|id| (*id, MemberChange::Added));
+        for (node, change) in removed.chain(added).filter(|_| is_news) {
+            push(&mut self.events, MemberEvent { wall_ms, node, change });
+        }
+        self.members.retain(|id, _| ids.contains(id));
+        for id in ids {
+            self.members.entry(*id).or_insert_with(|| MemberRecord { listed_wall_ms: wall_ms, ..Default::default() });
+        }
+    }
+
+    /// Records the result of asking a member.
+    pub(super) fn observe(&mut self, wall_ms: u64, node: u64, status: MemberStatus, report: Option<&Report>) {
+        let Some(member) = self.members.get_mut(&node) else { return };
+        if status.reachable {
+            let process = report.map(|report| report.started_wall_ms);
+            let answer = Answer { wall_ms, process, uptime_ms: status.uptime_ms, version: status.version.clone() };
+            let state = if status.leader == node { MemberState::Leads } else { MemberState::Up };
+            if let Some(change) = member.answered(answer, state) {
+                push(&mut self.events, MemberEvent { wall_ms, node, change });
+            }
+            member.disk_total_bytes = report.map(|report| report.disk_total_bytes).filter(|bytes| *bytes > 0);
+        } else if member.is_up() {
+            // Its successor knows better when a leader was lost.
+            let seen_ms = member.last_answer.as_ref().map_or(0, |answer| answer.wall_ms);
+            let lost = self.takeovers.values().next_back().filter(|takeover| {
+                takeover.previous == node && takeover.reason() == TakeoverReason::Lost && takeover.wall_ms > seen_ms
+            });
+            let lost_ms = lost.map(|takeover| takeover.wall_ms.saturating_sub(takeover.pause_ms.unwrap_or(0)));
+            let wall_ms = lost_ms.unwrap_or(wall_ms).min(wall_ms);
+            member.enter(wall_ms, MemberState::Down);
+            push(&mut self.events, MemberEvent { wall_ms, node, change: MemberChange::Down });
+        } else if member.state().is_none() && wall_ms >= member.listed_wall_ms + START_GRACE_MS {
+            member.enter(member.listed_wall_ms, MemberState::Down);
+        }
+        member.status = status;
+    }
+
+    /// Records that a member's process announced its stop.
+    pub(super) fn stopped(&mut self, wall_ms: u64, node: u64, process: u64) {
+        let Some(member) = self.members.get_mut(&node) else { return };
+        if member.stopped_process.replace(process) != Some(process) {
+            member.enter(wall_ms, MemberState::Stopped);
+            push(&mut self.events, MemberEvent { wall_ms, node, change: MemberChange::Stopped });
+        }
+    }
+
+    /// Adds a change of leader. A record with a reason replaces one without.
+    pub(super) fn took_over(&mut self, takeover: Takeover) {
+        let known = self.takeovers.entry(takeover.term).or_insert(takeover);
+        if known.reason() == TakeoverReason::Unknown && takeover.reason() != TakeoverReason::Unknown {
+            *known = takeover;
+        }
+        if self.takeovers.len() > TAKEOVERS_MAX {
+            self.takeovers.pop_first();
+        }
+    }
+}
+
+fn push<T>(changes: &mut VecDeque<T>, change: T) {
+    if changes.len() == CHANGES_MAX {
+        changes.pop_front();
+    }
+    changes.push_back(change);
+}
