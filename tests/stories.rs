@@ -40,6 +40,7 @@ mod watches;
 mod web;
 mod zookeeper_nodes;
 mod zookeeper_sessions;
+mod web_history;
 
 // The service when things go wrong.
 mod abuse;
