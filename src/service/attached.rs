@@ -166,6 +166,8 @@ impl Service {
     /// # Errors
     /// [`ServiceError::Bounded`], [`ServiceError::Forbidden`].
     pub fn admit_read(&self, asked: &dyn Guarded) -> Result<()> {
+        #[cfg(not(madsim))]
+        self.member().history.reads.add_one();
         self.bounds().request(self.principal())?;
         self.judge(asked)
     }

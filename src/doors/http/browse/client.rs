@@ -1,5 +1,7 @@
 //! Finds the program, host and process in a session's description.
 
+use std::net::{IpAddr, SocketAddr};
+
 use ringfence_core::SessionId;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -15,6 +17,7 @@ pub struct Described<'a> {
 impl<'a> Described<'a> {
     /// Reads `HOST COMMAND[PID]: PROGRAM`, or `PROGRAM (process PID) on HOST`. In the second form
     /// the process and the host are optional, and `at` may replace `on`.
+    /// An IP address needs neither word.
     pub fn parse(owner: &'a str) -> Self {
         Self::of_command(owner).unwrap_or_else(|| {
             let (rest, host) = split_host(owner).map_or((owner, None), |(rest, host)| (rest, Some(host)));
@@ -33,7 +36,12 @@ impl<'a> Described<'a> {
 
 fn split_host(owner: &str) -> Option<(&str, &str)> {
     let (rest, host) = owner.trim_end().rsplit_once(' ')?;
-    Some((rest.strip_suffix(" on").or_else(|| rest.strip_suffix(" at"))?, host))
+    let program = rest.strip_suffix(" on").or_else(|| rest.strip_suffix(" at"));
+    if host.parse::<SocketAddr>().is_ok() {
+        let (address, _port) = host.rsplit_once(':')?;
+        return Some((program.unwrap_or(rest), address.trim_matches(['[', ']'])));
+    }
+    Some((program.or_else(|| host.parse::<IpAddr>().is_ok().then_some(rest))?, host))
 }
 
 fn split_process(text: &str) -> Option<(&str, u32)> {
@@ -83,6 +91,7 @@ mod tests {
             ("billing (process 7) on web-3", "billing", Some("web-3"), Some(7)),
             ("curl/8.5.0 at ::1", "curl/8.5.0", Some("::1"), None),
             ("a job[x]: (process y)", "a job[x]: (process y)", None, None),
+            ("ZooKeeper client 10.0.0.7:4411", "ZooKeeper client", Some("10.0.0.7"), None),
             ("", "", None, None),
         ] {
             assert_eq!(Described::parse(owner), Described { program, host, process });
