@@ -4,6 +4,6 @@ import globals from "globals";
 export default [
   { ignores: ["files/lit/**"] },
   js.configs.recommended,
-  { files: ["files/*.js", "orders/*.js"], languageOptions: { globals: globals.browser } },
+  { files: ["files/**/*.js", "orders/*.js"], languageOptions: { globals: globals.browser } },
   { files: ["*.js"], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
 ];

@@ -1,132 +1,115 @@
-// The page: which part of it is shown, and asking again while somebody looks.
+// Loads the page that the URL names, draws it, and refreshes it while the tab is visible.
+//
+// core/   requests, the URL, rights and formats; no markup
+// ui/     tables, charts, dialogs and other parts that pages share
+// pages/  each page's `load` and `view`, and its actions
+// shell/  the frame around the pages, sign-in, Ctrl K and the keyboard
 
-import { html, nothing, render } from "./lit/lit-html.js";
-import { ask } from "./api.js";
-import * as keys from "./keys.js";
-import * as locks from "./locks.js";
-import * as overview from "./overview.js";
-import * as runs from "./runs.js";
-import * as sessions from "./sessions.js";
-import * as who from "./who.js";
-import { setClock, since, time } from "./words.js";
+import { render } from "./lit/lit-html.js";
+import { Refused, hasStatus, read } from "./core/api.js";
+import { here } from "./core/place.js";
+import { element, state } from "./core/state.js";
+import { askOthers } from "./shell/banners.js";
+import { frame, updateTab } from "./shell/frame.js";
+import { onKey } from "./shell/keyboard.js";
+import { pageAt } from "./shell/routes.js";
+import { identify, needsSignIn, signInForm } from "./shell/sign-in.js";
+import { closeDialogs } from "./ui/dialog.js";
+import { empty } from "./ui/text.js";
+
+const REFRESH_MS = 2000;
+
+const root = document.body.appendChild(document.createElement("div"));
 
 /**
- * Where somebody is: `#/locks/NAME`, or `#/locks?prefix=…&after=…`.
- * @typedef {{part: string, name: string, prefix: string, after: string,
- *   go: (to: {prefix?: string, after?: string}) => void}} Place
+ * The page on the screen. It stays there until the next one has loaded.
+ * @type {{page: Page, place: Place, data: unknown} | undefined}
  */
+let loaded;
+let refusal = "";
+/** Numbers the refreshes, so that a late answer can't replace a newer one. */
+let newest = 0;
+let timer = 0;
 
-const EVERY_MS = 2000;
-/** @type {Record<string, {title: string, load: (place: Place) => Promise<any>,
- *   head?: (found: any, place: Place) => unknown,
- *   view: (found: any, overview: import("./api.js").Overview, place: Place) => unknown}>} */
-const PARTS = { "": overview, locks, sessions, keys, runs };
-
-const root = document.createElement("div");
-document.body.prepend(root);
-
-/** @returns {Place} */
-function here() {
-  const [path = "", query = ""] = location.hash.replace(/^#\/?/, "").split("?");
-  const [part = "", ...name] = path.split("/");
-  const params = new URLSearchParams(query);
-  const [prefix, after] = [params.get("prefix") ?? "", params.get("after") ?? ""];
-  return {
-    part: part in PARTS ? part : "",
-    name: name.join("%2F"),
-    prefix,
-    after,
-    go: (to) => {
-      const next = Object.entries({ prefix, after, ...to }).filter(([, value]) => value);
-      history.replaceState(null, "", `#/${path}${next.length ? `?${new URLSearchParams(next)}` : ""}`);
-      void look();
-    },
-  };
-}
-
-/** What was seen last, and when. */
-const seen = {
-  /** @type {import("./api.js").Overview | null} */
-  overview: null,
-  /** @type {{hash: string, found: any} | null} */
-  found: null,
-  at: 0,
-  failure: "",
-};
-let looks = 0;
-/** @type {ReturnType<typeof setTimeout> | undefined} */
-let timer;
-
-/** Looks, shows what there is, and looks again. */
-async function look() {
-  clearTimeout(timer);
-  const [number, place, hash] = [++looks, here(), location.hash];
-  const part = PARTS[place.part] ?? overview;
-  draw();
-  const [all, found] = await Promise.allSettled([ask("GET", "/v1/overview"), part.load(place)]);
-  // Somebody has gone on meanwhile.
-  if (number !== looks) return;
-  if (all.status === "fulfilled") {
-    seen.overview = all.value;
-    seen.at = Date.now();
-    setClock(all.value.taken_wall_ms);
-  }
-  if (found.status === "fulfilled") seen.found = { hash, found: found.value };
-  const failed = [all, found].find((one) => one.status === "rejected");
-  if (seen.overview?.waits === null || (failed?.status === "rejected" && who.isRight(failed.reason))) showWho();
-  seen.failure = failed && failed.status === "rejected" ? String(failed.reason?.message ?? failed.reason) : "";
-  draw();
-  if (document.visibilityState === "visible") timer = setTimeout(look, EVERY_MS);
-}
-
-/** Roles may have been switched on, or a token have ended. */
-const showWho = () => void who.findOut().then(draw);
+/** @param {Place} one @param {Place} other */
+const isSamePage = (one, other) => one.part === other.part && one.name === other.name;
 
 function draw() {
-  const place = here();
-  const part = PARTS[place.part] ?? overview;
-  document.title = `${part.title} – Ringfence`;
-  const body =
-    seen.overview && seen.found?.hash === location.hash ? part.view(seen.found.found, seen.overview, place) : nothing;
-  render(
-    html`
-      <nav aria-label="Parts">
-        <a class="brand" href="#/"><img src="/page/icon.svg" alt="" width="24" height="24" /><span>Ringfence</span></a>
-        ${Object.entries(PARTS).map(
-          ([path, { title }]) =>
-            html`<a href="#/${path}" aria-current=${path === place.part ? "page" : "false"}>${title}</a>`,
-        )}
-        ${seen.overview ? state(seen.overview) : nothing} ${who.badge()}
-      </nav>
-      <main>
-        ${
-          seen.failure
-            ? html`<p class="failure" role="alert">
-                ${seen.failure}${
-                  seen.at && Date.now() - seen.at > 2 * EVERY_MS
-                    ? `. What is shown is ${time(Date.now() - seen.at)} old`
-                    : nothing
-                }
-              </p>`
-            : nothing
-        }
-        ${PARTS[place.part]?.head?.(body === nothing ? undefined : seen.found?.found, place)} ${body}
-      </main>
-    `,
-    root,
-  );
+  updateTab();
+  if (needsSignIn()) {
+    const isNew = !element(".sign-in");
+    loaded = undefined;
+    render(signInForm(), root);
+    if (isNew) element("input")?.focus();
+  } else if (loaded && state.overview && (!(state.lost || refusal) || isSamePage(loaded.place, here()))) {
+    const { page, place, data } = loaded;
+    render(frame(page.view(data, place, state.overview), page.badge?.(data, place), refusal), root);
+  } else {
+    const waiting = state.lost ? "This page appears once the member answers again." : "Loading…";
+    render(frame(refusal ? "" : empty(waiting), "", refusal), root);
+  }
 }
 
-/** @param {import("./api.js").Overview} overview */
-function state({ cluster, troubles, led_wall_ms }) {
-  const there = cluster.members.filter((member) => member.reachable).length;
-  const worst = troubles[0]?.severity ?? "well";
-  const leader = cluster.leader === null ? html`no leader for ${since(led_wall_ms)}` : `node ${cluster.leader} leads`;
-  return html`<span class="state ${worst}">${leader}, ${there} of ${cluster.members.length} members</span>`;
+/** @param {() => boolean} isCurrent */
+async function loadStatus(isCurrent) {
+  try {
+    const [overview, user] = await Promise.all([read("/v1/overview"), identify()]);
+    if (isCurrent()) Object.assign(state, { overview, user, answeredAt: Date.now(), lost: false });
+  } catch (error) {
+    if (isCurrent()) state.lost = !(error instanceof Refused);
+    throw error;
+  }
 }
 
-window.addEventListener("hashchange", () => void look());
-window.addEventListener("acted", () => void look());
-document.addEventListener("visibilitychange", () => void (document.visibilityState === "visible" && look()));
-void look();
-showWho();
+/** @param {boolean} byUser */
+async function refresh(byUser) {
+  clearTimeout(timer);
+  const [number, place, before] = [++newest, here(), loaded?.place];
+  const isCurrent = () => number === newest;
+  try {
+    // The status can be slow while another member hangs, so a click skips it if it is recent.
+    if (!byUser || !state.user || state.lost || Date.now() - state.answeredAt > 2 * REFRESH_MS)
+      await loadStatus(isCurrent);
+    const page = state.overview && !needsSignIn() ? pageAt(place, state.overview) : undefined;
+    const data = await page?.load(place);
+    if (!isCurrent()) return;
+    [loaded, refusal] = [page && { page, place, data }, ""];
+    if (byUser) state.visit++;
+  } catch (error) {
+    if (!isCurrent()) return;
+    if (hasStatus(error, 401, 403, 404)) loaded = undefined;
+    refusal = state.lost
+      ? ""
+      : error instanceof Refused
+        ? error.message
+        : "The member didn't answer. The page keeps trying.";
+    if (state.lost) void askOthers();
+  }
+  if (!document.hidden) timer = setTimeout(refresh, REFRESH_MS, false);
+  draw();
+  if (before && byUser) arrive(before, place);
+}
+
+/**
+ * Moves the scroll position and the focus after a link, as loading a document would.
+ * @param {Place} from @param {Place} to
+ */
+function arrive(from, to) {
+  if (!isSamePage(from, to) || ["offset", "after"].some((param) => from.params[param] !== to.params[param]))
+    scrollTo(0, 0);
+  if (element("dialog[open]")) return;
+  if (document.activeElement === document.body || (from.part !== to.part && element(".side nav :focus")))
+    element("main")?.focus({ preventScroll: true });
+}
+
+addEventListener("hashchange", () => {
+  state.notice = "";
+  closeDialogs();
+  draw();
+  void refresh(true);
+});
+addEventListener("reload", () => refresh(true));
+addEventListener("redraw", draw);
+addEventListener("keydown", onKey);
+document.addEventListener("visibilitychange", () => document.hidden || refresh(false));
+void refresh(false);

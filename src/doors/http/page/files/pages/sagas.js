@@ -1,9 +1,8 @@
-// Finds sagas and reads their records through /v1/kv. docs/patterns/sagas.md describes the records.
+// Finds sagas and reads their records, which docs/patterns/sagas.md describes, through /v1/kv.
 
-import { ask, read, token } from "./api.js";
-import { isRight } from "./who.js";
+import { ask, hasStatus, read, token } from "../core/api.js";
+import { spans } from "../core/rights.js";
 
-/** @typedef {import("./api.js").Key} Key */
 /**
  * @typedef {{saga: string, id: string, state: string, version: number, steps: string[], at: number,
  *   stuck: string, error: string, failures: number, refused: string, why: string, since: number,
@@ -48,19 +47,23 @@ class Search {
   }
 }
 
-let current = { prefix: "", token: "", searches: /** @type {Search[]} */ ([]) };
+let current = { id: "", searches: /** @type {Search[]} */ ([]) };
 
 /**
  * Returns the sagas found so far whose names begin with the prefix, in the order of their keys.
  * @param {string} prefix
  */
 export async function findSagas(prefix) {
-  if (!current.searches.length || current.prefix !== prefix || current.token !== token.value) {
-    const query = `stale&limit=${PAGE}${prefix && `&prefix=${encodeURIComponent(prefix)}`}`;
+  // A narrow role searches only the folders that it may read.
+  const readable = spans("read").flatMap((span) => span.prefix ?? []);
+  const below = readable.filter((folder) => folder.startsWith(prefix));
+  const roots = !below.length || readable.some((folder) => prefix.startsWith(folder)) ? [prefix] : below;
+  const id = JSON.stringify([token.get(), roots]);
+  if (current.id !== id) {
+    const queries = roots.map((root) => `stale&limit=${PAGE}${root && `&prefix=${encodeURIComponent(root)}`}`);
     current = {
-      prefix,
-      token: token.value,
-      searches: [new Search(`/v1/kv?keys_only&${query}`), new Search(`/v1/locks?${query}`)],
+      id,
+      searches: queries.flatMap((query) => [new Search(`/v1/kv?keys_only&${query}`), new Search(`/v1/locks?${query}`)]),
     };
   }
   const { searches } = current;
@@ -68,7 +71,7 @@ export async function findSagas(prefix) {
     await Promise.all(searches.map((search) => search.advance()));
   } catch (error) {
     // A narrow role may read the records of this one saga, and nothing beside them.
-    if (prefix && isRight(error)) return { names: [prefix], searching: false };
+    if (prefix && hasStatus(error, 403)) return { names: [prefix], searching: false };
     throw error;
   }
   const names = [...new Set(searches.flatMap((search) => [...search.names]))];
@@ -80,7 +83,7 @@ export async function findSagas(prefix) {
 
 /** @param {string} prefix @param {Record<string, string | number>} params @param {number} pages */
 async function list(prefix, params = {}, pages = 1) {
-  let page = await read("/v1/kv", { prefix, limit: PAGE, ...params });
+  let page = await read("/v1/kv?stale", { prefix, limit: PAGE, ...params });
   /** @type {Key[]} */
   const keys = page.keys;
   for (let left = pages - 1; left > 0 && page.next; left--) {
@@ -172,12 +175,16 @@ export async function endedRuns(sagas, { id, outcome, after, limit }) {
   return { runs, next: "" };
 }
 
+/** @param {Run} run */
+export const requestKey = (run) => `${run.saga}${MARK}ask/${run.id}`;
+
 /**
- * The request that asks a run's worker to act. A skip names the step, so it never hits a later one.
+ * Asks a run's worker to act. A skip names the step, so it never hits a later one.
  * @param {Run} run @param {"retry" | "skip" | "undo"} verb
  */
-export const request = (run, verb) => ({
-  method: "PUT",
-  path: `/v1/kv/${encodeURIComponent(`${run.saga}${MARK}ask/${run.id}`)}`,
-  body: JSON.stringify({ do: verb, ...(verb === "skip" && { at: run.at, state: run.state }) }),
-});
+export const request = (run, verb) =>
+  ask(
+    "PUT",
+    `/v1/kv/${encodeURIComponent(requestKey(run))}`,
+    JSON.stringify({ do: verb, ...(verb === "skip" && { at: run.at, state: run.state }) }),
+  );

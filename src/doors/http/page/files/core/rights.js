@@ -1,0 +1,34 @@
+// The user's rights. They only decide which buttons appear: the server checks every request.
+
+import { shown } from "./format.js";
+import { state } from "./state.js";
+
+export const isAdmin = () => state.user?.may.admin ?? false;
+
+/** @param {"read" | "write" | "lock"} right */
+export const spans = (right) => state.user?.may[right] ?? [];
+
+/** @param {string} name */
+export const mayWrite = (name) =>
+  spans("write").some(({ prefix, key, from, to }) => {
+    if (prefix !== undefined) return name.startsWith(prefix);
+    return from === undefined ? name === key : from <= name && (!to || name < to);
+  });
+
+/** Names the parts that a narrow role sees. Empty for a role that sees everything. */
+export function scope() {
+  if (!state.user || spans("read").some((span) => span.prefix === "")) return "";
+  const names = new Set(
+    [...spans("read"), ...spans("lock")].map(
+      ({ prefix, key, from, to }) =>
+        shown(prefix ?? key ?? (from === undefined ? "binary names" : `${from} to ${to ?? "the end"}`)) || "all locks",
+    ),
+  );
+  return `You see ${new Intl.ListFormat("en-GB").format(names) || "only the members, no locks or keys"}`;
+}
+
+/** Says why nothing can be changed now. Empty if writes work. */
+export function obstacle() {
+  if (state.lost) return "This member doesn't answer";
+  return state.overview?.cluster.leader === null ? "Writes are stopped: nobody leads" : "";
+}

@@ -1,0 +1,55 @@
+// The cluster's state in a sentence.
+
+import { age, clock, shown } from "./format.js";
+import { state } from "./state.js";
+
+/** @param {Overview} overview */
+function quorum({ cluster }) {
+  const voters = cluster.members.filter((member) => member.voter);
+  const needed = Math.floor(voters.length / 2) + 1;
+  const working = voters.filter((member) => member.reachable && !member.waits_for && !member.disk_full).length;
+  return { needed, spare: working - needed, complete: working === voters.length };
+}
+
+/**
+ * Says how many members may fail before writes stop.
+ * @param {Overview} overview
+ */
+export function safety(overview) {
+  const { spare, complete } = quorum(overview);
+  if (overview.cluster.leader === null) return "Writes are stopped: nobody leads";
+  if (spare < 0) return "Writes are stopped: too few members work";
+  if (spare === 0) return complete ? "One failure stops all writes" : "One more failure stops all writes";
+  return spare === 1 ? "Safe if one member fails" : `Safe if ${spare} members fail`;
+}
+
+/**
+ * Names the worst problem.
+ * @param {Overview} overview
+ */
+export function verdict(overview) {
+  const { spare, complete } = quorum(overview);
+  if (overview.cluster.leader === null || (spare <= 0 && !complete)) return dated(safety(overview), overview);
+  const worst = overview.problems.find((problem) => problem.severity !== "notice");
+  if (worst) return dated(shown(worst.title), overview);
+  return state.lost ? `Everything worked at ${clock(overview.taken_wall_ms, true)}` : "Everything works";
+}
+
+/**
+ * Adds the time to a statement that may no longer hold.
+ * @param {string} statement @param {Overview} overview
+ */
+export const dated = (statement, overview) =>
+  state.lost ? `At ${clock(overview.taken_wall_ms, true)}: ${statement}` : statement;
+
+/** @param {Overview} overview */
+export function membersUp(overview, withQuorum = !quorum(overview).complete) {
+  const { members, leader } = overview.cluster;
+  if (!members.length) return "This member belongs to no cluster yet.";
+  const up = members.filter((member) => member.reachable).length;
+  const share = members.length === 1 ? "The only member" : `${up} of ${members.length} members`;
+  if (state.lost) return `${share} ${up === 1 ? "was" : "were"} up, and ${leader ? `node ${leader}` : "nobody"} led.`;
+  const need = withQuorum && members.length > 1 ? `, and writes need ${quorum(overview).needed}` : "";
+  const led = age(leader ? overview.leader_since_wall_ms : overview.led_wall_ms);
+  return `${share} ${up === 1 ? "is" : "are"} up${need}. ${leader ? `Node ${leader}` : "Nobody"} ${led ? `has led for ${led}` : "leads"}.`;
+}

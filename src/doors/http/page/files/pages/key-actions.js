@@ -1,0 +1,109 @@
+// Creates, edits, restores and deletes keys. Each write fails if the key has changed meanwhile.
+
+import { html } from "../lit/lit-html.js";
+import { Refused, ask, hasStatus, withQuery } from "../core/api.js";
+import { commandLine, keyName, shown } from "../core/format.js";
+import { keyId, toBytes } from "../core/place.js";
+
+/** A longer value appears in the command as a file. */
+const INLINE_MAX = 200;
+
+/**
+ * Writes a value, or deletes the key if there is none. A key keeps its session.
+ * @param {Partial<Key>} seen The version that the user saw; only the name for a new key.
+ * @param {BodyInit} [value]
+ */
+async function write(seen, value) {
+  const exists = seen.mod_revision && !seen.deleted;
+  const path = withQuery(`/v1/kv/${keyId(seen)}`, { session: (exists && value !== undefined && seen.session) || "" });
+  try {
+    await ask(
+      value === undefined ? "DELETE" : "PUT",
+      path,
+      value,
+      exists ? { "If-Match": `"${seen.mod_revision}"` } : { "If-None-Match": "*" },
+    );
+  } catch (error) {
+    if (!hasStatus(error, 412)) throw error;
+    throw new Refused(
+      412,
+      `${exists ? "The key has changed since you opened this" : "This key already exists"}. Nothing was written.`,
+    );
+  }
+}
+
+/** @param {string} verb @param {Keyed} key @param {string[]} flags */
+const keyCommand = (verb, { key, key_base64 = "" }, flags = []) =>
+  commandLine(verb, [key ?? key_base64], key === undefined ? ["--base64", ...flags] : flags);
+
+/** @param {Partial<Key>} key @param {string} [value] */
+function putCommand(key, value) {
+  const flags = key.session && !key.deleted ? ["--keep-session"] : [];
+  if (key.key === undefined || value === undefined || value.length > INLINE_MAX || value.includes("\n"))
+    return keyCommand("kv put", key, [...flags, "--file", "FILE"]);
+  return commandLine("kv put", [key.key, value], flags);
+}
+
+const valueField = (value = "") =>
+  html`<label class="field"
+    ><b>Value</b><textarea name="value" rows="8" autofocus spellcheck="false" .value=${value}></textarea>
+  </label>`;
+
+/** @param {string} folder @returns {Action} */
+export const create = (folder) => ({
+  title: "New key",
+  body: html`<label class="field"
+      ><b>Name</b
+      ><input
+        name="key"
+        required
+        autofocus
+        autocomplete="off"
+        autocapitalize="off"
+        spellcheck="false"
+        .value=${folder} /></label
+    >${valueField()}`,
+  verb: "Create",
+  command: ({ key = folder, value = "" }) => putCommand({ key }, value),
+  async send({ key = "", value = "" }) {
+    await write({ key }, value);
+    return `Created ${shown(key)}`;
+  },
+});
+
+/** @param {Key} key @returns {Action} */
+export const edit = (key) => ({
+  title: `Edit ${keyName(key)}`,
+  body: valueField(key.value),
+  verb: `Save as version ${key.version + 1}`,
+  command: ({ value = key.value }) => putCommand(key, value),
+  async send({ value = "" }) {
+    // A text area changes line ends, so this restores the kind that the value had.
+    await write(key, value.replace(/\r?\n/g, key.value?.includes("\r\n") ? "\r\n" : "\n"));
+    return `Saved version ${key.version + 1} of ${keyName(key)}`;
+  },
+});
+
+/** @param {Key} old @param {Key} newest @returns {Action} */
+export const restore = (old, newest) => ({
+  title: `Restore version ${old.version} of ${keyName(old)}?`,
+  body: html`<p>This writes the old value as a new version, unless the key has changed meanwhile.</p>`,
+  verb: "Restore",
+  command: () => putCommand(newest, old.value),
+  async send() {
+    await write(newest, old.value ?? toBytes(old.value_base64 ?? ""));
+    return `Restored version ${old.version} of ${keyName(old)}`;
+  },
+});
+
+/** @param {Key} key @returns {Action} */
+export const remove = (key) => ({
+  title: `Delete ${keyName(key)}?`,
+  body: html`<p>Watchers see the deletion at once. You can restore the value only until the next compaction.</p>`,
+  verb: "Delete",
+  command: () => keyCommand("kv delete", key),
+  async send() {
+    await write(key);
+    return `Deleted ${keyName(key)}`;
+  },
+});

@@ -1,0 +1,96 @@
+// One key: its value with the changed lines marked, and its versions.
+
+import { html } from "../lit/lit-html.js";
+import { number, shown } from "../core/format.js";
+import { decode, href } from "../core/place.js";
+import { mayWrite } from "../core/rights.js";
+import { LENGTH_MAX, change, compare } from "../core/values.js";
+import { actionButton } from "../ui/action.js";
+import { copyButton } from "../ui/copy.js";
+import { table } from "../ui/table.js";
+import { ago, beside, empty, link } from "../ui/text.js";
+import { edit, remove, restore } from "./key-actions.js";
+
+/** @param {KeyHistory} history @param {Place} place */
+export function keyPanel({ versions, more }, place) {
+  const name = decode(place.name);
+  const title = shown(name.split("/").at(-1) || name);
+  const at = Math.max(
+    0,
+    versions.findIndex((key) => String(key.mod_revision) === place.params.revision),
+  );
+  const [newest, chosen] = [versions[0], versions[at]];
+  if (!newest || !chosen)
+    return html`<section class="key">
+      <h2>${title}</h2>
+      ${empty("There is no such key.")}
+    </section>`;
+  const isWritable = mayWrite(name) && !versions.some((key) => key.claim);
+  const tools = [
+    newest.value === undefined ? "" : actionButton("Edit", () => edit(newest)),
+    actionButton("Delete…", () => remove(newest)),
+  ];
+  return html`<section class="key">
+    <div class="row">
+      <h2 class="grow">${title}${beside(chosen.deleted ? "deleted" : `version ${number(chosen.version)}`)}</h2>
+      ${isWritable && !at && !newest.deleted ? tools : ""}
+    </div>
+    ${chosen.deleted ? "" : value(chosen, versions[at + 1])}
+    <h3>Versions</h3>
+    ${versionList(versions, chosen, isWritable ? newest : undefined, place)}
+    ${more ? html`<small>Older versions: <code>ringfence kv history</code></small>` : ""}
+  </section>`;
+}
+
+/** @param {{text: string, isNew: boolean}} line */
+function line({ text, isNew }) {
+  const [, field, literal, comma] = /^(\s*"[^"]*": )([^{[].*?)(,?)$/.exec(text) ?? [];
+  const content = field ? [field, html`<span class="accent">${literal}</span>`, comma] : text;
+  return isNew ? html`<ins>${content}</ins>` : html`<span>${content}</span>`;
+}
+
+/** @param {Key} key @param {Key} [before] */
+function value(key, before) {
+  const text = key.value ?? key.value_base64 ?? "";
+  const cut = text.length > LENGTH_MAX ? `, the first ${number(LENGTH_MAX)} of ${number(text.length)} characters` : "";
+  return html`<pre class="value" tabindex="0">${compare(key, before).map(line)}</pre>
+    <div class="row">
+      <small class="grow">Revision ${number(key.mod_revision)}${cut}</small
+      >${key.session && link(`#/sessions/${key.session}`, "Its session")}${copyButton("Copy value", text, "link")}
+    </div>`;
+}
+
+/**
+ * @param {Key[]} versions @param {Key} chosen
+ * @param {Key | undefined} replaceable The newest version, if the user may write the key.
+ * @param {Place} place
+ */
+function versionList(versions, chosen, replaceable, place) {
+  /** @param {Key} key */
+  const summary = (key) => {
+    const index = versions.indexOf(key);
+    const encoded = { ...place.encoded, revision: index ? String(key.mod_revision) : "" };
+    return html`<a href=${href({ ...place, encoded })}
+      ><span class="dot ${index ? "open" : "now"}"></span> <strong>${key.deleted ? "" : number(key.version)}</strong>
+      <span class="quiet">${change(key, versions[index + 1])}</span></a
+    >`;
+  };
+  /** @param {Key} key */
+  const written = (key) => [
+    replaceable && key !== replaceable && !key.deleted
+      ? actionButton("Restore…", () => restore(key, replaceable), "link restore")
+      : "",
+    html`<span>${ago(key.modified_wall_ms)}</span>`,
+  ];
+  return table({
+    label: "Versions",
+    kind: "headless",
+    rows: versions,
+    key: (key) => key.mod_revision,
+    selected: chosen === versions[0] ? undefined : chosen.mod_revision,
+    columns: [
+      { head: "Version", cell: summary },
+      { head: "Written", kind: "figure quiet", width: 116, cell: written },
+    ],
+  });
+}

@@ -1,0 +1,78 @@
+// Takes a claim away by force. The request names the token, so it never hits a later holder.
+
+import { html } from "../lit/lit-html.js";
+import { ask, read, withQuery } from "../core/api.js";
+import { age, commandLine, lockName, program, programOnHost } from "../core/format.js";
+import { lockId } from "../core/place.js";
+import { reasonField } from "../ui/action.js";
+import { holder, isLate } from "../ui/text.js";
+
+const REASON_HINT = "goes into the history and the audit trail";
+
+/** @param {Named} lock @param {Claim} claim @param {string} [reason] */
+const claimPath = (lock, { token }, reason) => withQuery(`/v1/locks/${lockId(lock)}`, { token, reason });
+
+/** @param {Named} lock @param {Claim} claim @param {string} [reason] */
+function command(lock, claim, reason) {
+  if (lock.name === undefined) return `curl -X DELETE "${location.origin}${claimPath(lock, claim)}"`;
+  const why = !reason ? [] : reason.startsWith("-") ? [`--reason=${reason}`] : ["--reason", reason];
+  return commandLine("lock release", [lock.name], ["--token", String(claim.token), "--force", ...why]);
+}
+
+/** @param {string} role @param {Who | undefined} who @param {string} detail */
+const party = (role, who, detail) =>
+  html`<dt>${role}</dt>
+    <dd>
+      <strong>${who ? holder(who) : "Nobody"}</strong>
+      <p><small>${detail}</small></p>
+    </dd>`;
+
+/** @param {Named} lock */
+async function presentHolder(lock) {
+  // A linearizable read returns only after this member has applied the release.
+  await read(`/v1/locks/${lockId(lock)}`, { limit: 1 });
+  /** @type {LockStory} */
+  const {
+    holders: [first],
+    owning,
+  } = await read(`/v1/browse/lock?name=${lockId(lock)}`, { limit: 1 });
+  return owning > 1 ? `${owning} hold it now` : `${first ? program(first) : "Nobody"} holds it now`;
+}
+
+/** @param {LockStory} lock @param {Holder} claim @returns {Action} */
+export function release(lock, claim) {
+  const next = lock.owning === 1 || lock.permits ? lock.waiters[0] : undefined;
+  const renews = claim.lease && !isLate(claim.lease) ? "renews its lease and " : "";
+  const otherwise = lock.owning > 1 ? "The other holders keep it." : "The lock will be free.";
+  return {
+    title: `Release ${lockName(lock)} by force?`,
+    body: html`<dl>
+        ${party("Loses it", claim, `It ${renews}may go on writing. Only storage that checks tokens refuses it.`)}
+        ${party("Gets it", next, next ? `It has waited for ${age(next.claimed_wall_ms)}.` : otherwise)}
+      </dl>
+      ${reasonField(REASON_HINT)}`,
+    verb: "Release by force",
+    final: true,
+    command: ({ reason }) => command(lock, claim, reason),
+    async send({ reason }) {
+      await ask("DELETE", claimPath(lock, claim, reason));
+      return `Released. ${await presentHolder(lock).catch(() => "")}`;
+    },
+  };
+}
+
+/** @param {LockStory} lock @param {Claim} claim @returns {Action} */
+export const removeFromQueue = (lock, claim) => ({
+  title: `Remove ${program(claim)} from the queue?`,
+  body: html`<dl>
+      ${party("Leaves", claim, `It has waited for ${age(claim.claimed_wall_ms)}, and gets an error. If the lock has passed to it by then, it loses the lock.`)}
+    </dl>
+    ${reasonField(REASON_HINT)}`,
+  verb: "Remove from queue",
+  final: true,
+  command: ({ reason }) => command(lock, claim, reason),
+  async send({ reason }) {
+    const { owner } = await ask("DELETE", claimPath(lock, claim, reason));
+    return `Removed. ${programOnHost(claim)} ${owner ? "had just got the lock, and lost it" : "no longer waits"}`;
+  },
+});

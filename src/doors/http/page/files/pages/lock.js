@@ -1,0 +1,185 @@
+// One lock: the facts that an operator needs to decide, then its queue and its history.
+
+import { html } from "../lit/lit-html.js";
+import { read } from "../core/api.js";
+import { clock, counted, duration, lockName, number, precise, program, shown } from "../core/format.js";
+import { filtered } from "../core/place.js";
+import { isAdmin } from "../core/rights.js";
+import { now } from "../core/state.js";
+import { actionButton } from "../ui/action.js";
+import { copyButton } from "../ui/copy.js";
+import { icon } from "../ui/icons.js";
+import { queueTone } from "../ui/problems.js";
+import { table } from "../ui/table.js";
+import {
+  beside,
+  fact,
+  heading,
+  holder,
+  holderLink,
+  isLate,
+  link,
+  moment,
+  path,
+  renewal,
+  section,
+  since,
+  whereabouts,
+} from "../ui/text.js";
+import { release, removeFromQueue } from "./lock-actions.js";
+import { lockChart } from "./lock-chart.js";
+import { lockBadge } from "./locks.js";
+
+/** Rows of each list, until the user asks for all. */
+const ROWS = 6;
+const ENDINGS = { released: "released", expired: "lease ran out", closed: "session closed" };
+
+/** @param {Place} place */
+export const load = ({ name, params }) => read(`/v1/browse/lock?name=${name}`, { limit: params.all ? 1000 : 100 });
+
+/** @param {LockStory} lock @param {Place} place @param {Overview} overview */
+export function view(lock, { params }, overview) {
+  const [first] = lock.holders;
+  const rows = params.all ? Infinity : ROWS;
+  /** @type {Hold[]} */
+  const holds = [
+    ...lock.holders
+      .map((claim) => ({
+        ...claim,
+        from_wall_ms: claim.granted_wall_ms ?? now(),
+        to_wall_ms: Math.max(now(), claim.granted_wall_ms ?? 0),
+      }))
+      .reverse(),
+    ...lock.history,
+  ];
+  /** @param {number} count */
+  const more = (count) =>
+    count > rows ? html`<p class="more">${link(filtered({ all: "true" }), `${number(count - rows)} more`)}</p>` : "";
+  const tools = html`<div class="thumb row">
+    ${copyButton("Copy link", location.href)}
+    ${first && lock.owning === 1 && isAdmin() ? actionButton("Release by force…", () => release(lock, first), "risky") : ""}
+  </div>`;
+  return html`${heading(path(lockName(lock)), { crumbs: html`<a href="#/locks">Locks</a>`, count: lockBadge(lock), tools })}
+    <dl class="facts">
+      ${first ? facts(lock, first) : fact("Holder", "Nobody holds it", "The next claim gets it at once.")}
+    </dl>
+    ${holds.length ? lockChart(lock, holds, queueTone(lock, overview)) : ""}
+    ${lock.owning > 1 ? section("Holders", `${number(lock.owning)} hold it`, [holders(lock, rows), more(lock.owning)]) : ""}
+    <div class="columns story">
+      ${section("Queue", lock.waiting > 1 ? `${number(lock.waiting)} wait, in this order` : "", [queue(lock, rows), more(lock.waiting)])}
+      ${section("History", `since ${clock(lock.history_since_wall_ms)}`, [history(holds.slice(0, rows)), more(holds.length)])}
+    </div>`;
+}
+
+/** @param {LockStory} lock @param {Holder} claim */
+function facts({ owning, usual_hold_ms }, claim) {
+  const { lease } = claim;
+  return [
+    fact(owning > 1 ? "First holder" : "Holder", program(claim), whereabouts(claim)),
+    fact("Held for", since(claim.granted_wall_ms), usual_hold_ms === null ? "" : `usually ${precise(usual_hold_ms)}`),
+    lease &&
+      fact(
+        "Lease",
+        renewal(lease),
+        isLate(lease) ? `runs out in ${duration(lease.ttl_ms - lease.renewed_ms_ago)}` : "the holder is alive",
+      ),
+    fact("Token", number(claim.token), claim.mode),
+    fact(
+      "Note",
+      shown(claim.note ?? "binary") || "–",
+      lease && link(`#/sessions/${claim.session}`, `Its session, ${counted(lease.locks, "lock")}`),
+    ),
+  ];
+}
+
+/** @param {LockStory} lock @param {number} rows */
+const holders = (lock, rows) =>
+  table({
+    label: "Holders",
+    rows: lock.holders.slice(0, rows),
+    key: (claim) => claim.token,
+    columns: [
+      { head: "Holder", kind: "top", cell: holderLink },
+      { head: "Held for", kind: "figure top-end", width: 100, cell: (claim) => since(claim.granted_wall_ms) },
+      { head: "Token", kind: "figure below-end", width: 130, cell: (claim) => number(claim.token) },
+      { head: "Lease", kind: "below", cell: (claim) => claim.lease && renewal(claim.lease) },
+      { head: "Note", kind: "quiet", cell: (claim) => shown(claim.note ?? "binary") },
+      {
+        head: "",
+        kind: "figure",
+        width: 150,
+        cell: (claim) =>
+          isAdmin() ? actionButton("Release by force…", () => release(lock, claim), "small risky") : "",
+      },
+    ],
+  });
+
+/** @param {LockStory} lock @param {number} rows */
+const queue = (lock, rows) =>
+  table({
+    label: "Queue",
+    kind: "headless",
+    rows: lock.waiters.slice(0, rows),
+    key: (claim) => claim.token,
+    empty: "Nobody waits.",
+    columns: [
+      { head: "Place", kind: "quiet", width: rows > ROWS ? 44 : 20, cell: (_, index) => index + 1 },
+      {
+        head: "Waiter",
+        cell: (claim) =>
+          html`${holderLink(claim)}${claim.mode === "shared" ? beside("shared") : ""}${claim.note && beside(`“${shown(claim.note)}”`)}`,
+      },
+      {
+        head: "Waiting for",
+        kind: "figure",
+        width: 100,
+        cell: (claim) => html`<span title="Token ${claim.token}">${duration(now() - claim.claimed_wall_ms)}</span>`,
+      },
+      {
+        head: "",
+        kind: "figure",
+        width: 46,
+        cell: (claim) =>
+          isAdmin()
+            ? actionButton(icon("more"), () => removeFromQueue(lock, claim), "bare", { name: "Remove from queue…" })
+            : "",
+      },
+    ],
+  });
+
+/** @param {Hold} hold */
+function ending({ ended, by, reason }) {
+  if (!ended) return html`<b class="accent">holds it</b>`;
+  if (ended !== "forced") return ENDINGS[ended];
+  return [html`<span class="critical">by force</span>`, by && `, ${shown(by)}`, reason && beside(`“${shown(reason)}”`)];
+}
+
+/** @param {Hold[]} holds */
+const history = (holds) =>
+  table({
+    label: "History",
+    rows: holds,
+    key: (hold) => hold.token,
+    empty: "This member remembers no holder.",
+    columns: [
+      {
+        head: "From",
+        kind: "quiet below-end",
+        width: holds.some((hold) => clock(hold.from_wall_ms).includes(" ")) ? 104 : 52,
+        cell: (hold) => moment(hold.from_wall_ms),
+      },
+      {
+        head: "Holder",
+        kind: "top",
+        width: "30%",
+        cell: (hold) => html`<span title="Token ${hold.token}">${holder(hold)}</span>`,
+      },
+      {
+        head: "Held for",
+        kind: "figure top-end",
+        width: 100,
+        cell: (hold) => (hold.ended ? precise : duration)(hold.to_wall_ms - hold.from_wall_ms),
+      },
+      { head: "Ended", kind: "wrap below", cell: ending },
+    ],
+  });

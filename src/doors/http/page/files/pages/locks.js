@@ -1,0 +1,101 @@
+// The list of locks and elections. The server searches, sorts and counts.
+
+import { html } from "../lit/lit-html.js";
+import { read } from "../core/api.js";
+import { lockName, number, shown } from "../core/format.js";
+import { filtered, lockId } from "../core/place.js";
+import { LIMIT, chips, hostChips, pager, searchField, tabs } from "../ui/filters.js";
+import { queueTone } from "../ui/problems.js";
+import { table } from "../ui/table.js";
+import { heading, holder, marked, path, since } from "../ui/text.js";
+
+/** @param {Place} place */
+export const load = ({ params: { q, prefix, host, only, sort, reverse, offset } }) =>
+  read("/v1/browse/locks", { q, prefix, host, only, sort, reverse, offset, limit: LIMIT });
+
+/** @param {LockList} data @param {Place} place @param {Overview} overview */
+export function view({ locks, total, found, counts, hosts }, place, overview) {
+  const { q, prefix, host, only = "", sort = "wait" } = place.params;
+  /** @param {string} label @param {string} value @param {number} count */
+  const tab = (label, value, count) => ({ label, count, href: filtered({ only: value }), current: only === value });
+  return [
+    heading("Locks", {
+      count: found === total ? number(total) : `${number(found)} of ${number(total)}`,
+      tools: tabs("Kind", [
+        tab("All", "", counts.all),
+        tab("With a queue", "queued", counts.queued),
+        tab("Elections", "elections", counts.elections),
+      ]),
+    }),
+    searchField("Search locks", "finds it anywhere in a name, a holder or a note"),
+    prefix && chips("Prefix", [{ label: `${shown(prefix)} ×`, href: filtered({ prefix: "" }), current: true }]),
+    hostChips(hosts, host),
+    table({
+      label: "Locks",
+      rows: locks,
+      key: lockId,
+      host: (lock) => lock.holder.host,
+      sorted: sort,
+      columns: [
+        ...lockColumns(overview, q),
+        {
+          head: "Note",
+          kind: "quiet wide-only",
+          width: "17%",
+          cell: (lock) => marked(shown(lock.holder.note ?? "binary"), q),
+        },
+      ],
+      empty: total
+        ? "No lock matches."
+        : html`Nobody holds a lock. <code>ringfence lock run NAME -- COMMAND</code> takes one.`,
+    }),
+    pager(found, place),
+  ];
+}
+
+/** @param {Queue} lock */
+export function lockBadge({ election, permits, owning }) {
+  const text = election
+    ? "election"
+    : permits
+      ? `${number(owning)} of ${number(permits)}`
+      : owning > 1
+        ? `${number(owning)} share it`
+        : "";
+  return text && html` <span class="badge beside ${election ? "accent" : ""}">${text}</span>`;
+}
+
+/** @param {Overview} overview @returns {Column<LockRow>[]} */
+export const lockColumns = (overview, query = "") => [
+  {
+    head: "Lock",
+    kind: "top",
+    sort: "name",
+    cell: (lock) => [
+      html`<a href="#/locks/${lockId(lock)}" title=${lockName(lock)}>${path(lockName(lock), query)}</a>`,
+      lockBadge(lock),
+    ],
+  },
+  { head: "Holder", kind: "below", sort: "holder", width: "26%", cell: (lock) => holder(lock.holder, query) },
+  {
+    head: "Held for",
+    kind: "figure top-end",
+    sort: "held",
+    width: 100,
+    cell: (lock) => since(lock.holder.granted_wall_ms),
+  },
+  {
+    head: "Waiting",
+    kind: "figure below-end",
+    sort: "waiting",
+    width: 84,
+    cell: (lock) => (lock.waiting ? html`${number(lock.waiting)}<span class="phone-only"> waiting</span>` : ""),
+  },
+  {
+    head: "Longest wait",
+    kind: "figure wide-only",
+    sort: "wait",
+    width: 116,
+    cell: (lock) => html`<span class=${queueTone(lock, overview)}>${since(lock.waiting_since_wall_ms)}</span>`,
+  },
+];

@@ -1,0 +1,134 @@
+// Ctrl K: one search over hosts, locks, keys and sessions.
+
+import { html, nothing } from "../lit/lit-html.js";
+import { Refused, read } from "../core/api.js";
+import { age, counted, keyName, lockName, number, program, programOnHost, shown } from "../core/format.js";
+import { keyId, lockId } from "../core/place.js";
+import { element } from "../core/state.js";
+import { preview } from "../pages/keys.js";
+import { closeDialogs, openDialog } from "../ui/dialog.js";
+import { TYPING_MS } from "../ui/filters.js";
+import { icon } from "../ui/icons.js";
+import { beside, marked, path, whereabouts } from "../ui/text.js";
+
+/** @typedef {{group: string, href: string, text: unknown, aside: string}} Result */
+
+const GROUPS = /** @type {const} */ ([
+  ["Hosts", "cluster"],
+  ["Locks", "locks"],
+  ["Keys", "key"],
+  ["Sessions", "sessions"],
+]);
+const INVITATION = "Type any part of a lock, a key, a program or a host.";
+
+/** @param {Matches} matches @param {string} q @returns {Result[]} */
+const toResults = ({ hosts, locks, keys, sessions }, q) => [
+  ...hosts.map(({ host, holds, waits }) => ({
+    group: "Hosts",
+    href: `#/${holds + waits ? "locks" : "sessions"}?host=${encodeURIComponent(host)}`,
+    text: marked(shown(host), q),
+    aside: `holds ${counted(holds, "lock")}, waits for ${number(waits)}`,
+  })),
+  ...locks.map((lock) => ({
+    group: "Locks",
+    href: `#/locks/${lockId(lock)}`,
+    text: [path(lockName(lock), q), beside(marked(programOnHost(lock.holder), q))],
+    aside: age(lock.holder.granted_wall_ms),
+  })),
+  ...keys.map((key) => ({
+    group: "Keys",
+    href: `#/keys/${keyId(key)}`,
+    text: path(keyName(key), q),
+    aside: preview(key),
+  })),
+  ...sessions.map((session) => ({
+    group: "Sessions",
+    href: `#/sessions/${session.session}`,
+    text: [marked(program(session), q), beside(marked(whereabouts(session), q))],
+    aside: counted(session.holds, "lock"),
+  })),
+];
+
+/** @param {string} q @returns {Promise<{results: Result[], message: string}>} */
+async function search(q) {
+  if (!q.trim()) return { results: [], message: INVITATION };
+  try {
+    const results = toResults(await read("/v1/search", { q }), q);
+    return { results, message: results.length ? counted(results.length, "result") : "Nothing matches." };
+  } catch (error) {
+    return { results: [], message: error instanceof Refused ? error.message : "The member doesn't answer." };
+  }
+}
+
+/** @param {Result[]} results @param {number} chosen */
+const groups = (results, chosen) =>
+  GROUPS.filter(([name]) => results.some(({ group }) => group === name)).map(([name, symbol]) => {
+    /** @param {Result} result @param {number} index */
+    const option = ({ group, href, text, aside }, index) =>
+      group === name
+        ? html`<a
+            class="row"
+            role="option"
+            id="result-${index}"
+            tabindex="-1"
+            aria-selected=${index === chosen}
+            href=${href}
+            @click=${closeDialogs}
+            >${icon(symbol, "quiet")}<span class="grow clip">${text}</span> <small class="clip">${aside}</small></a
+          >`
+        : "";
+    return html`<div role="group" aria-label=${name}>
+      <p aria-hidden="true">${name}</p>
+      ${results.map(option)}
+    </div>`;
+  });
+
+export function openFinder() {
+  let found = { results: /** @type {Result[]} */ ([]), message: INVITATION };
+  let chosen = 0;
+  let searching = Promise.resolve();
+  /** @param {HTMLInputElement} field */
+  const update = async (field) => {
+    const q = field.value;
+    await new Promise((resolve) => setTimeout(resolve, TYPING_MS));
+    if (field.value !== q) return;
+    const answer = await search(q);
+    if (field.value !== q) return;
+    [found, chosen] = [answer, 0];
+    dialog.draw();
+  };
+  /** @param {{target: HTMLInputElement}} event */
+  const input = ({ target }) => (searching = update(target));
+  /** @param {KeyboardEvent} event */
+  const press = (event) => {
+    if (event.isComposing) return;
+    // A fast Enter must open a result of the whole text.
+    if (event.key === "Enter") void searching.then(() => element(`#result-${chosen}`)?.click());
+    const step = { ArrowDown: 1, ArrowUp: -1, Enter: 0 }[event.key];
+    if (step === undefined) return;
+    event.preventDefault();
+    chosen = (chosen + step + found.results.length) % found.results.length || 0;
+    dialog.draw();
+    element(`#result-${chosen}`)?.scrollIntoView({ block: "nearest" });
+  };
+  const view = (any = found.results.length > 0) =>
+    html`<div class="search row">
+        ${icon("search")}
+        <input
+          class="grow"
+          role="combobox"
+          aria-label="Search everything"
+          aria-controls="results"
+          aria-expanded=${any}
+          aria-activedescendant=${any ? `result-${chosen}` : nothing}
+          autocomplete="off"
+          autocapitalize="off"
+          spellcheck="false"
+          @input=${input}
+          @keydown=${press}
+        /><kbd>esc</kbd>
+      </div>
+      <div id="results" role="listbox" aria-label="Results" ?hidden=${!any}>${groups(found.results, chosen)}</div>
+      <p class=${any ? "unseen" : "empty"} role="status">${found.message}</p>`;
+  const dialog = openDialog("Search", view, "find");
+}

@@ -1,0 +1,18 @@
+// Maps a URL to its page.
+
+import * as cluster from "../pages/cluster.js";
+import * as events from "../pages/events.js";
+import * as keys from "../pages/keys.js";
+import * as lock from "../pages/lock.js";
+import * as locks from "../pages/locks.js";
+import * as home from "../pages/overview.js";
+import * as runs from "../pages/runs.js";
+import * as session from "../pages/session.js";
+import * as sessions from "../pages/sessions.js";
+import * as start from "../pages/start.js";
+
+/** @param {Place} place @param {Overview} overview @returns {Page} */
+export function pageAt({ part, name }, overview) {
+  const pages = { locks: name ? lock : locks, sessions: name ? session : sessions, keys, runs, cluster, events };
+  return new Map(Object.entries(pages)).get(part) ?? (start.applies(overview) ? start : home);
+}

@@ -1,0 +1,196 @@
+// The answers of the API, and the types that the page's files share. Only the type checker reads
+// this file. Bytes that aren't UTF-8 come in the field that ends in `_base64`.
+
+type Named = { name?: string; name_base64?: string };
+type Keyed = { key?: string; key_base64?: string };
+type Who = { session: string; owner: string; program: string; host: string | null; process: number | null };
+type Lease = { ttl_ms: number; renewed_ms_ago: number };
+type HostCount = { host: string; count: number };
+type Claim = Who & {
+  token: number;
+  mode: string;
+  note: string | null;
+  claimed_wall_ms: number;
+  granted_wall_ms: number | null;
+};
+type Holder = Claim & { lease: (Lease & { locks: number }) | null };
+type Queue = Named & { election: boolean; permits: number | null; owning: number; waiting: number };
+type LockRow = Queue & { waiting_since_wall_ms: number | null; holder: Claim };
+type LockList = {
+  locks: LockRow[];
+  total: number;
+  found: number;
+  counts: { all: number; queued: number; elections: number };
+  hosts: HostCount[];
+};
+/** A present hold has no `ended`. */
+type Hold = Who & {
+  token: number;
+  claimed_wall_ms: number;
+  from_wall_ms: number;
+  to_wall_ms: number;
+  ended?: "released" | "forced" | "expired" | "closed";
+  by?: string | null;
+  reason?: string | null;
+};
+type LockStory = Queue & {
+  holders: Holder[];
+  waiters: Claim[];
+  usual_hold_ms: number | null;
+  history_since_wall_ms: number;
+  history: Hold[];
+  gave_up: { claimed_wall_ms: number; to_wall_ms: number }[];
+};
+
+type Session = Who &
+  Lease & {
+    opened_wall_ms: number;
+    holds: number;
+    waits: number;
+    keys: number;
+    may_close: boolean;
+    locks: (Named & { holds: boolean })[];
+  };
+type SessionList = { sessions: Session[]; total: number; found: number; hosts: HostCount[] };
+
+type KeyFacts = Keyed & { version: number; mod_revision: number; modified_wall_ms: number; claim: boolean };
+type KeyRow = KeyFacts & { preview: string | null; bytes: number };
+type Key = KeyFacts & { value?: string; value_base64?: string; session: string | null; deleted?: boolean };
+type KeyHistory = { versions: Key[]; more: boolean };
+type Folder = { prefix?: string; prefix_base64?: string; keys: number; more: boolean; modified_wall_ms: number | null };
+type KeyList = { folders: Folder[]; keys: KeyRow[]; next: string | null; revision: number };
+type Matches = {
+  hosts: { host: string; holds: number; waits: number }[];
+  locks: LockRow[];
+  keys: KeyRow[];
+  sessions: Session[];
+};
+
+type MemberState = "leads" | "up" | "stopped" | "down";
+type Member = {
+  id: number;
+  client_address: string;
+  voter: boolean;
+  reachable: boolean;
+  waits_for?: string | null;
+  disk_full?: boolean;
+  disk_free_bytes?: number;
+  state_memory_bytes?: number;
+  state_bytes_max?: number;
+  version?: string;
+  commit?: string;
+  uptime_ms?: number;
+};
+type MemberHealth = {
+  id: number;
+  state: MemberState;
+  since_wall_ms: number | null;
+  page: string | null;
+  behind_entries: number | null;
+  sync_p99_ms: number | null;
+  disk_total_bytes: number | null;
+};
+type Problem = {
+  kind: string;
+  severity: "critical" | "warning" | "notice";
+  title: string;
+  detail: string;
+  since_wall_ms: number;
+  node: number | null;
+  lock: LockRow | null;
+};
+type Overview = {
+  taken_wall_ms: number;
+  led_wall_ms: number;
+  leader_since_wall_ms: number | null;
+  temporary: boolean;
+  cluster: { leader: number | null; term: number; revision: number; answered_by: number; members: Member[] };
+  counts: { locks: number; sessions: number; keys: number; waiting: number; elections: number };
+  queues: LockRow[];
+  problems: Problem[];
+  nodes: MemberHealth[];
+};
+type Measure = "writes" | "reads" | "write_p99_ms" | "sync_p99_ms" | "waiting";
+type Sample = { wall_ms: number } & Record<Measure, number | null>;
+type Period = { from_wall_ms: number; to_wall_ms: number };
+type Leadership = {
+  wall_ms: number;
+  term: number;
+  leader: number;
+  previous: number | null;
+  why: string;
+  pause_ms: number | null;
+  until_wall_ms: number | null;
+};
+type Timeline = Period & {
+  started_wall_ms: number;
+  step_ms: number;
+  samples: Sample[];
+  now: Sample | null;
+  members: { id: number; spans: (Period & { state: MemberState })[] }[];
+  leaders: Leadership[];
+};
+type ClusterEvent = {
+  wall_ms: number;
+  kind: string;
+  text: string;
+  by: string | null;
+  reason: string | null;
+  lock: Named | null;
+};
+
+type Span = { prefix?: string; key?: string; from?: string; to?: string | null };
+type User = {
+  principal: string;
+  roles: string[];
+  machine: boolean;
+  enforced: boolean;
+  may: { admin: boolean; read: Span[]; write: Span[]; lock: Span[] };
+};
+
+type Params = Record<string, string | undefined>;
+/** `#/PART/NAME?PARAMS`. The name and `encoded` stay percent-encoded: they may be any bytes. */
+type Place = { part: string; name: string; params: Params; encoded: Params };
+/** A page loads its data at each refresh, and draws it. `badge` goes into the navigation. */
+type Page<Data = any> = {
+  load(place: Place): Promise<Data>;
+  view(data: Data, place: Place, overview: Overview): unknown;
+  badge?(data: Data, place: Place): unknown;
+};
+
+type Column<Row> = {
+  head: string;
+  cell(row: Row, index: number): unknown;
+  /** CSS classes. `top`, `top-end`, `below` and `below-end` place the cell on a phone. */
+  kind?: string;
+  width?: number | string;
+  /** The server's name for this order. */
+  sort?: string;
+};
+type Table<Row> = {
+  /** Unique on its page. */
+  label: string;
+  rows: Row[];
+  columns: Column<NoInfer<Row>>[];
+  key(row: NoInfer<Row>): string | number;
+  empty?: unknown;
+  kind?: string;
+  /** The order in effect. Without it the heads don't sort. */
+  sorted?: string;
+  selected?: string | number;
+  host?(row: Row): string | null;
+  group?(row: Row): string;
+  groupHead?(group: string): unknown;
+};
+
+type Action = {
+  title: string;
+  /** The effect, and any fields. */
+  body: unknown;
+  verb: string;
+  /** Marks an action that can't be undone. */
+  final?: boolean;
+  command(fields: Params): string;
+  /** Performs the action, and returns the sentence that reports it. */
+  send(fields: Params): Promise<string>;
+};

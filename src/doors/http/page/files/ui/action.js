@@ -1,0 +1,94 @@
+// Actions that change the cluster. A dialog shows the effect and the equivalent command first.
+
+import { html, nothing } from "../lit/lit-html.js";
+import { Refused } from "../core/api.js";
+import { obstacle } from "../core/rights.js";
+import { element, redraw, reload, state } from "../core/state.js";
+import { command } from "./copy.js";
+import { closeDialogs, fieldsOf, openDialog } from "./dialog.js";
+import { failure } from "./text.js";
+
+/**
+ * While writes are impossible the button stays focusable, and says why.
+ * @param {unknown} label @param {() => Action} action @param {string} kind
+ * @param {{name?: string, immediate?: boolean}} options `name` labels an icon. An immediate action
+ *   opens its dialog only if it fails.
+ */
+export function actionButton(label, action, kind = "small", { name, immediate } = {}) {
+  const click = () => {
+    if (obstacle()) return;
+    if (immediate)
+      action()
+        .send({})
+        .then(report, (error) => confirm(action(), describe(error)));
+    else confirm(action());
+  };
+  return html`<button
+    class=${kind}
+    aria-label=${name ?? nothing}
+    aria-disabled=${Boolean(obstacle())}
+    title=${obstacle() || name || nothing}
+    @click=${click}
+  >
+    ${label}
+  </button>`;
+}
+
+/** @param {string} hint */
+export const reasonField = (hint = "goes into the member's log") =>
+  html`<label class="field"
+    ><b>Reason</b> <small>${hint}</small><input name="reason" required autofocus autocomplete="off" maxlength="500"
+  /></label>`;
+
+/** @param {unknown} error */
+const describe = (error) =>
+  error instanceof Refused
+    ? error.message
+    : "The member didn't answer. The change may still have happened: check before you try again.";
+
+/** @param {string} result */
+function report(result) {
+  state.notice = result;
+  redraw();
+  element("#notice")?.focus();
+  reload();
+}
+
+/** @param {Action} action */
+function confirm(action, problem = "") {
+  /** @type {Params} */
+  let fields = {};
+  let isBusy = false;
+  /** @param {Event} event */
+  const input = (event) => {
+    fields = fieldsOf(event);
+    dialog.draw();
+  };
+  /** @param {Event} event */
+  const submit = async (event) => {
+    event.preventDefault();
+    if (isBusy) return;
+    [isBusy, problem] = [true, ""];
+    input(event);
+    try {
+      const result = await action.send(fields);
+      dialog.close();
+      report(result);
+    } catch (error) {
+      [isBusy, problem] = [false, describe(error)];
+      if (dialog.isOpen()) dialog.draw();
+      else confirm(action, problem);
+    }
+  };
+  const view = () =>
+    html`<form @submit=${submit} @input=${input}>
+      <h2>${action.title}</h2>
+      ${action.body} ${command(action.command(fields))} ${failure(problem)}
+      <footer class="row">
+        <small class="grow">${action.final ? "Nobody can undo this." : ""}</small>
+        <button type="button" autofocus @click=${closeDialogs}>Cancel</button>
+        <button class=${action.final ? "danger" : "primary"} aria-disabled=${isBusy}>${action.verb}</button>
+      </footer>
+    </form>`;
+  const dialog = openDialog(action.title, view);
+}

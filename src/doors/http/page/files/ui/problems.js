@@ -1,0 +1,42 @@
+// The present problems, each with its cause, its start and the next step.
+
+import { html } from "../lit/lit-html.js";
+import { age, shown } from "../core/format.js";
+import { here, lockId } from "../core/place.js";
+import { sign } from "./icons.js";
+import { moment } from "./text.js";
+
+/** @param {Problem} problem */
+function nextStep({ lock, node }) {
+  if (lock) return html`<a class="button small" href="#/locks/${lockId(lock)}">Open lock</a>`;
+  if (here().part === "cluster") return "";
+  return html`<a class="button small" href="#/cluster${node ? `?node=${node}` : ""}"
+    >Open ${node ? `node ${node}` : "cluster"}</a
+  >`;
+}
+
+/** @param {Problem} problem */
+const item = (problem) =>
+  html`<li class="row">
+    ${sign(problem.severity)}
+    <div class="grow">
+      <h2>${shown(problem.title)}${problem.lock ? `, the first for ${age(problem.since_wall_ms)}` : ""}</h2>
+      <small>${shown(problem.detail)}</small>
+    </div>
+    <small>since ${moment(problem.since_wall_ms)}</small>${nextStep(problem)}
+  </li>`;
+
+/** @param {Problem[]} problems */
+export const problemList = (problems) =>
+  problems.length
+    ? html`<ul class="problems" aria-label="Problems">
+        ${problems.map(item)}
+      </ul>`
+    : "";
+
+/**
+ * Returns the class for a lock whose queue is a problem.
+ * @param {Named} lock @param {Overview} overview
+ */
+export const queueTone = (lock, { problems }) =>
+  problems.some((problem) => problem.lock && lockId(problem.lock) === lockId(lock)) ? "warning" : "";

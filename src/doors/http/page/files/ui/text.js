@@ -1,0 +1,109 @@
+// Names, holders, times and headings as markup.
+
+import { html } from "../lit/lit-html.js";
+import { age, clock, duration, program, shown } from "../core/format.js";
+
+/**
+ * Marks the first match of a search, as far as it lies in the slice `from`..`to`.
+ * @param {string} text
+ */
+export function marked(text, query = "", from = 0, to = text.length) {
+  const wanted = query.trim().toLowerCase();
+  const at = text.toLowerCase().indexOf(wanted);
+  const [start, end] = [Math.max(at, from), Math.min(at + wanted.length, to)];
+  if (at < 0 || start >= end) return text.slice(from, to);
+  return [text.slice(from, start), html`<mark>${text.slice(start, end)}</mark>`, text.slice(end, to)];
+}
+
+/**
+ * A path in grey, with its last part in the text's colour.
+ * @param {string} name
+ */
+export function path(name, query = "") {
+  const last = name.slice(0, -1).lastIndexOf("/") + 1;
+  return html`<span class="quiet">${marked(name, query, 0, last)}</span><b>${marked(name, query, last)}</b>`;
+}
+
+/** @param {unknown} text */
+export const beside = (text) => html` <small class="beside">${text}</small>`;
+
+/**
+ * The program, then its host in grey.
+ * @param {Who} who
+ */
+export const holder = (who, query = "") => [marked(program(who), query), beside(marked(shown(who.host ?? ""), query))];
+
+/** @param {Who} who */
+export const holderLink = (who) =>
+  html`<a href="#/sessions/${who.session}" title=${shown(who.owner)}>${holder(who)}</a>`;
+
+/** @param {Who} who */
+export const whereabouts = ({ host, process }) =>
+  [host && `on ${shown(host)}`, process && `process ${process}`].filter(Boolean).join(", ");
+
+/** @param {number | null} wall @param {string} text */
+const time = (wall, text) => (wall ? html`<time title=${new Date(wall).toISOString()}>${text}</time>` : "");
+/** @param {number | null} wall */
+export const since = (wall) => time(wall, age(wall));
+/** @param {number | null} wall */
+export const ago = (wall) => time(wall, `${age(wall)} ago`);
+/** @param {number} wall */
+export const moment = (wall) => time(wall, clock(wall));
+
+export const pulse = html`<span class="pulse"></span>`;
+
+/**
+ * Clients renew after a third of the lease, so this one has missed a renewal.
+ * @param {Lease} lease
+ */
+export const isLate = (lease) => lease.renewed_ms_ago > (lease.ttl_ms * 2) / 3;
+
+/** @param {Lease} lease */
+export const renewal = (lease) =>
+  html`<span class=${isLate(lease) ? "warning" : ""}
+    >${pulse}
+    ${isLate(lease) ? `Silent for ${duration(lease.renewed_ms_ago)}` : `Renewed ${duration(lease.renewed_ms_ago)} ago`}</span
+  >`;
+
+/** @param {string} name @param {unknown} value @param {unknown} detail */
+export const fact = (name, value, detail) =>
+  html`<div>
+    <dt>${name}</dt>
+    <dd>${value}</dd>
+    <dd><small>${detail}</small></dd>
+  </div>`;
+
+/**
+ * The top of a page.
+ * @param {unknown} title
+ * @param {Partial<Record<"logo" | "crumbs" | "count" | "detail" | "tools", unknown>>} parts
+ */
+export const heading = (title, { logo, crumbs, count, detail, tools } = {}) =>
+  html`<header class="head">
+    ${logo}
+    <div class="grow">
+      ${crumbs && html`<nav class="crumbs" aria-label="Path">${crumbs}</nav>`}
+      <h1>${title} <small>${count}</small></h1>
+      <p class="quiet">${detail}</p>
+    </div>
+    ${tools}
+  </header>`;
+
+/** @param {string} title @param {unknown} aside @param {unknown} body */
+export const section = (title, aside, body) =>
+  html`<section>
+    <div class="title row">
+      <h2>${title}</h2>
+      <small>${aside}</small>
+    </div>
+    ${body}
+  </section>`;
+
+/** @param {unknown} text */
+export const empty = (text) => html`<p class="empty">${text}</p>`;
+
+/** @param {string} href @param {unknown} text */
+export const link = (href, text) => html`<a class="link" href=${href}>${text}</a>`;
+
+/** @param {string} text */
+export const failure = (text) => text && html`<p class="critical" role="alert">${shown(text)}</p>`;

@@ -1,0 +1,98 @@
+// Real members on free ports, and the requests that fill them.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+
+const server = process.argv[2];
+export const client = process.env.RINGFENCE_CLI ?? join(dirname(server), "ringfence");
+
+/** The bound on every wait. It is long, so that a busy machine fails nothing. */
+export const PATIENCE_MS = 120_000;
+
+/** Text that the page must never treat as markup. */
+export const ODD = "<img src=x onerror=alert(1)>";
+
+export const home = mkdtempSync(join(tmpdir(), "ringfence-page-"));
+const children = [];
+process.on("exit", () => {
+  children.forEach((child) => child.kill("SIGKILL"));
+  rmSync(home, { recursive: true, maxRetries: 10 });
+});
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
+
+/** Starts a process that ends with the tests. */
+export function start(program, words) {
+  children.push(spawn(program, words, { stdio: "ignore" }));
+  return children.at(-1);
+}
+
+export async function freePorts(count) {
+  const listeners = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
+  await Promise.all(listeners.map((listener) => once(listener, "listening")));
+  const ports = listeners.map((listener) => listener.address().port);
+  await Promise.all(listeners.map((listener) => once(listener.close(), "close")));
+  return ports;
+}
+
+export async function until(what, holds) {
+  for (const end = Date.now() + PATIENCE_MS; Date.now() < end; await sleep(100))
+    if (await Promise.resolve(holds()).catch(() => false)) return;
+  assert.fail(`waited for ${what}`);
+}
+
+async function startMember(port, words) {
+  const base = `http://127.0.0.1:${port}`;
+  const child = start(server, words);
+  const send = async (method, path, body) => {
+    const response = await fetch(`${base}/v1/${path}`, { method, body, headers: { Accept: "application/json" } });
+    assert.ok(response.ok, `${method} ${path}: ${response.status}`);
+    return response.json();
+  };
+  const member = {
+    base,
+    send,
+    kill: () => child.kill("SIGKILL"),
+    put: (key, value) => send("PUT", `kv/${encodeURIComponent(key)}`, value),
+    session: async (program, host) =>
+      (await send("POST", `sessions?ttl=1h&owner=${encodeURIComponent(`${host} ringfence[4411]: ${program}`)}`))
+        .session,
+    /** Resolves once the session holds the lock. */
+    acquire: (name, session, note) =>
+      send("POST", `locks/${encodeURIComponent(name)}/acquire?session=${session}`, note),
+  };
+  await until("a leader", () => send("GET", "kv"));
+  return member;
+}
+
+export async function oneMember() {
+  const [port] = await freePorts(1);
+  return startMember(port, ["--dev", "--client-listen", `127.0.0.1:${port}`]);
+}
+
+export async function threeMembers() {
+  const ports = await freePorts(6);
+  const ids = [1, 2, 3];
+  const addresses = (id, kind) =>
+    `client_${kind} = "127.0.0.1:${ports[id - 1]}"\npeer_${kind} = "127.0.0.1:${ports[id + 2]}"`;
+  const founders = ids.map((id) => `[[members]]\nid = ${id}\n${addresses(id, "address")}`);
+  return Promise.all(
+    ids.map((id) => {
+      const file = join(home, `node${id}.toml`);
+      const own = [
+        `cluster = "page"`,
+        `node_id = ${id}`,
+        `data_dir = "${home}/node${id}"`,
+        addresses(id, "listen"),
+        addresses(id, "address"),
+      ];
+      writeFileSync(file, [...own, ...founders].join("\n"));
+      return startMember(ports[id - 1], ["--config", file]);
+    }),
+  );
+}
