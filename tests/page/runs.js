@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { createServer } from "node:http";
-import { audit, focused, page, visit } from "./browser.js";
+import { audit, page, visit } from "./browser.js";
 import { ODD, client } from "./members.js";
 
 /** Starts a saga worker and its service. Charges fail, except for two runs. */
@@ -58,7 +58,6 @@ export async function anOperatorResumesStuckRuns({ base, put }) {
   // Unreadable input is never retried by itself, so only the button can end this run.
   await put("shop/order~saga/input/typo", "{}");
   await row("typo").getByRole("button", { name: "Retry" }).press("Enter");
-  await focused("Asked a worker to retry");
 
   await page.getByRole("link", { name: "Undone", exact: true }).press("Enter");
   await row("unwanted").getByText("Undone").first().waitFor();

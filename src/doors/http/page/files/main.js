@@ -7,7 +7,7 @@
 
 import { render } from "./lit/lit-html.js";
 import { Refused, hasStatus, read } from "./core/api.js";
-import { here } from "./core/place.js";
+import { here, href } from "./core/place.js";
 import { element, state } from "./core/state.js";
 import { askOthers } from "./shell/banners.js";
 import { frame, updateTab } from "./shell/frame.js";
@@ -43,7 +43,14 @@ function draw() {
     if (isNew) element("input")?.focus();
   } else if (loaded && state.overview && (!(state.lost || refusal) || isSamePage(loaded.place, here()))) {
     const { page, place, data } = loaded;
-    render(frame(page.view(data, place, state.overview), page.badge?.(data, place), refusal), root);
+    render(
+      frame(
+        page.view(data, place, state.overview),
+        place.part === here().part ? page.badge?.(data, place) : "",
+        refusal,
+      ),
+      root,
+    );
   } else {
     const waiting = state.lost ? "This page appears once the member answers again." : "Loading…";
     render(frame(refusal ? "" : empty(waiting), "", refusal), root);
@@ -74,7 +81,7 @@ async function refresh(byUser) {
     const data = await page?.load(place);
     if (!isCurrent()) return;
     [loaded, refusal] = [page && { page, place, data }, ""];
-    if (byUser) state.visit++;
+    if (byUser || !before || href(before) !== href(place)) state.visit++;
   } catch (error) {
     if (!isCurrent()) return;
     if (hasStatus(error, 401, 403, 404)) loaded = undefined;
@@ -95,7 +102,10 @@ async function refresh(byUser) {
  * @param {Place} from @param {Place} to
  */
 function arrive(from, to) {
-  if (!isSamePage(from, to) || ["offset", "after"].some((param) => from.params[param] !== to.params[param]))
+  // The list of keys stays in place while the user opens one key after another.
+  if (from.part === "keys" && to.part === "keys" && to.name && from.name !== to.name)
+    element(".key")?.scrollIntoView({ block: "nearest" });
+  else if (!isSamePage(from, to) || ["offset", "after"].some((param) => from.params[param] !== to.params[param]))
     scrollTo(0, 0);
   if (element("dialog[open]")) return;
   if (document.activeElement === document.body || (from.part !== to.part && element(".side nav :focus")))
@@ -103,7 +113,7 @@ function arrive(from, to) {
 }
 
 addEventListener("hashchange", () => {
-  state.notice = "";
+  state.notice = undefined;
   closeDialogs();
   draw();
   void refresh(true);

@@ -9,8 +9,11 @@ export const state = {
   answeredAt: 0,
   /** The member has stopped answering. */
   lost: false,
-  /** The result of the last action. */
-  notice: "",
+  /**
+   * The result of the last action.
+   * @type {{text: string, wall: number} | undefined}
+   */
+  notice: undefined,
   /** Counts the loads that the user caused. Only these may move rows under the pointer. */
   visit: 0,
 };

@@ -81,7 +81,8 @@ const memory = ({ state_memory_bytes: used = 0, state_bytes_max: max }) =>
 
 /**
  * A column that only a running member can fill.
- * @param {string} head @param {number} width @param {string} kind @param {(member: Row) => unknown} cell
+ * @param {string} head @param {number} width @param {string} kind
+ * @param {(member: Row) => unknown} cell
  * @returns {Column<Row>}
  */
 const reported = (head, width, kind, cell) => ({

@@ -39,7 +39,10 @@ const held = (lock, verb) =>
   html`<b>${lockName(lock)}</b> ${programOnHost(lock.holder)} has ${verb} for ${age(lock.holder.granted_wall_ms)}
     ${link(`#/locks/${lockId(lock)}`, "Open")}`;
 
-/** @param {{title: string, words: string, hint: string, result: unknown}} step @param {number} index */
+/**
+ * @param {{title: string, words: string, hint: string, result: unknown}} step
+ * @param {number} index
+ */
 function step({ title, words, hint, result }, index) {
   if (result) ticked.add(index);
   const endpoints = /^http:\/\/(127\.0\.0\.1|localhost):7601$/.test(location.origin)

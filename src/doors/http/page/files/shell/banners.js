@@ -90,6 +90,6 @@ export const banners = (refusal) => [
   refusal && warning(alert("This page can't be loaded"), shown(refusal)),
   state.notice &&
     html`<p id="notice" class="banner success row" role="status" tabindex="-1">
-      ${icon("check", "accent")}<b class="grow">${state.notice}</b>
+      ${icon("check", "accent")}<b class="grow">${state.notice.text}</b> <small>${clock(state.notice.wall)}</small>
     </p>`,
 ];

@@ -48,7 +48,7 @@ export function askToSignIn() {
 
 export function signOut() {
   token.set("");
-  [state.user, state.notice] = [undefined, ""];
+  state.user = state.notice = undefined;
   askToSignIn();
   reload();
 }

@@ -3,7 +3,7 @@
 import { html, nothing } from "../lit/lit-html.js";
 import { Refused } from "../core/api.js";
 import { obstacle } from "../core/rights.js";
-import { element, redraw, reload, state } from "../core/state.js";
+import { element, now, redraw, reload, state } from "../core/state.js";
 import { command } from "./copy.js";
 import { closeDialogs, fieldsOf, openDialog } from "./dialog.js";
 import { failure } from "./text.js";
@@ -20,7 +20,7 @@ export function actionButton(label, action, kind = "small", { name, immediate } 
     if (immediate)
       action()
         .send({})
-        .then(report, (error) => confirm(action(), describe(error)));
+        .then(reload, (error) => confirm(action(), describe(error)));
     else confirm(action());
   };
   return html`<button
@@ -48,7 +48,7 @@ const describe = (error) =>
 
 /** @param {string} result */
 function report(result) {
-  state.notice = result;
+  state.notice = { text: result, wall: now() };
   redraw();
   element("#notice")?.focus();
   reload();

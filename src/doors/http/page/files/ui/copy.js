@@ -30,5 +30,8 @@ export function copyButton(label, text, kind = "") {
 }
 
 /** @param {string} line */
+const words = (line) => line.split(/(?<= )/).map((word) => html`<span>${word}</span>`);
+
+/** @param {string} line */
 export const command = (line) =>
-  html`<div class="command row"><code class="grow">${line}</code>${copyButton("Copy", line, "link")}</div>`;
+  html`<div class="command row"><code class="grow">${words(line)}</code>${copyButton("Copy", line, "link")}</div>`;
