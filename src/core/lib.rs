@@ -2,10 +2,9 @@
 //!
 //! Raft puts the same entries in the same order before every replica. This crate defines what they
 //! mean. It is one type, [`State`], with two entry points: [`State::apply`] applies an entry and
-//! returns the outcome, and [`State::read`] answers a query. There is no third. The crate uses no
-//! clock, file, network, randomness or thread, and nothing whose order differs from process to
-//! process: the same entries give the same state, the same outcomes, and the same running hash
-//! everywhere.
+//! returns the outcome, and [`State::read`] answers a query. Searches borrow through [`inspect`].
+//! The crate uses no clock, file, network, randomness or thread, and nothing whose order differs
+//! from process to process: the same entries give the same state, outcomes and running hash.
 //!
 //! The words:
 //!

@@ -60,7 +60,7 @@ impl<'a> Step<'a> {
     }
 
     /// Ends due sessions, oldest deadline first, then deletes due keys. Stops at a limit, so that
-    /// many expiries never stall the log: the leader sees the next deadline and sends another entry.
+    /// many expiries never stall the log: the leader then sends another entry.
     pub fn expire(&mut self) {
         let (mut sessions, mut keys) = (0, 0);
         while let Some((deadline_ms, id)) = self.state.sessions.next_deadline() {

@@ -1,7 +1,7 @@
 //! The tree of nodes, for protocols with a hierarchy such as ZooKeeper's.
 //!
-//! Node `/a/b` is the key `zk/a/b`. The root has the key `zk` only once it has data. A [`NodeRecord`]
-//! stores the parts of a node that its key can't; a plain leaf needs none.
+//! Node `/a/b` is the key `zk/a/b`. The root has the key `zk` only once it has data. A
+//! [`NodeRecord`] stores the parts of a node that its key can't; a plain leaf needs none.
 //!
 //! Invariants, once the tree is founded:
 //!

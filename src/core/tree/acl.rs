@@ -1,6 +1,6 @@
 //! Access control lists of nodes.
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 use std::sync::Arc;
 
 /// The bits of [`AclEntry::permissions`].

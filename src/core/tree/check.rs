@@ -1,5 +1,5 @@
-//! Checks a [`Tree`] against the limits. Paths are checked in the plan, since a bad one is a failure
-//! of its operation.
+//! Checks a [`Tree`] against the limits. Paths are checked in the plan, since a bad one is a
+//! failure of its operation.
 
 use super::command::{Action, Lifetime, Tree, TreeOp};
 use crate::check::{check_end, check_limit, check_session};

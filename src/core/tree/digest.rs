@@ -1,6 +1,6 @@
 //! The canonical forms of the tree's commands and records, for hashes.
 
-use std::net::IpAddr;
+use core::net::IpAddr;
 
 use bytes::Bytes;
 
