@@ -38,9 +38,9 @@ mod verdicts;
 mod versions;
 mod watches;
 mod web;
+mod web_history;
 mod zookeeper_nodes;
 mod zookeeper_sessions;
-mod web_history;
 
 // The service when things go wrong.
 mod abuse;

@@ -5,7 +5,8 @@
 //! answer is on its way. When writes are rare, a delay gains nothing and holds up the member's
 //! watchers and lock waiters. openraft doesn't count answers; it only checks how far they reach.
 //! Linearizable reads on a follower aren't delayed: the heartbeat that confirms the leader also
-//! carries the commit index.
+//! carries the commit index. Neither are the writes of attached sessions, which a follower answers
+//! only once it has applied them.
 
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ where
 {
     // The first request may ask how far the member is, and doesn't wait.
     let alone = Some(Instant::now());
-    let news = CommitNotices { requests: requests.fuse(), patience: PATIENCE, alarm: None, alone };
+    let news = CommitNotices { requests: requests.fuse(), patience: PATIENCE, alarm: None, alone, awaited: None };
     Box::pin(futures::stream::unfold(news, |mut news| async move { Some((news.next().await?, news)) }))
 }
 
@@ -47,13 +48,15 @@ struct CommitNotices<S> {
     alarm: Option<std::pin::Pin<Box<tokio::time::Sleep>>>,
     /// The time of the last notice, if no entries came within its delay.
     alone: Option<Instant>,
+    /// The last entry with a write of an attached session, until a notice covers it.
+    awaited: Option<u64>,
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> CommitNotices<S> {
     async fn next(&mut self) -> Option<AppendEntriesRequest<TypeConfig>> {
         let mut request = self.requests.next().await?;
         let came = Instant::now();
-        while self.alone.is_none() && request.entries.is_empty() {
+        while self.alone.is_none() && self.awaited.is_none() && request.entries.is_empty() {
             // Reuse an earlier notice's timer, and reset it if it fires early. That is cheaper than
             // a timer per notice.
             let ringing = self.alarm.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(came + self.patience)));
@@ -77,6 +80,8 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> CommitNotices<S
             self.alone = self.alone.filter(|alone| came - *alone >= self.patience + LATE);
             self.set_patience(patience_after(&request));
         }
+        let committed = request.leader_commit.map(|id| id.index);
+        self.awaited = last_attached_write(&request).or(self.awaited).filter(|index| Some(*index) > committed);
         Some(request)
     }
 
@@ -87,6 +92,14 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> CommitNotices<S
             self.patience = patience;
         }
     }
+}
+
+fn last_attached_write(request: &AppendEntriesRequest<TypeConfig>) -> Option<u64> {
+    let last = request.entries.iter().rfind(|entry| match &entry.payload {
+        EntryPayload::Normal(proposal) => proposal.entry.requests.iter().any(|request| request.connection != 0),
+        _ => false,
+    });
+    last.map(|entry| entry.log_id.index)
 }
 
 /// How long a notice waits after these entries.
@@ -182,6 +195,23 @@ mod tests {
         assert_eq!(told(sent.next().await), None);
         assert_eq!(begun.elapsed(), PATIENCE);
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_notice_for_an_attached_write_leaves_at_once() {
+        let (openraft, requests) = openraft();
+        let mut sent = with_commit_notices(requests);
+        let requests = vec![Request { connection: 7, ..Command::Compact { revision: 0 }.into() }];
+        let mut attached = request(0, &[1]);
+        attached.entries[0].payload = Payload::Normal(Proposal::new(&Entry { requests, ..Entry::default() }).unwrap());
+        for (entries, index, delay) in [(attached, 1, Duration::ZERO), (request(1, &[2]), 2, PATIENCE)] {
+            let begun = Instant::now();
+            openraft.unbounded_send(entries).unwrap();
+            openraft.unbounded_send(request(index, &[])).unwrap();
+            sent.next().await;
+            assert_eq!((told(sent.next().await), begun.elapsed()), (Some((index, 0)), delay));
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn news_waits_longer_for_many_who_may_write_again_and_then_no_longer_than_for_few() {
         let (openraft, requests) = openraft();
