@@ -59,9 +59,10 @@ impl Api {
 
     /// Sends a request, and keeps its connection open until the test ends.
     fn keep_open(&self, request: String, body: &'static str) {
-        let address = self.address.clone();
+        let (address, head) = (self.address.clone(), self.head.replace('\n', "\r\n"));
         tokio::spawn(async move {
-            let request = format!("{request} HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            let request =
+                format!("{request} HTTP/1.1\r\nHost: a{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
             let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
             tokio::io::AsyncWriteExt::write_all(&mut stream, request.as_bytes()).await.unwrap();
             std::future::pending::<()>().await;
@@ -145,15 +146,6 @@ async fn operators_search_locks_sessions_and_keys() {
 #[tokio::test]
 async fn a_narrow_role_sees_its_part_and_nothing_else_also_without_a_leader() {
     let (world, nobody) = start(2).await;
-    let mut forced = Vec::new();
-    for part in ["app", "hidden"] {
-        let (name, owner) = (format!("{part}/lock"), format!("job+on+{part}-1"));
-        let token = nobody.claim(&name, &owner, "").await["token"].take();
-        forced.push(format!("DELETE /v1/locks/{name}?token={token}&reason={part}+hung"));
-        nobody.claim(&name, &owner, "").await;
-        nobody.claim(&name, &owner, "").await;
-        nobody.ask(&format!("PUT /v1/kv/{part}/key"), part).await;
-    }
     let home = tempfile::tempdir().unwrap();
     let (cli, file) = (Cli::of(&world).at_home(home.path()), home.path().join("password").display().to_string());
     std::fs::write(&file, "secret").unwrap();
@@ -163,8 +155,13 @@ async fn a_narrow_role_sees_its_part_and_nothing_else_also_without_a_leader() {
     assert_eq!(nobody.code("POST /v1/login", r#"{"name": "bob", "password": "wrong"}"#).await, 401);
     assert_eq!(nobody.code("POST /v1/login", "bob:secret").await, 400);
     let (alice, bob) = (nobody.signed_in("alice").await, nobody.signed_in("bob").await);
-    for request in forced {
-        alice.ask(&request, "").await;
+    for part in ["app", "hidden"] {
+        let (name, owner) = (format!("{part}/lock"), format!("job+on+{part}-1"));
+        let token = alice.claim(&name, &owner, "").await["token"].take();
+        alice.claim(&name, &owner, "").await;
+        alice.claim(&name, &owner, "").await;
+        alice.ask(&format!("PUT /v1/kv/{part}/key"), part).await;
+        alice.ask(&format!("DELETE /v1/locks/{name}?token={token}&reason={part}+hung"), "").await;
     }
     for (user, waiting) in [(&alice, 2), (&bob, 1), (&nobody, 0)] {
         user.get_when("timeline", |timeline| timeline["now"]["waiting"] == waiting).await;
