@@ -18,7 +18,7 @@ use crate::{
     state_bound::StateBound,
 };
 
-/// What a member's account of itself is made from. Clones are the same member's.
+/// The sources of a member's status. Clones are the same member's.
 #[derive(Clone)]
 pub struct Account {
     /// The raft side.
@@ -29,14 +29,14 @@ pub struct Account {
     pub readiness: Readiness,
     /// How much memory the state may take.
     pub bound: StateBound,
-    /// What each who asks may ask for.
+    /// The limits for each caller.
     pub bounds: Bounds,
     /// When its process, or its simulated node, began.
     pub started: Instant,
 }
 
 impl Account {
-    /// What this member has to tell of itself now.
+    /// Returns this member's current status.
     pub fn status(&self) -> v1::MemberStatus {
         self.figures().0
     }
@@ -112,7 +112,7 @@ impl AccountSlot {
         self.account.get()
     }
 
-    /// What there is to tell now.
+    /// Returns the current status.
     pub fn status(&self) -> v1::MemberStatus {
         self.figures().0
     }

@@ -27,7 +27,7 @@ pub enum ServiceError {
     Forbidden {
         /// The caller; empty if anonymous.
         principal: String,
-        /// What it may not, with its object.
+        /// The forbidden action, with its object.
         what: String,
     },
     /// The caller's credentials are invalid: a bad token, or a wrong password. Nothing was done.
@@ -76,7 +76,7 @@ pub enum ServiceError {
 }
 
 impl ServiceError {
-    /// What was asked for may be done, now or later.
+    /// Whether the request may have taken effect, or still will.
     pub fn may_be_done(&self) -> bool {
         matches!(self, Self::Write(WriteError::Unknown | WriteError::Stopping))
     }

@@ -43,7 +43,7 @@ impl Observer for Holding {
         let ended = outcome.ended.iter().filter_map(|claim| owners.remove(&(claim.token, claim.session)));
         let held: Vec<u64> = ended.map(|granted_ms| entry.wall_ms.saturating_sub(granted_ms)).collect();
         drop(owners);
-        // What is read from the log again at a start was measured before.
+        // Entries replayed at a start were measured before.
         if !held.is_empty() && self.consensus.get().is_some_and(|node| node.leadership().is_me) {
             held.into_iter().for_each(|ms| LOCK_HOLD.took(Duration::from_millis(ms)));
         }

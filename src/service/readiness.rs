@@ -59,7 +59,7 @@ pub struct Readiness {
 struct Inner {
     node: Arc<dyn Membership>,
     replica: Arc<Replica>,
-    /// What was committed at the start; 0 while that isn't known.
+    /// The commit index at the start; 0 while that isn't known.
     committed: AtomicU64,
     caught_up: AtomicBool,
     caught_up_now: Notify,

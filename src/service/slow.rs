@@ -25,7 +25,7 @@ pub struct SlowLog {
     said: Mutex<Said>,
 }
 
-/// What was written within the last second that something was.
+/// Counts the lines of the last second in which any were logged.
 #[derive(Default)]
 struct Said {
     since: Option<Instant>,
@@ -43,7 +43,7 @@ pub enum Way {
 }
 
 impl SlowLog {
-    /// What takes longer is slow; 0: nothing is.
+    /// A request that takes longer is slow; 0 turns the log off.
     pub fn set_limit_ms(&self, limit_ms: u64) {
         self.limit_ms.store(limit_ms, Ordering::Relaxed);
     }
@@ -105,7 +105,7 @@ fn ms(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// What a command does, and to what first.
+/// Returns a command's verb and its first key or name.
 fn subject(command: &Command) -> (&'static str, &[u8]) {
     match command {
         Command::Txn(txn) => of_txn(txn),

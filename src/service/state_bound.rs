@@ -18,13 +18,13 @@ use crate::{limits::STATUS_TIMEOUT, memory};
 
 /// How often the others are asked.
 const ASK_EVERY: Duration = Duration::from_secs(5);
-/// What a server needs beside its state, whatever clients do: connections, requests, answers.
+/// The memory that a server needs beside its state: connections, requests, answers.
 const SERVER_BYTES: u64 = 1 << 30;
 /// So many times the state may be there: a member that takes in another one's snapshot has its own
 /// until that is read.
 const COPIES: u64 = 2;
 
-/// What this member bears by default, with so much memory, and so much history beside the state.
+/// Returns this member's default limit, given its memory and the size of its history.
 fn bearable(memory: u64, history_bytes: u64) -> u64 {
     // A machine that has hardly more than a server needs serves few clients.
     let left = memory.saturating_sub(SERVER_BYTES.min(memory / 2));
@@ -40,7 +40,7 @@ pub struct Bound {
     pub member: u64,
 }
 
-/// What is known of the members' limits. Clones are the same.
+/// The members' known limits. Clones are the same.
 #[derive(Clone, Default)]
 pub struct StateBound {
     limits: Arc<RwLock<BTreeMap<u64, u64>>>,
@@ -56,7 +56,7 @@ impl StateBound {
         Self { limits: Arc::new(RwLock::new(own.into_iter().collect())), own }
     }
 
-    /// What this member bears.
+    /// This member's limit.
     pub fn own(&self) -> Option<u64> {
         self.own.map(|(_, limit)| limit)
     }

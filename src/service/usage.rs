@@ -34,7 +34,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// All keys are counted no more often than this times as long as that takes, so that it costs 1 %
 /// of one processor at most.
 const COUNT_SHARE: u32 = 100;
-/// What a number at the end of a sequential key takes.
+/// Bytes of the number at the end of a sequential key.
 const NUMBER_BYTES: i64 = 20;
 
 /// Keys, and the bytes of keys and values. Of a change it is what that adds.
@@ -79,7 +79,7 @@ impl Amount {
         Self { keys, bytes: tree.bytes() as i64 + keys * (ROOT_KEY.len() as i64 + NUMBER_BYTES) }
     }
 
-    /// What a request adds to this state.
+    /// Returns the amount that a request adds to this state.
     fn added_to(state: &State, request: &Request) -> Self {
         let mut state = state.clone();
         let outcome = state.apply(&Entry { requests: vec![request.clone()], ..Entry::default() });
@@ -107,7 +107,7 @@ pub struct Excess {
     pub actual: u64,
 }
 
-/// What there is between the edges of the rules.
+/// The amounts between the edges of the rules.
 struct Sections {
     /// Revision of the last change that was counted.
     revision: Revision,
@@ -154,7 +154,7 @@ impl Sections {
         }
     }
 
-    /// What there is where somebody may write.
+    /// Sums the sections that a caller may write.
     fn sum(&mut self, replica: &Replica, principal: &Principal) -> Amount {
         let rules = replica.rules().rules;
         let known = self.shares.get(principal.name()).filter(|(known, _)| *known == rules);
@@ -202,7 +202,7 @@ pub struct Usage(Mutex<Counted>);
 struct Counted {
     /// `None` until all was counted.
     sections: Option<Sections>,
-    /// What is applied while all is counted anew.
+    /// Changes applied during a recount.
     since: Option<Vec<Arc<Change>>>,
 }
 

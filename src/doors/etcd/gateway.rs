@@ -41,7 +41,7 @@ const STREAMED_REQUEST_BYTES_MAX: usize = 64 << 10;
 /// Headers that begin so are metadata of the call, under the rest of their name.
 const METADATA: &str = "grpc-metadata-";
 
-/// What all paths are answered from.
+/// The state that all routes share.
 #[derive(Clone)]
 struct Gateway {
     door: Door,
@@ -104,7 +104,7 @@ async fn call(gateway: Gateway, method: &MethodDescriptor, request: Request) -> 
     if method.is_client_streaming() {
         let mut asked = Asked { body: body.into_data_stream(), read: BytesMut::new(), message: method.input() };
         let first = asked.next().await.unwrap_or_else(|| Ok(DynamicMessage::new(method.input())))?;
-        // What can't be read ends the requests, as their end does.
+        // Unreadable input ends the stream of requests.
         let rest = stream::unfold(asked, |mut asked| async { Some((asked.next().await?.ok()?, asked)) });
         let requests = tonic::Request::from_parts(metadata, head.extensions, stream::iter([first]).chain(rest));
         let (_, answers, _) = calls.streaming(requests, path, codec).await?.into_parts();
@@ -202,7 +202,7 @@ impl Asked {
                 _ if self.read.len() > STREAMED_REQUEST_BYTES_MAX => return Some(Err(crate::errors::TOO_LARGE.into())),
                 _ => {}
             }
-            // What is there breaks off: without more it is no request.
+            // The input is incomplete: a request needs more bytes.
             match self.body.next().await {
                 Some(Ok(data)) => self.read.extend_from_slice(&data),
                 Some(Err(_)) | None => return None,

@@ -41,7 +41,7 @@ use crate::{
 #[cfg(not(madsim))]
 use crate::{auth::Auth, errors, proto::etcdserverpb::auth_server::AuthServer};
 
-/// What the paths of this door's calls begin with.
+/// The prefixes of this protocol's gRPC paths.
 #[cfg(not(madsim))]
 const PACKAGES: [&str; 3] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."];
 

@@ -33,7 +33,7 @@ const CHUNKS_WAITING_MAX: usize = 2;
 /// How long a chunk may wait: while it does, an old state is held on to.
 const TAKEN_WITHIN: Duration = Duration::from_secs(60);
 
-/// What a client is sent.
+/// The stream to the client.
 pub type Chunks = Pin<Box<dyn Stream<Item = Result<ClusterBackupResponse, Status>> + Send>>;
 
 /// Gives backups. A clone is the same.

@@ -199,7 +199,7 @@ pub fn request_too_large(limit: usize) -> Status {
     Fault::new(Code::ResourceExhausted, "REQUEST_TOO_LARGE", message).with("limit", limit).once().status()
 }
 
-/// What ended a stream of requests whose messages have so many bytes at most. The transport's own
+/// The error that ended a stream of requests with this message size limit. The transport's own
 /// word for a larger one is a bare code.
 pub fn requests_ended(why: Status, limit: usize) -> Status {
     if is_too_large(&why) { request_too_large(limit) } else { why }

@@ -10,7 +10,7 @@ pub fn http_requests(bytes: &[u8]) {
         let Some(blank) = line.iter().position(|byte| *byte == b' ') else { continue };
         let (method, path) = (&line[..blank], &line[blank + 1..]);
         if let (Ok(method), Ok(uri)) = (Method::from_bytes(method), Uri::try_from(path)) {
-            // What is wrong with it is an answer, too.
+            // An error is a valid answer, too.
             let _ = api::read(&method, &uri);
         }
     }

@@ -14,7 +14,7 @@ use tokio::{net::TcpListener, task::JoinHandle};
 /// Opens the port, and serves it until the task is aborted.
 ///
 /// # Errors
-/// What the system says: in use, not allowed, no such address.
+/// The system's error: in use, not allowed, no such address.
 pub async fn serve(listen: SocketAddr, account: AccountSlot) -> io::Result<JoinHandle<()>> {
     let listener = TcpListener::bind(listen).await?;
     let router = Router::new()

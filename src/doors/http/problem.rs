@@ -32,7 +32,7 @@ pub struct Problem {
     pub status: u16,
     /// The reason, in capitals. It stays the same in later versions.
     pub reason: &'static str,
-    /// What is wrong, for people.
+    /// A description of the problem, for people.
     pub detail: String,
     /// The methods that the path takes, where this one isn't among them.
     #[serde(skip)]

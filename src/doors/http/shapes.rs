@@ -247,7 +247,7 @@ pub struct Member {
     figures: Option<Figures>,
 }
 
-/// What a member that answers says of itself.
+/// The status that a reachable member reports.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Figures {
     leader: Option<u64>,

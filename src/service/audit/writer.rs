@@ -69,7 +69,7 @@ impl Writer {
     fn write(&mut self, batch: &Batch) {
         let mut lines = String::new();
         if self.is_broken {
-            // What was begun is no line.
+            // A partly written line doesn't count.
             lines.push('\n');
         }
         for event in &batch.events {

@@ -16,7 +16,7 @@ pub const PASSWORD_BYTES_MAX: usize = 1024;
 /// kept.
 const KIND: &str = "argon2id-ed25519";
 const SALT_BYTES: usize = 16;
-/// What OWASP recommends: 19 MiB, twice, by one thread.
+/// OWASP's recommendation: 19 MiB, twice, by one thread.
 const COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 
 /// A password that was right.

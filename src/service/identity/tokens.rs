@@ -11,7 +11,7 @@ use crate::gate::{Principal, now};
 
 /// How they begin. Those of others (JWT) are JSON, and begin otherwise.
 const BEGINNING: &str = "rf.";
-/// What is signed begins so, so that the signature means nothing elsewhere.
+/// Prefixes signed messages, so that a signature means nothing elsewhere.
 const CONTEXT: &[u8] = b"ringfence token 1\0";
 
 pub(super) fn encoded(bytes: &[u8]) -> String {

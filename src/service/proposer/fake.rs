@@ -20,7 +20,7 @@ pub struct Fake {
     pub replica: Arc<Replica>,
     pub leadership: Mutex<Leadership>,
     pub changed: Notify,
-    /// What the next proposals end in, each after being applied if so marked.
+    /// The outcomes of the next proposals, each after being applied if so marked.
     pub failures: Mutex<VecDeque<(ProposeError, bool)>>,
     pub forward_failures: Mutex<VecDeque<ForwardError>>,
     /// Proposals pass one by one while there are permits.
@@ -120,10 +120,10 @@ pub const CUT_OFF: Leadership = Leadership { term: 1, leader: None, is_me: false
 pub const ME: Leadership = Leadership { term: 1, leader: Some(1), is_me: true, cut_off: false };
 pub const OTHER: Leadership = Leadership { term: 1, leader: Some(2), is_me: false, cut_off: false };
 
-/// What history may take there.
+/// The size limit of its history.
 pub const HISTORY_BYTES_MAX: u64 = 1 << 20;
 
-/// What stands on it.
+/// The parts that run on the fake.
 pub struct World {
     pub fake: Arc<Fake>,
     pub proposer: Proposer,

@@ -35,9 +35,9 @@ pub fn deliver(answer: Answer) -> Answer {
     })
 }
 
-/// What is still to be delivered.
+/// The undelivered part.
 struct Parcel {
-    /// What comes after `rest`.
+    /// Follows `rest`.
     body: Body,
     rest: Bytes,
     /// Pieces that were taken.

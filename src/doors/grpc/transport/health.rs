@@ -89,7 +89,7 @@ impl Health for Reports {
         if NAMES.contains(&&*request.into_inner().service) {
             return Ok(Response::new(Box::pin(told.map(|status| Ok(response(status))))));
         }
-        // What is served never changes while a server runs: nothing more is to be told before its
+        // The services never change while a server runs: nothing more is to be told before its
         // end.
         let unknown = futures::stream::iter([Ok(response(ServingStatus::ServiceUnknown))]);
         let end = told.filter_map(|_| std::future::ready(None));

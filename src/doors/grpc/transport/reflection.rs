@@ -10,7 +10,7 @@ use tonic_reflection::{
 };
 use tower::{Service, service_fn};
 
-/// What is listed: what this port serves, out of all descriptors.
+/// The services of this port. The descriptors contain others too.
 const SERVICES: [&str; 9] = [
     "ringfence.v1.Access",
     "ringfence.v1.Kv",

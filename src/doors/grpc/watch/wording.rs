@@ -8,7 +8,7 @@ use ringfence_service::watch::{Delivery, Wording};
 
 use crate::convert;
 
-/// What a message has beside its events.
+/// A message's overhead beside its events.
 const HEADER_BYTES: usize = 1 << 10;
 
 /// Whole revisions, to a client that takes as much as those of every language do.

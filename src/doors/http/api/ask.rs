@@ -58,13 +58,13 @@ pub struct Ask {
     pub uri: (String, String),
     /// The name in the path; empty where there is no place for one.
     pub name: Bytes,
-    /// What stood behind the question mark.
+    /// The query parameters.
     pub params: Params,
     /// All of them.
     pub headers: HeaderMap,
     /// The client's address.
     pub peer: Option<SocketAddr>,
-    /// What wasn't read yet. Locked for the compiler alone: a request may be shared between
+    /// The unread body. Locked for the compiler alone: a request may be shared between
     /// threads.
     pub body: Mutex<Body>,
 }
@@ -146,7 +146,7 @@ impl Ask {
         format!("{path}?{}", others.chain([after.as_str()]).collect::<Vec<_>>().join("&"))
     }
 
-    /// What others see of whoever opens a session here and says nothing of itself.
+    /// The default description of a session that this request opens.
     pub fn describe_client(&self) -> String {
         let agent = self.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or("HTTP");
         let place = self.peer.map(|peer| format!(" at {}", peer.ip())).unwrap_or_default();

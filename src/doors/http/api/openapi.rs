@@ -82,7 +82,7 @@ fn description() -> Value {
     })
 }
 
-/// What an answer may be.
+/// The possible responses.
 fn content(route: &Route, generator: &mut SchemaGenerator) -> Value {
     let text = json!({"schema": {"type": "string"}});
     let mut content = match &route.gives {

@@ -18,7 +18,7 @@ pub struct Param {
     pub name: &'static str,
     /// A sentence for people.
     pub about: &'static str,
-    /// What it takes.
+    /// The values that it accepts.
     pub kind: Kind,
     /// There is no answer without it.
     pub is_needed: bool,
@@ -44,7 +44,7 @@ impl Param {
     }
 }
 
-/// What a parameter takes.
+/// The values that a parameter accepts.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     /// It is there or not; `=false` is as if it weren't.
@@ -93,7 +93,7 @@ impl Kind {
     }
 }
 
-/// What was given.
+/// The parameters of a request.
 #[derive(Debug)]
 enum Given {
     Flag(bool),

@@ -9,10 +9,10 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_e
 
 use crate::Problem;
 
-/// What stays as it is in paths and parameters that are made here.
+/// Decides which characters stay unescaped in generated paths and parameters.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
-/// What a `+` means.
+/// The meaning of a `+`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plus {
     /// Itself, as in paths.
@@ -45,7 +45,7 @@ fn around(template: &str) -> Option<(&str, &str)> {
 /// The name that stands in a path.
 ///
 /// # Errors
-/// What can't be meant, and how to write it.
+/// An invalid spelling, with advice on how to write it.
 pub fn name(raw: &str) -> Result<Bytes, Problem> {
     for part in raw.split('/') {
         let part = decode(part, Plus::IsPlus)?;

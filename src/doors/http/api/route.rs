@@ -10,7 +10,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use super::{Ask, params::Param, path};
 use crate::Problem;
 
-/// What a request is answered.
+/// The response to a request.
 pub type Answer = Result<Response, Problem>;
 
 /// See the module.
@@ -25,15 +25,15 @@ pub struct Route {
     pub params: &'static [&'static Param],
     /// Headers that it heeds.
     pub headers: &'static [&'static Param],
-    /// What the body is, if it takes one.
+    /// Describes the body, if the route takes one.
     pub takes: Option<&'static str>,
-    /// What it answers.
+    /// Describes the response.
     pub gives: Gives,
     /// The function that answers.
     pub handler: fn(Ask) -> BoxFuture<'static, Answer>,
 }
 
-/// What stands in an answer.
+/// The content of a response.
 pub enum Gives {
     /// An object of this schema.
     Json(fn(&mut SchemaGenerator) -> Schema),
@@ -51,7 +51,7 @@ pub fn schema<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
 /// The route that is meant, with the name in the path as it was written.
 ///
 /// # Errors
-/// What is answered if there is none.
+/// The response if there is none.
 pub fn find<'a>(
     routes: impl Iterator<Item = &'static Route>,
     method: &Method,
