@@ -49,7 +49,7 @@ const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resour
 /// Engines of browsers, as their `User-Agent` has them. Chromium and Safari say "like Gecko".
 const ENGINES: [&[u8]; 3] = [b"Gecko", b"Trident", b"Presto"];
 
-/// The permissions of configured origins.
+/// The methods that configured origins may use.
 const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, DELETE");
 const HEADERS: HeaderValue =
     HeaderValue::from_static("authorization, content-type, if-match, if-none-match, last-event-id");
