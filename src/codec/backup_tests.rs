@@ -105,6 +105,6 @@ fn a_newer_format_is_refused_by_its_number() {
     for error in [read(bytes.as_slice()).err(), inspect(bytes.as_slice()).err()] {
         let error = error.unwrap();
         assert_eq!(error.kind(), io::ErrorKind::Unsupported);
-        assert_eq!(error.to_string(), "it is of format 2, and this version reads format 1");
+        assert_eq!(error.to_string(), "it is of format 3, and this version reads format 2");
     }
 }

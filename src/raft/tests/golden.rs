@@ -216,7 +216,7 @@ fn a_newer_snapshot_is_refused_by_its_number() {
     frames.end().unwrap();
     let bytes = std::mem::take(frames.out());
     let error = format::read(&mut &bytes[..], CLUSTER).unwrap_err();
-    assert_eq!(error.to_string(), "it is of format 2, and this version reads format 1");
+    assert_eq!(error.to_string(), "it is of format 3, and this version reads format 2");
     assert_eq!(error.kind(), io::ErrorKind::Unsupported);
 }
 
