@@ -1,14 +1,14 @@
-"""The tables of the document. Rows are workloads or sizes, and systems stand side by side; the best figure of a row is bold."""
+"""The tables of the document. Systems stand side by side, and the best figure of a row is bold."""
 
 from collections.abc import Iterator
+from itertools import product
 from statistics import median
 
 from .charts import number
-from .curves import STEADY
+from .curves import STEADY, STEADY_RATE
 from .pictures import FIGURES, OPS, P99, label
 from .rounds import CLIENTS
 from .systems import TITLES
-from .table import COLUMNS
 
 DOES = {
     "put": "write a key",
@@ -28,18 +28,9 @@ BETTER = {
 }  # fmt: skip
 # What stands behind a workload's name, if it isn't the clients' usual way.
 WAYS = {"": f"{CLIENTS} clients, a connection each", "1 connection": f"{CLIENTS} clients on one connection", "1 client": "One client"}
-# Figures of workloads that share a table: how they are called, and whether more is better.
-TABLES = {
-    "Operations a second": [("ops_per_s", True)],
-    "Latency": [("p50_ms", False), ("p99_ms", False), ("max_ms", False)],
-    "Cost": [("cpu_us_per_op", False), ("disk_bytes_per_op", False), ("resident_mib", False)],
-}
-NOTES = {
-    "Operations a second": "",
-    "Latency": "Median / p99 / maximum in ms, including the wait for a contended lock or election.",
-    "Cost": "CPU µs per operation / disk bytes per operation / MiB of memory at the end. The same "
-    "servers run all workloads, so memory accumulates.",
-}
+# The figures of a cell, each with whether more is better.
+OWN_CLIENTS = [("ops_per_s", True), ("p99_ms", False)]
+SAME_CLIENT = [("ops_per_s", True), ("cpu_us_per_op", False)]
 
 
 def summary(results: dict) -> tuple[list[str], list[list[str]]]:
@@ -63,8 +54,8 @@ def ratio(systems: dict, peer: str) -> str:
     return f"{ours / theirs:.{1 if ours >= theirs else 2}f}×"
 
 
-def workloads(results: dict, title: str) -> Iterator[list[str]]:
-    """Rows of one of the `TABLES`, under a line for each way in which clients come."""
+def workloads(results: dict) -> Iterator[list[str]]:
+    """Yields a row for each workload, under a heading for each way in which clients connect."""
     systems, ways = list(results["versions"]), {way: [] for way in WAYS}
     order = list(DOES)
     for case, measured in sorted(results["workloads"].items(), key=lambda one: order.index(one[0].split(",")[0])):
@@ -76,18 +67,21 @@ def workloads(results: dict, title: str) -> Iterator[list[str]]:
         if rows:
             yield [f"**{WAYS.get(way, f'{CLIENTS} clients, {way} together')}**", *[""] * len(systems)]
         for what, measured in rows:
-            figures = [best([measured.get(system, {}).get(key) for system in systems], more) for key, more in TABLES[title]]
-            yield [what, *["–" if set(cells) == {"–"} else " / ".join(cells) for cells in zip(*figures, strict=True)]]
+            yield [what, *cells([measured.get(system, {}) for system in systems], OWN_CLIENTS)]
 
 
 def same_client(measured: dict) -> Iterator[list[str]]:
     """A row for each workload."""
     for case, systems in measured.items():
-        both = [systems["ringfence"], systems["etcd"]]
-        figures = [best([one.get(key) for one in both], more) for key, more in [("ops_per_s", True), ("cpu_us_per_op", False)]]
         name, *ways = case.split(", ")
         what = ", ".join([f"`{name}`", *(WAYS[way] for way in ways)])
-        yield [what, *[" / ".join(cells) for cells in zip(*figures, strict=True)]]
+        yield [what, *cells([systems["ringfence"], systems["etcd"]], SAME_CLIENT)]
+
+
+def cells(systems: list[dict], figures: list[tuple[str, bool]]) -> list[str]:
+    """Returns one cell for each system, with its figures separated by slashes."""
+    texts = [best([system.get(key) for system in systems], more) for key, more in figures]
+    return ["–" if set(own) == {"–"} else " / ".join(own) for own in zip(*texts, strict=True)]
 
 
 def best(values: list[float | None], more: bool) -> list[str]:
@@ -105,29 +99,38 @@ WAIT_HEAD = ["", "a write", "a lock granted", "a change seen", "times"]
 def waits(results: dict) -> Iterator[list[str]]:
     """How long clients went without, each time that the leader was lost: the median, and the longest."""
     for one, times in results["failover"].items():
-        cells = [f"{number(median(time[key] for time in times))} / {number(max(time[key] for time in times))}" for key in WAITS]
-        yield [label(one), *cells, str(len(times))]
+        spans = [f"{number(median(time[key] for time in times))} / {number(max(time[key] for time in times))}" for key in WAITS]
+        yield [label(one), *spans, str(len(times))]
 
 
-def curve(name: str, measured: dict) -> tuple[list[str], list[list[str]]]:
-    """Head and rows: a row for each figure and system, a column for each size."""
-    if name == STEADY:
-        looks = [look for look in measured["looks"] if look["at_s"] / 60 in (0, 1, 5, 10, 30, 60)]
-        rows = [[what, *[number(look[key]) for look in looks]] for what, key in [("memory, MiB", "resident_mib"), ("disk, MiB", "disk_mib")]]
-        return ["minutes", *[number(look["at_s"] / 60) for look in looks]], rows
-    sizes = [point["size"] for point in next(iter(measured["systems"].values()))]
+def growth(curves: dict) -> tuple[list[str], list[list[str]]]:
+    """Returns the head and rows of a table with each curve's first and last point."""
+    curves = {name: curve for name, curve in curves.items() if name != STEADY}
+    systems = [name for name in TITLES if any(name in curve["systems"] for curve in curves.values())]
     rows = []
-    for workload in measured["workloads"]:
-        for _, words, figure in FIGURES.get(name, [OPS, P99]):
-            by_system = [[point[workload].get(figure) for point in points] for points in measured["systems"].values()]
-            columns = [best(list(values), figure == "ops_per_s") for values in zip(*by_system, strict=True)]
-            for row, system in enumerate(measured["systems"]):
-                rows.append([f"`{workload}`, {words}: {TITLES[system]}", *[column[row] for column in columns]])
-    return [measured["axis"], *[number(size) for size in sizes]], rows
+    for name, curve in curves.items():
+        sizes = [point["size"] for point in next(iter(curve["systems"].values()))]
+        grows = f"{number(sizes[0])} → {number(sizes[-1])} {curve['axis']}"
+        figures = [figure for figure in FIGURES.get(name, [OPS]) if figure != P99]
+        for workload, (_, words, key) in product(curve["workloads"], figures):
+            points = [curve["systems"].get(system) for system in systems]
+            first, last = (
+                best([one[end][workload].get(key) if one else None for one in points], key == "ops_per_s")
+                for end in (0, -1)
+            )
+            ends = ["–" if low == high == "–" else f"{low} → {high}" for low, high in zip(first, last, strict=True)]
+            rows.append([grows, f"`{workload}`: {words}", *ends])
+            grows = ""
+    return ["Size", "Figure", *(TITLES[system] for system in systems)], rows
 
 
 def others(results: dict) -> Iterator[list[str]]:
     """What was measured of Ringfence alone."""
+    if looks := results["curves"].get(STEADY, {}).get("looks"):
+        halfway, end = looks[len(looks) // 2], looks[-1]
+        minutes = " and ".join(str(round(look["at_s"] / 60)) for look in (halfway, end))
+        for what, key in [("memory", "resident_mib"), ("disk", "disk_mib")]:
+            yield [f"{STEADY_RATE} puts a second: {what} after {minutes} minutes", f"{number(halfway[key])} and {number(end[key])} MiB"]
     for found in results["undisturbed"].values():
         yield [f"{found['minutes']} minutes in which {CLIENTS} clients write and {CLIENTS} take locks: elections", str(found["elections"])]
     storm = results["overload"].get("expiry-storm")
@@ -139,13 +142,14 @@ def others(results: dict) -> Iterator[list[str]]:
 
 
 def better(results: dict) -> Iterator[str]:
-    """A line for each peer: in which figures it is better than Ringfence, and in which workloads."""
+    """Yields a line for each peer: in how many workloads it beats Ringfence, by figure."""
     for peer in list(results["versions"])[1:]:
-        found = {}
-        for case, systems in results["workloads"].items():
-            ours, theirs = systems.get("ringfence", {}), systems.get(peer, {})
-            for _, figure, _, _ in COLUMNS:
-                if figure in ours and figure in theirs and (ours[figure] < theirs[figure]) == (figure == "ops_per_s") and ours[figure] != theirs[figure]:
-                    found.setdefault(figure, []).append(case)
-        if found:
-            yield f"**{TITLES[peer]}** has " + "; ".join(f"{BETTER[figure]} in {', '.join(f'`{case}`' for case in cases)}" for figure, cases in found.items()) + "."
+        pairs = [(of["ringfence"], of[peer]) for of in results["workloads"].values() if {"ringfence", peer} <= set(of)]
+        wins = []
+        for figure, phrase in BETTER.items():
+            both = [(ours[figure], theirs[figure]) for ours, theirs in pairs if figure in ours and figure in theirs]
+            count = sum(ours < theirs if figure == "ops_per_s" else theirs < ours for ours, theirs in both)
+            if count:
+                wins.append(f"{phrase} in {count}")
+        if wins:
+            yield f"Of {len(pairs)} workloads, **{TITLES[peer]}** has {', '.join(wins)}."

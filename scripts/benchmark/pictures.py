@@ -12,8 +12,8 @@ BARS = [
     ("memory", "Servers' memory at the end of the workload", "Less is better. All nodes together, which have done all workloads above.", "resident_mib", " MiB"),
 ]  # fmt: skip
 OPS, P99 = ("ops", "operations a second", "ops_per_s"), ("p99", "p99 in ms", "p99_ms")
-CORES, MEMORY = ("cores", "servers' processor cores", "cpu_cores"), ("memory", "servers' memory in MiB", "resident_mib")
-RESTART = ("restart", "seconds until a killed node serves again", "restart_s")
+CORES, MEMORY = ("cores", "CPU cores", "cpu_cores"), ("memory", "memory in MiB", "resident_mib")
+RESTART = ("restart", "seconds to restart after a kill", "restart_s")
 # What is shown of a curve; of all others operations and p99.
 FIGURES = {"keys": [OPS, P99, MEMORY, RESTART], "work": [CORES, MEMORY], "sessions": [CORES, MEMORY]}
 

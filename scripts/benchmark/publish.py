@@ -2,21 +2,19 @@
 
 import shutil
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from . import comparison, java_client_report, results, words
-from .charts import Chart
-from .curves import STEADY
 from .failover import LOOK_S
-from .pictures import of_curve, of_failover, of_workloads
+from .pictures import of_curve
 
 DOCUMENT = Path("docs/benchmarks.md")
 PICTURES = Path("docs/benchmarks")
 # Shows the document anew, without measuring: `scripts/bench --from` this file `--publish`.
 FIGURES = PICTURES / "results.json"
 # What a user who chooses a service looks at. All others are on the page that each measurement leaves below `.ringfence`.
-SHOWN = ["workloads-ops", "failover-write", "clients-put-ops", "clients-get-ops", "keys-mixed-memory", "keys-mixed-restart"]
+SHOWN = ["clients-put-ops", "clients-get-ops", "keys-mixed-memory", "keys-mixed-restart"]
 
 
 def publish(everything: dict) -> None:
@@ -38,10 +36,13 @@ def wrapped(part: str) -> str:
 
 def parts(everything: dict) -> Iterator[str]:
     yield "# Benchmarks"
-    yield "Ringfence beside etcd and ZooKeeper, with three members of each on one machine."
+    yield (
+        "Ringfence beside etcd and ZooKeeper, with three members of each on one machine. "
+        f"[{FIGURES.name}]({PICTURES.name}/{FIGURES.name}) has all figures."
+    )
     yield (
         "```sh\nscripts/bench --publish    # measures, and writes this page\n"
-        f"scripts/bench --from {FIGURES} --publish    # only writes it\n```"
+        f"scripts/bench --from {FIGURES}    # charts all figures; --publish writes this page\n```"
     )
     head, rows = comparison.summary(everything)
     if rows:
@@ -71,15 +72,10 @@ def parts(everything: dict) -> Iterator[str]:
             yield table(head, rows)
     if everything["workloads"]:
         yield "## With their own clients"
-        usual = {case: of for case, of in everything["workloads"].items() if "," not in case}
-        yield pictures(of_workloads({"workloads": usual}))
+        yield "Operations a second / p99 in ms, including the wait for a contended lock or election."
         systems = [words.TITLES[name] for name in everything["versions"]]
-        for title, note in comparison.NOTES.items():
-            yield f"### {title}"
-            yield note
-            yield table(["Workload", *systems], comparison.workloads(everything, title))
-        yield "### Where a peer is better"
-        yield "\n".join(f"- {line}" for line in comparison.better(everything))
+        yield table(["Workload", *systems], comparison.workloads(everything))
+        yield " ".join(comparison.better(everything))
     if everything["failover"]:
         yield "## When the leader is lost"
         yield (
@@ -87,24 +83,22 @@ def parts(everything: dict) -> Iterator[str]:
             "is killed unless stated; “partition” cuts it off from members, but not from clients. "
             "“Tight” means the shortest timeouts that cause no false elections on one machine."
         )
-        yield pictures(of_failover(everything))
         yield table(comparison.WAIT_HEAD, comparison.waits(everything))
-    yield "## Growth" if everything["curves"] else ""
-    for name, curve in everything["curves"].items():
-        yield f"### {curve['title']}"
-        yield words.steady() if name == STEADY else ""
-        yield pictures(of_curve(name, curve))
-        yield table(*comparison.curve(name, curve))
+    head, rows = comparison.growth(everything["curves"])
+    if rows:
+        yield "## Growth"
+        yield table(head, rows, labels=2)
+        yield pictures(everything["curves"])
     others = list(comparison.others(everything))
     if others:
         yield "## Ringfence alone"
-        yield table(["what", "measured"], others)
+        yield table(["Test", "Result"], others)
 
 
-def pictures(charts: list[Chart]) -> str:
-    """Those that are shown, as files and as the lines that show them."""
+def pictures(curves: dict) -> str:
+    """Writes the charts in `SHOWN` to files, and returns the lines that show them."""
     lines = []
-    for chart in charts:
+    for chart in (chart for name, curve in curves.items() for chart in of_curve(name, curve)):
         if chart.name in SHOWN:
             file = PICTURES / f"{chart.name}.svg"
             file.write_text(chart.svg(alone=True))
@@ -112,6 +106,8 @@ def pictures(charts: list[Chart]) -> str:
     return "\n".join(lines)
 
 
-def table(head: list[str], rows) -> str:
-    lines = [head, ["---"] + ["---:"] * (len(head) - 1), *rows]
-    return "\n".join("| " + " | ".join(one) + " |" for one in lines)
+def table(head: list[str], rows: Iterable[list[str]], labels: int = 1) -> str:
+    """The first `labels` columns are aligned left, and the figures right."""
+    lines = ["|" + "|".join(f" {cell} " if cell else " " for cell in row) + "|" for row in [head, *rows]]
+    lines.insert(1, "|" + "---|" * labels + "---:|" * (len(head) - labels))
+    return "\n".join(lines)
