@@ -55,11 +55,13 @@ def ratio(systems: dict, peer: str) -> str:
 
 
 def workloads(results: dict) -> Iterator[list[str]]:
-    """Yields a row for each workload, under a heading for each way in which clients connect."""
+    """Yields a row for each workload whose clients have a connection each, grouped by clients."""
     systems, ways = list(results["versions"]), {way: [] for way in WAYS}
     order = list(DOES)
     for case, measured in sorted(results["workloads"].items(), key=lambda one: order.index(one[0].split(",")[0])):
         name, *rest = case.split(", ")
+        if "1 connection" in rest:
+            continue
         writers = next((one for one in rest if one.endswith("writers")), "1 writer" if name == "watch" else "")
         way = ", ".join(one for one in rest if not one.endswith("writers"))
         ways.setdefault(way, []).append((f"`{name}`{writers and ', '}{writers}", measured))
@@ -105,7 +107,8 @@ def waits(results: dict) -> Iterator[list[str]]:
 
 def growth(curves: dict) -> tuple[list[str], list[list[str]]]:
     """Returns the head and rows of a table with each curve's first and last point."""
-    curves = {name: curve for name, curve in curves.items() if name != STEADY}
+    # `others` shows growth over time.
+    curves = {name: curve for name, curve in curves.items() if name not in ("work", STEADY)}
     systems = [name for name in TITLES if any(name in curve["systems"] for curve in curves.values())]
     rows = []
     for name, curve in curves.items():

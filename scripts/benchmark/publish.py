@@ -42,7 +42,7 @@ def parts(everything: dict) -> Iterator[str]:
     )
     yield (
         "```sh\nscripts/bench --publish    # measures, and writes this page\n"
-        f"scripts/bench --from {FIGURES}    # charts all figures; --publish writes this page\n```"
+        f"scripts/bench --from {FIGURES}    # charts all figures\n```"
     )
     head, rows = comparison.summary(everything)
     if rows:
@@ -72,7 +72,10 @@ def parts(everything: dict) -> Iterator[str]:
             yield table(head, rows)
     if everything["workloads"]:
         yield "## With their own clients"
-        yield "Operations a second / p99 in ms, including the wait for a contended lock or election."
+        yield (
+            "Operations a second / p99 in ms, including the wait for a contended lock or election. "
+            f"{FIGURES.name} also has clients on one connection."
+        )
         systems = [words.TITLES[name] for name in everything["versions"]]
         yield table(["Workload", *systems], comparison.workloads(everything))
         yield " ".join(comparison.better(everything))
