@@ -19,6 +19,15 @@ export async function anOperatorReleasesALockByKeyboard({ base, session, acquire
   await link(ODD).waitFor();
   await audit("locks");
 
+  // Parts of the holder, its host and its note.
+  for (const part of ["e-run", "WEB-3", "october"]) {
+    await visit(`${base}/#/locks?q=${part}`);
+    await page.locator("mark").getByText(part).waitFor();
+    assert.deepEqual(await page.locator("tbody a").allInnerTexts(), ["billing/invoices"]);
+  }
+  await visit(`${base}/#/locks`);
+  await link(ODD).waitFor();
+
   await keyboard.press("/");
   await keyboard.type("VOICE");
   await link(ODD).waitFor({ state: "detached" });

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
+import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
@@ -32,11 +33,25 @@ export function start(program, words) {
   return children.at(-1);
 }
 
+/**
+ * The last port that was tried. Ports from 32768 on may go to an outgoing connection before the
+ * member binds them, and `cluster/ports.rs` reserves those from 20000 on.
+ */
+let lastPort = 11_000 + randomInt(8_000);
+
 export async function freePorts(count) {
-  const listeners = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
-  await Promise.all(listeners.map((listener) => once(listener, "listening")));
-  const ports = listeners.map((listener) => listener.address().port);
-  await Promise.all(listeners.map((listener) => once(listener.close(), "close")));
+  const ports = [];
+  while (ports.length < count) {
+    const listener = createServer().listen(++lastPort, "127.0.0.1");
+    try {
+      await once(listener, "listening");
+    } catch (error) {
+      if (error.code === "EADDRINUSE") continue;
+      throw error;
+    }
+    ports.push(listener.address().port);
+    await once(listener.close(), "close");
+  }
   return ports;
 }
 
@@ -88,6 +103,9 @@ export async function threeMembers() {
         `cluster = "page"`,
         `node_id = ${id}`,
         `data_dir = "${home}/node${id}"`,
+        // With the defaults, a busy machine causes elections in the middle of a story.
+        "election_timeout_ms_min = 3000",
+        "election_timeout_ms_max = 5000",
         addresses(id, "listen"),
         addresses(id, "address"),
       ];
