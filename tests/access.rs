@@ -60,6 +60,8 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
         let refused = Client::connect([endpoint]).await.unwrap().kv().put("app/a", "1").await;
         assert!(matches!(&refused, Err(Error::Refused { reason, .. }) if reason == "FORBIDDEN"), "{refused:?}");
     }
+    let refused = http::ask(world.node(1).client_address(), "GET", "/v1/kv/app/a").await.unwrap();
+    assert!(refused.code == 403 && refused.body.contains("nobody is logged in"), "{refused:?}");
     assert_eq!(bob.fails(1, &["login", "bob", "--password-file", &of_alice]).await["error"], "UNIDENTIFIED");
     bob.text(&["login", "bob", "--password-file", &of_bob]).await;
     bob.text(&["kv", "put", "app/a", "1"]).await;
@@ -143,7 +145,7 @@ async fn whoever_asks_for_more_than_each_may_is_refused_by_name_and_shown() {
         })
         .await
     };
-    assert!(refused("/v1/kv/a").await.contains("whoever says no name may have 2 requests a second"));
+    assert!(refused("/v1/kv/a").await.contains("the anonymous user may have 2 requests a second"));
     let status = Cli::of(&world).object(&["cluster", "status"]).await;
     assert_eq!(status["members"][0]["bounded"][0], "(no name): 2 requests a second");
 }

@@ -23,7 +23,11 @@ pub enum ServiceError {
     #[error("{0}")]
     Apart(String),
     /// The rules don't allow it. Nothing was done.
-    #[error("{} may not {what}", if .principal.is_empty() { "whoever says no name" } else { principal })]
+    #[error(
+        "{}{} may not {what}",
+        if .principal.is_empty() { "nobody is logged in, and " } else { "" },
+        caller(.principal)
+    )]
     Forbidden {
         /// The caller; empty if anonymous.
         principal: String,
@@ -36,7 +40,7 @@ pub enum ServiceError {
     /// The caller has used up its quota on this member. Nothing was done.
     #[error(
         "{} may have {limit} {what} of this member, and asks for more; nothing was done. Ask again a little later",
-        if .principal.is_empty() { "whoever says no name" } else { principal }
+        caller(.principal)
     )]
     Bounded {
         /// The caller; empty if anonymous.
@@ -48,11 +52,10 @@ pub enum ServiceError {
         /// When there is room again.
         retry_after_ms: u64,
     },
-    /// There are as many keys, or bytes, where whoever asks may write as each may have. Nothing was
-    /// done.
+    /// The caller has used up its quota of keys or bytes. Nothing was done.
     #[error(
         "{} may have {limit} {what} where its roles let it write, and {actual} are there; nothing was done. Delete some, or have the operators raise {what}_each",
-        if .principal.is_empty() { "whoever says no name" } else { principal }
+        caller(.principal)
     )]
     Full {
         /// The caller; empty if anonymous.
@@ -73,6 +76,11 @@ pub enum ServiceError {
     /// A bug: the state answered something else than what was asked.
     #[error("the state gave an answer of another kind than was asked for: this is a bug, please report it")]
     UnexpectedReply,
+}
+
+/// The caller's name in a message.
+fn caller(principal: &str) -> &str {
+    if principal.is_empty() { "the anonymous user" } else { principal }
 }
 
 impl ServiceError {
