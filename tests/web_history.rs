@@ -242,6 +242,7 @@ async fn pages_read_only_the_pulse_of_other_members(own: &str, other: &str) {
     for (path, origin, may_read) in [("pulse", own, true), ("events", own, false), ("pulse", "127.0.0.1:1", false)] {
         let answer = send(other, &format!("GET /v1/{path}\nOrigin: http://{origin}"), "").await;
         assert_eq!(answer.head.contains(&format!("access-control-allow-origin: http://{origin}")), may_read, "{path}");
+        assert_eq!(answer.head.iter().any(|line| line == "access-control-allow-credentials: true"), may_read, "{path}");
     }
 }
 

@@ -24,7 +24,8 @@ export async function askOthers() {
     others().map(async ({ id, page }) => {
       try {
         const response = await fetch(`${page}v1/pulse`, {
-          credentials: "omit",
+          // Without credentials, Firefox doesn't send its client certificate.
+          credentials: "include",
           signal: AbortSignal.timeout(PULSE_TIMEOUT_MS),
         });
         pulses.set(id, (await response.json()).leader);
