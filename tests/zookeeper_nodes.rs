@@ -67,6 +67,8 @@ async fn native_clients_read_watch_fence_and_delete_nodes() {
 async fn events_follow_net_changes_and_acls() {
     let world = World::of(cluster(1)).await;
     let (mut zk, mut watcher) = (Zk::open(&world, 1).await, Zk::open(&world, 1).await);
+    watcher.all([Request::MultiRead(vec![get("/", true)])]).await;
+    watches_are(&world, 0).await;
     watcher.all([watch_all(), get("/", true)]).await;
     zk.all([
         set("/", "root"),
@@ -191,6 +193,7 @@ async fn bad_input_changes_nothing() {
     let long = format!("/{}", "n".repeat(4094));
     let paths = ["", "a", "/a\0", "/..", "/\u{1}", &long].map(|path| create(path, "", PERSISTENT));
     assert_eq!(zk.codes(paths).await, [code::BAD_ARGUMENTS; 6]);
+    assert_eq!(zk.call(Request::Exists { path: "/a\0".into(), watch: true }).await, Err(code::BAD_ARGUMENTS));
     let stale = Request::SetData { path: "/".into(), data: None, version: 5 };
     let codes =
         zk.codes([stale, create("/a", "", TTL), Request::Unknown { op: 16 }, set("/zookeeper/config", "")]).await;

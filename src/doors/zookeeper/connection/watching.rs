@@ -9,10 +9,13 @@ use super::Connection;
 use crate::{client::Notice, watches::Kind};
 
 impl Connection<'_> {
-    /// Makes a request's changes to watches. No entry may be applied during the call.
+    /// Makes a request's changes to watches. No entry may be applied during the call. As in
+    /// ZooKeeper, the parts of a `multiRead` set none, whatever their flags say.
     pub(super) fn change_watches(&self, request: &Request, state: &State, revision: Revision) -> Result<(), i32> {
         let error = |path: &str| self.view(state).readable(path).err();
         match request {
+            // Of all reads, ZooKeeper checks only this one's path.
+            Request::Exists { path, .. } if path.contains('\0') => Err(code::BAD_ARGUMENTS),
             Request::Exists { path, watch: true } if matches!(error(path), None | Some(code::NO_NODE)) => {
                 self.watch(Kind::Data, path)
             }
@@ -22,7 +25,6 @@ impl Connection<'_> {
             {
                 self.watch(Kind::Children, path)
             }
-            Request::MultiRead(parts) => parts.iter().try_for_each(|part| self.change_watches(part, state, revision)),
             Request::AddWatch { path, mode: watch_mode::PERSISTENT } => self.watch(Kind::Persistent, path),
             Request::AddWatch { path, mode: watch_mode::RECURSIVE } => self.watch(Kind::Recursive, path),
             Request::AddWatch { .. } => Err(code::BAD_ARGUMENTS),
