@@ -295,6 +295,19 @@ fn a_full_session_ends_in_one_revision_under_one_parent_or_many() {
 }
 
 #[test]
+fn a_parent_counts_and_lists_100_000_children_after_a_restore() {
+    let mut state = founded();
+    create(&mut state, 1, Lifetime::Persistent, |_| "/q".to_owned()).unwrap();
+    for batch in 0..10 {
+        create(&mut state, 10_000, Lifetime::Persistent, |nth| format!("/q/{batch}-{nth}")).unwrap();
+    }
+    let restored = State::restore(records(&state)).unwrap();
+    let Stat { creates, children, .. } = restored.read(&Node(b"/q")).unwrap().unwrap().stat;
+    let listed = restored.read(&Children(b"/q")).unwrap().iter().len();
+    assert_eq!((creates, children, listed), (100_000, 100_000, 100_000));
+}
+
+#[test]
 fn a_restore_ends_attached_sessions_and_keeps_ends() {
     let mut state = founded();
     let kind = ringfence_core::SessionKind::Attached;
