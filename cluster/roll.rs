@@ -1,7 +1,9 @@
-//! Restarts all nodes, one after another, as for an upgrade, while a client writes and holds a lock.
+//! Restarts all nodes, one after another, as for an upgrade, while a client writes and holds a
+//! lock.
 //!
-//! A node goes only if all are well, so that the others are always a majority; who leads goes last, and hands leadership over before. Then
-//! what the client saw is held against what it was told: every acknowledged write is there, and the lock is still the same claim.
+//! A node restarts only if all nodes are healthy, so that the others always form a majority. The
+//! leader restarts last, and transfers leadership first. A final check confirms that every
+//! acknowledged write is present, and that the client still holds the lock with the same claim.
 
 use std::{
     collections::BTreeMap,
@@ -19,46 +21,48 @@ const PREFIX: &str = "ringfence-roll/writes/";
 /// The lock that it holds.
 const LOCK: &str = "ringfence-roll/lock";
 const KEYS: u64 = 100;
-/// Between two writes.
+/// Pause between two writes.
 const PACE: Duration = Duration::from_millis(1);
-/// Of the session that holds the lock: shorter than most restarts are.
+/// TTL of the session that holds the lock. It is shorter than most restarts.
 const TTL: Duration = Duration::from_secs(5);
-/// So many entries may be on their way while nodes are asked.
+/// Number of entries that may be in flight while the health check queries the nodes.
 const LAG: u64 = 100;
-/// After a node is back the client goes on for so long, so that what its return costs is seen, too.
+/// Time for which the client keeps writing after a node returns, to measure the cost of the return.
 const SETTLES: Duration = Duration::from_millis(500);
 
-/// What became of one node.
+/// The result of restarting one node.
 #[derive(Clone, Debug)]
 pub struct Step {
     /// The node.
     pub node: u64,
     /// It led when its turn came.
     pub led: bool,
-    /// From the demand to stop until it followed a leader again with all that was committed.
+    /// Time from the stop request until the node followed a leader again and had all committed
+    /// entries.
     pub away: Duration,
-    /// How long the client's writes took that were under way meanwhile, the shortest first.
+    /// Latencies of the client's writes during the restart, shortest first.
     pub writes: Vec<Duration>,
 }
 
 impl Step {
-    /// The time within which so many of a thousand writes were done.
+    /// The write latency at this quantile, given in thousandths.
     pub fn within(&self, permille: usize) -> Duration {
         times::within(&self.writes, permille)
     }
 }
 
-/// Restarts every node, and tells of each when it is done.
+/// Restarts every node, and calls `told` after each restart.
 ///
 /// # Errors
-/// [`ClusterError::NotWhole`], before anything is done, if a node isn't well; as [`Cluster::restart`]; [`ClusterError::Client`] if the
-/// client can't work at all; [`ClusterError::Broken`] if a promise was broken meanwhile.
+/// [`ClusterError::NotWhole`], before anything is done, if a node isn't well; as
+/// [`Cluster::restart`]; [`ClusterError::Client`] if the client can't work at all;
+/// [`ClusterError::Broken`] if a promise was broken meanwhile.
 pub async fn roll(cluster: &Cluster, mut told: impl FnMut(&Step)) -> Result<(), ClusterError> {
-    whole(cluster).await.map_err(|why| ClusterError::NotWhole { why })?;
+    await_whole(cluster).await?;
     let client = cluster.client_builder().build().map_err(failed)?;
     let session = client.open_session(SessionOptions::new().ttl(TTL)).await.map_err(failed)?;
     let guard = client.lock(LOCK).session(&session).acquire().await.map_err(failed)?;
-    // What an earlier one left that was cut off.
+    // Delete the keys that an interrupted earlier roll left behind.
     client.kv().delete_with(DeleteOptions::prefix(PREFIX)).await.map_err(failed)?;
     let writer = Writer::start(client.clone());
     let mut left: Vec<u64> = cluster.nodes().iter().map(crate::Node::id).collect();
@@ -83,11 +87,24 @@ pub async fn roll(cluster: &Cluster, mut told: impl FnMut(&Step)) -> Result<(), 
     session.close().await.map_err(failed)
 }
 
-/// All nodes run, follow one leader, and have what is committed; else why not.
-async fn whole(cluster: &Cluster) -> Result<(), String> {
-    if let Some(node) = cluster.nodes().iter().find(|node| node.condition() != Condition::Running) {
-        return Err(format!("node {} doesn't run", node.id()));
+/// Waits out an election, a lag or a stalled disk, which pass by themselves. A node that doesn't
+/// run is refused at once.
+async fn await_whole(cluster: &Cluster) -> Result<(), ClusterError> {
+    all_run(cluster).map_err(|why| ClusterError::NotWhole { why })?;
+    match cluster.until("all nodes are well", cluster.nodes(), || whole(cluster)).await {
+        Err(ClusterError::TimedOut { last, .. }) => Err(ClusterError::NotWhole { why: last }),
+        other => other,
     }
+}
+
+fn all_run(cluster: &Cluster) -> Result<(), String> {
+    let stopped = cluster.nodes().iter().find(|node| node.condition() != Condition::Running);
+    stopped.map_or(Ok(()), |node| Err(format!("node {} doesn't run", node.id())))
+}
+
+/// Checks that all nodes run, follow one leader, and have the committed entries.
+async fn whole(cluster: &Cluster) -> Result<(), String> {
+    all_run(cluster)?;
     let Some(first) = cluster.nodes().first() else {
         return Err("there are no nodes".to_owned());
     };
@@ -108,7 +125,7 @@ async fn whole(cluster: &Cluster) -> Result<(), String> {
         if member.disk_stalled {
             return Err(format!("the disk of node {id} stalls"));
         }
-        // What was committed while they were asked isn't lacking.
+        // Entries committed while the nodes were being queried don't count as missing.
         if member.applied_index.saturating_add(LAG) < committed {
             return Err(format!("node {id} has applied {} of {committed} entries", member.applied_index));
         }
@@ -126,12 +143,12 @@ struct Writer {
     writing: JoinHandle<()>,
 }
 
-/// What a key may hold.
+/// The values that a key may hold.
 #[derive(Debug, Default)]
 struct Held {
-    /// By the newest write that was acknowledged.
+    /// The value of the newest acknowledged write.
     acknowledged: Option<u64>,
-    /// By writes of which nothing is known: they may come late.
+    /// The values of writes with an unknown outcome, which may take effect late.
     unknown: Vec<u64>,
 }
 
@@ -144,7 +161,7 @@ impl Held {
 #[derive(Default)]
 struct Seen {
     keys: BTreeMap<u64, Held>,
-    /// How long each write took, of this turn.
+    /// The latency of each write in this turn.
     took: Vec<Duration>,
 }
 

@@ -34,3 +34,14 @@ async fn nothing_is_restarted_where_one_is_down() {
     assert!(matches!(&refused, Err(ClusterError::NotWhole { why }) if why.contains("node 2")), "{refused:?}");
     assert_eq!([1, 3].map(|id| world.node(id).process()), before);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn trouble_that_passes_is_waited_out() {
+    let world = World::start(3).await;
+    world.kill_all().await.unwrap();
+    // They run, but don't answer yet and have no leader.
+    world.nodes().iter().for_each(|node| node.spawn().unwrap());
+    let mut restarted = 0;
+    roll(&world, |_| restarted += 1).await.unwrap();
+    assert_eq!(restarted, 3);
+}
