@@ -64,9 +64,9 @@ impl Kv {
     /// Writes one key.
     ///
     /// # Errors
-    /// [`Error::Unknown`] if it can't be known whether it was done (never with
-    /// [`Session::kv`] while the session lives); [`Error::Unavailable`] if it surely wasn't;
-    /// refusals.
+    /// [`Error::Unknown`] if it can't be known whether it was done; [`Error::Unavailable`] if it
+    /// surely wasn't; refusals. With [`Session::kv`] the outcome is unknown only if an attempt got
+    /// no answer, and then time, the session, the caller's right or the state's room ran out.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<PutResult> {
         self.put_with(key, value, PutOptions::new()).await
     }
@@ -201,15 +201,27 @@ impl Kv {
     }
 }
 
-/// The error of a write. If an earlier attempt may have been done, a refusal says that this one
-/// wasn't, not that none was.
+/// Refusals that the state doesn't remember under the write's number, and that another attempt
+/// needn't get.
+const PASSING_REFUSALS: &[&str] = &[
+    "FORBIDDEN",
+    "LEVEL_TOO_LOW",
+    "PERMISSION_DENIED",
+    "SEQUENCE_TOO_OLD",
+    "SESSION_FOREIGN",
+    "STATE_FULL",
+    "UNAUTHENTICATED",
+    "UNIDENTIFIED",
+];
+
+/// The error of a write. A passing refusal says nothing about an earlier attempt without an answer.
 fn written(failure: Failure) -> Error {
-    let of_the_session = match &failure.error {
+    let is_passing = match &failure.error {
         Error::SessionLost { .. } => true,
-        Error::Refused { reason, .. } => reason == "SEQUENCE_TOO_OLD" || reason == "SESSION_FOREIGN",
+        Error::Refused { reason, .. } => PASSING_REFUSALS.contains(&reason.as_str()),
         _ => false,
     };
-    match failure.repeated && of_the_session {
+    match failure.repeated && is_passing {
         true => Error::Unknown {
             message: format!("an earlier attempt may have been done; the last one says: {}", failure.error),
         },

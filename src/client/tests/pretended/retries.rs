@@ -123,6 +123,25 @@ async fn a_write_within_a_session_is_repeated_and_has_one_effect() {
 }
 
 #[tokio::test]
+async fn a_passing_refusal_after_a_lost_answer_leaves_the_outcome_unknown() {
+    // The state remembers the last of these, so the first attempt would have got it, too.
+    for (reason, is_passing) in
+        [("STATE_FULL", true), ("FORBIDDEN", true), ("UNIDENTIFIED", true), ("KEY_IS_CLAIM", false)]
+    {
+        let (_world, nodes) = cluster();
+        let client = client(&nodes).await;
+        let session = client.open_session(Default::default()).await.unwrap();
+        let refusal = || Fault::Refuse(status(Code::FailedPrecondition, reason));
+        nodes[0].faults("put", [refusal(), Fault::Refuse(broken()), refusal()]);
+        nodes[1..].iter().for_each(|node| node.faults("put", [refusal()]));
+        let at_once = session.kv().put("a", "1").await.unwrap_err();
+        assert!(matches!(at_once, Error::Refused { .. }), "{reason}: {at_once:?}");
+        let repeated = session.kv().put("a", "2").await.unwrap_err();
+        assert_eq!(matches!(repeated, Error::Unknown { .. }), is_passing, "{reason}: {repeated:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_read_leaves_a_member_that_hangs() {
     let (_world, nodes) = cluster();
     let client = client(&nodes).await;
