@@ -1,8 +1,9 @@
-//! The bug bank: mistakes that real systems made, each a mutation of our own sources, which the checkers must find. A suite that finds none of them would find none
-//! of ours either.
+//! The bug bank: mistakes that real systems made, each a mutation of our own sources, which the
+//! checkers must find. A suite that finds none of them would find none of ours either.
 //!
-//! [`EXPECTED`] says of each mistake what it is, which checkers are to find it and under which profile. [`run_bank`] switches them on one at a time and
-//! counts the seeds until a promise is seen broken: from several first seeds, since one could be lucky.
+//! [`EXPECTED`] describes each mistake, and names the checkers that should find it and the profile
+//! to use. [`run_bank`] enables the mistakes one at a time, and counts the seeds until a checker
+//! reports a violation. It starts from several first seeds, since one could be lucky.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -13,12 +14,12 @@ use crate::{
     several::several,
 };
 
-/// What is to become of one mistake.
+/// The expected result for one mistake.
 #[derive(Clone, Copy, Debug)]
 pub struct Expected {
     /// The mistake.
     pub bug: Bug,
-    /// What it is, in a sentence.
+    /// A one-sentence description.
     pub what: &'static str,
     /// Checkers, any of which may find it first.
     pub checkers: &'static [&'static str],
@@ -109,15 +110,36 @@ pub const EXPECTED: &[Expected] = expected! {
     ZkWatchStays, ZooKeeper, false, ["zk_watches"], "A one-shot watch stays after it has fired.";
     ZkMissedChangeIgnored, ZooKeeper, false, ["zk_watches"], "A server restores watches without comparing zxids.";
     ZkLocalSequence, ZooKeeper, false, ["zk_lock"], "Each connection numbers its sequential nodes itself.";
+    PredecessorMissed, Moments, false, ["one_owner", "linearizable_locks"], "A read of the claim before one's own looks only at the waiters.";
+    PutProclaimsUnseen, Moments, false, ["told_in_time"], "A put that changes a leader's value wakes no observer.";
+    FirstAnswerForgotten, Moments, false, ["one_effect"], "A repeated write is forbidden, although its first attempt was done.";
+    NestedSessionUnchecked, Moments, false, ["terms"], "The state doesn't check the owners of sessions in nested transactions.";
+    RefusalsMisplaced, Moments, false, ["one_effect"], "A full state gives several refusals of one entry to the wrong requests.";
+    OnceMarkNotKept, Fleet(Once), false, ["once"], "The mark of a finished run goes with its caller.";
+    SnapshotDropsEvents, Moments, false, ["watches"], "A snapshot drops the events that a watch hasn't delivered yet.";
+    SnapshotWakesNobody, Moments, false, ["told_in_time"], "A snapshot that contains a grant doesn't wake the waiter.";
+    PartsKeptAfterBreak, Moments, false, ["watches"], "The client keeps the first parts of a revision when their stream breaks.";
+    LostAnswerForgotten, Moments, false, ["one_effect"], "A member forgets a lost answer when its later attempts find no leader.";
+    ClockSetBack, Moments, false, ["deadlines", "leases"], "A leader that regains its majority ignores the stamps of its pending entries.";
+    ReadJoinsRound, Moments, false, ["revision_order", "linearizable_keys"], "A read shares a confirmation that began before the read.";
+    LateClaimStays, Moments, false, ["queue_order"], "The client doesn't withdraw a lock request that arrives after the release.";
+    OldestRevisionRefused, Moments, false, ["reads"], "A read at the oldest revision that is kept is refused as compacted.";
+    OldestVersionMissing, Moments, false, ["reads", "progress"], "A snapshot omits replaced versions of the oldest revision that is kept.";
+    ExpiredSessionRenewed, Moments, false, ["deadlines", "leases"], "A renewal is acknowledged in the entry that ends its session.";
+    ExpiryWakesNobody, Moments, false, ["told_in_time"], "A grant that follows from an expiry doesn't wake the waiter.";
+    RestoreKeepsWaiters, Moments, false, ["restores"], "A restore keeps waiting claims, with their old tokens.";
+    RestoreWithoutJump, Moments, false, ["restores"], "A restore continues with the backup's revision.";
+    RestoreKeepsDeadlines, Moments, false, ["restores"], "A restore doesn't give sessions their whole TTL.";
+    LastRefusalCounts, Moments, false, ["certainty", "one_effect"], "The client reports the last attempt's refusal, although an earlier one may be done.";
 };
 
-/// What is expected of a mistake.
+/// Returns the expected result for a mistake.
 #[must_use]
 pub fn expected(bug: Bug) -> Option<&'static Expected> {
     EXPECTED.iter().find(|expected| expected.bug == bug)
 }
 
-/// How much is tried.
+/// The scope of a search for mistakes.
 #[derive(Clone, Debug)]
 pub struct Effort {
     /// Which mistakes; empty: all.
@@ -150,7 +172,7 @@ impl Effort {
 /// One of the searches for a mistake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// What was seen broken first: the checker's name.
+    /// The name of the checker that reported the first violation.
     pub checker: String,
     /// The seed that showed it.
     pub seed: u64,
@@ -158,7 +180,7 @@ pub struct Found {
     pub seeds: u64,
 }
 
-/// What became of one mistake.
+/// The search results for one mistake.
 #[derive(Clone, Debug)]
 pub struct Row {
     /// The mistake.
@@ -168,13 +190,13 @@ pub struct Row {
 }
 
 impl Row {
-    /// It was found from the median of the first seeds.
+    /// Whether the median search found the mistake.
     #[must_use]
     pub fn found(&self) -> bool {
         self.median().is_some()
     }
 
-    /// Seeds that it took in the median; a search without success counts as longer than any.
+    /// The median number of seeds that a search took. A failed search counts as the longest.
     #[must_use]
     pub fn median(&self) -> Option<u64> {
         let mut seeds: Vec<u64> =
@@ -234,8 +256,10 @@ impl fmt::Display for Bank {
     }
 }
 
-/// Looks for each mistake. `broken` runs one seed with a mistake and gives the name of the checker that found something broken first; `told` hears of each row
-/// as it comes. Mistakes are looked for side by side, and each with one seed after the other: most show with the first, and the next would be run in vain.
+/// Searches for each mistake. `broken` runs one seed with a mistake, and returns the name of the
+/// checker that reported the first violation. `told` receives each row when it is ready. Searches
+/// for different mistakes run in parallel, but each runs its seeds in sequence: most mistakes show
+/// with the first seed, so running the next would be wasted.
 pub fn run_bank(
     effort: &Effort,
     broken: impl Fn(&Expected, u64) -> Option<String> + Sync,
@@ -261,7 +285,8 @@ pub fn run_bank(
     bank
 }
 
-/// Runs a seed with a mistake, so many simulated seconds: the checker that found something broken first. One that finds the seed broken without the mistake too
+/// Runs a seed with a mistake for the given number of simulated seconds, and returns the checker
+/// that reported the first violation. A checker that also fails the seed without the mistake
 /// doesn't count.
 #[cfg(madsim)]
 #[must_use]

@@ -1,5 +1,6 @@
-//! One seed, one world: the cluster, its clients, the faults; then a majority is mended, in which everything has to work, and then all
-//! the rest, which has to come to the same state.
+//! Runs one seed in one world: the cluster, its clients and the faults. The run then repairs a
+//! majority, with which every operation must work. Finally it repairs the other servers, which must
+//! reach the same state.
 
 use std::{
     cell::RefCell,
@@ -32,20 +33,21 @@ use crate::{
 
 /// A world that isn't over so long after its last fault counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(900);
-/// A world that isn't over after so much real time is given up: its simulated time may stand still. A world takes a few seconds.
+/// Maximum real time for a world, after which the run gives up: simulated time may have stopped. A
+/// world normally takes a few seconds.
 const REAL_TIME_MAX: Duration = Duration::from_secs(300);
 /// How long one of each operation may take once a majority is mended.
 const WORKS_WITHIN: Duration = Duration::from_secs(60);
 /// How long all members may take to come to the same state, once everything is mended.
 const SAME_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(250);
-/// The world is deep where futures hold futures.
+/// Stack size of a world's thread. Nested futures need a deep stack.
 pub(crate) const STACK: usize = 16 << 20;
 
 /// How a seed is run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// For what its faults are drawn.
+    /// The profile from which the faults are drawn.
     pub profile: Profile,
     /// Simulated seconds with faults.
     pub seconds: u32,
@@ -57,7 +59,7 @@ pub struct Options {
     pub print: bool,
     /// Everything that happens goes into this file.
     pub trace_to: Option<PathBuf>,
-    /// The trace has everything that is said at the debug level; so it has with `print` and `trace_to`.
+    /// Includes all debug messages in the trace. `print` and `trace_to` imply it.
     pub detail: bool,
 }
 
@@ -75,14 +77,15 @@ impl Default for Options {
     }
 }
 
-/// What came of a seed.
+/// The result of running a seed.
 #[derive(Debug)]
 pub struct Outcome {
-    /// What went wrong in it, in full.
+    /// The complete schedule of faults.
     pub schedule: Schedule,
     /// All that happened.
     pub history: History,
-    /// What the checkers said of it, and what they didn't need to look at: a panic, a world that is stuck, an operation that didn't work.
+    /// The checkers' findings, plus failures that need no checker: a panic, a stuck world, or an
+    /// operation that didn't work.
     pub verdict: Verdict,
     /// Hash of the trace.
     pub trace: u64,
@@ -109,8 +112,8 @@ impl Outcome {
     }
 }
 
-/// Runs a seed, on a thread of its own: the order of std's hash maps is seeded once for each thread, and so is what
-/// switches mistakes on.
+/// Runs a seed on its own thread, because the order of std's hash maps is seeded once for each
+/// thread, and the switches for mistakes are also per thread.
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Outcome {
     hear_panics();
@@ -121,7 +124,7 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
     let there = (trace.clone(), recorder.clone());
     let thread = std::thread::Builder::new().name(format!("{THREAD} {seed}")).stack_size(STACK);
     let (tell, ended) = mpsc::channel();
-    // Nobody listens any more where it took too long.
+    // The receiver is gone if the run took too long.
     let ran = thread.spawn(move || drop(tell.send(one(&copy, &options, there))));
     let mut outcome = match ran.map(|_| ended.recv_timeout(REAL_TIME_MAX)) {
         Ok(Ok(outcome)) => outcome,
@@ -153,7 +156,7 @@ fn endless(schedule: Schedule, recorder: &Recorder, trace: &Trace) -> Outcome {
     let at = nanoseconds(moment);
     let history = History { end: at, complaints: trace.complaints(), ..recorder.finish() };
     let why = match history.conditions.is_empty() {
-        // Whoever checks has taken the history already.
+        // The world's thread has already taken the history for the checkers.
         true => "its history is complete, and a checker comes to no end".to_owned(),
         false => format!(
             "the simulated clock stands still at {:.6} s: a task there never waits\nthe last that anybody said: {last}",
@@ -168,7 +171,7 @@ fn endless(schedule: Schedule, recorder: &Recorder, trace: &Trace) -> Outcome {
 const THREAD: &str = "world";
 
 thread_local! {
-    /// The last panic on this thread: when in its world, and what.
+    /// The last panic on this thread: its simulated time and its message.
     static PANIC: RefCell<Option<(Time, String)>> = const { RefCell::new(None) };
 }
 
@@ -176,7 +179,7 @@ fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Panics of worlds are findings, kept for the report; others are told as ever.
+/// Keeps the panics of worlds as findings for the report. Other panics are reported as usual.
 fn hear_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -253,7 +256,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
     }
 }
 
-/// What the recorder saw belongs to the trace.
+/// Adds the recorded history to the trace.
 fn history_lines(trace: &Trace, history: &History) {
     history.calls.iter().for_each(|call| trace.add(&format!("{call:?}")));
     history.applied.iter().for_each(|applied| trace.add(&format!("{applied:?}")));
@@ -279,6 +282,7 @@ fn plan(schedule: &Schedule) -> Plan {
         sync_time: Duration::from_micros(schedule.sync_us),
         real_disks: schedule.profile.has_real_disks(),
         zookeeper: schedule.profile == Profile::ZooKeeper,
+        moments: schedule.has_moments(),
     }
 }
 
@@ -288,10 +292,11 @@ enum Clients {
     Fleet(Fleet),
 }
 
-/// The whole story of a world, and what can't be seen in its history.
+/// Runs a world to its end. Returns its history, and the violations that the history can't show.
 async fn tell(schedule: &Schedule, recorder: Recorder) -> (History, Vec<Broken>) {
     let world = World::start(&plan(schedule), recorder);
     let weights = Weights::draw(&mut SmallRng::seed_from_u64(schedule.seed));
+    let weights = if schedule.profile == Profile::Moments { weights.with_every_kind() } else { weights };
     let faults = Injector::start(Arc::new(SimulatedTarget::new(&world)), schedule);
     let mut clients = match schedule.profile {
         Profile::Fleet(pattern) => Clients::Fleet(Fleet::start(&world, pattern)),
@@ -329,7 +334,7 @@ async fn tell(schedule: &Schedule, recorder: Recorder) -> (History, Vec<Broken>)
     (history, wrong)
 }
 
-/// Waits until `look` says nothing more, and records whether it came so far in time.
+/// Waits until `look` reports no more problems, and records whether that happened in time.
 async fn in_time<F>(world: &World, what: &str, look: impl Fn() -> F)
 where
     F: Future<Output = Result<(), String>>,

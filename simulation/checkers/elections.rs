@@ -1,4 +1,4 @@
-//! Who observes an election is told who led it at the revision that is named, and is never told of an older one after that.
+//! An observer is told the leader and its value at the named revision, and never an older one.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,15 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             let what = format!("an observer was told of revision {before}, and then: {}", say(observed));
             findings.broken(observed.at, what);
         }
-        let led = leader(facts, &observed.election, observed.revision);
+        let led = facts.elected_at(&observed.election, observed.revision);
         if observed.leader != led {
             let led = led.map_or("nobody".to_owned(), |token| format!("token {token}"));
             let what = format!("at revision {} the leader was {led}: {}", observed.revision, say(observed));
+            findings.broken(observed.at, what);
+        } else if let Some(value) = led.and_then(|token| facts.announced_at(token, observed.revision))
+            && value != observed.value
+        {
+            let what = format!("the leader's value was {value:?}, not {:?}: {}", observed.value, say(observed));
             findings.broken(observed.at, what);
         }
     }
@@ -28,22 +33,14 @@ fn say(observed: &Observed) -> String {
     format!("client {client} was told that at revision {revision} {leader} {election}")
 }
 
-/// The oldest of the claims that are there at a revision.
-fn leader(facts: &Facts<'_>, election: &str, revision: u64) -> Option<u64> {
-    let mut there = facts
-        .claims
-        .range(..=revision)
-        .filter(|(_, claim)| claim.name == election && claim.deleted.is_none_or(|deleted| deleted > revision));
-    there.next().map(|(token, _)| *token)
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::hand::*;
     use super::check;
     use crate::history::*;
 
-    /// Sessions 1 and 2 stand, the first resigns in revision 3. An observer is told these leaders at these revisions.
+    /// Sessions 1 and 2 stand, and the first resigns in revision 3. An observer is told these
+    /// leaders at these revisions.
     fn observed(told: &[(Option<u64>, u64)]) -> History {
         let mut history = calls(vec![]);
         let first = claims("e", 1, 1, Mode::Exclusive, true);
@@ -55,6 +52,7 @@ mod tests {
             at: 100,
             election: "e".into(),
             leader: *leader,
+            value: String::new(),
             revision: *revision,
         });
         history.observed = told.collect();
@@ -73,6 +71,15 @@ mod tests {
         rejects(check, &observed(&[(Some(1), 3)]), "the leader was token 2");
         rejects(check, &observed(&[(None, 3)]), "the leader was token 2");
         rejects(check, &observed(&[(Some(1), 0)]), "the leader was nobody");
+    }
+
+    #[test]
+    fn another_value_is_rejected() {
+        let mut history = observed(&[(Some(2), 4)]);
+        history.entries.insert(4, changes(&[version(4, &key("e", 2), Some("new"))]));
+        rejects(check, &history, "value was \"new\"");
+        history.observed[0].value = "new".into();
+        accepts(check, &history);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What several checkers want to know of a history, worked out once.
+//! Facts about a history that several checkers need, computed once.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -11,6 +11,8 @@ use crate::report::words;
 pub(super) struct Claim<'a> {
     pub name: &'a str,
     pub session: u64,
+    /// Its key, if the log has it.
+    pub key: Option<&'a str>,
     /// How it shares its name, if the log or a call says so.
     pub mode: Option<Mode>,
     /// Index of the entry that made it an owner.
@@ -24,7 +26,7 @@ pub(super) struct Claim<'a> {
 /// A time in which the state's clock stood still.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClockStop {
-    /// What it said.
+    /// The clock's reading, in milliseconds.
     pub clock_ms: u64,
     pub from: Time,
     pub until: Time,
@@ -38,7 +40,7 @@ pub(super) struct Facts<'a> {
     pub history: &'a History,
     /// When each entry was first applied by anybody.
     applied: BTreeMap<u64, Time>,
-    /// The same, apart from what only those knew who were told that they own a lock.
+    /// Like `applied`, but without the times inferred only from grants that clients received.
     told: BTreeMap<u64, Time>,
     /// All versions in the order of the log, with the index of their entry.
     pub versions: Vec<(u64, &'a Version)>,
@@ -89,7 +91,8 @@ impl<'a> Facts<'a> {
         facts
     }
 
-    /// Where no replica tells what it applies, whoever was told that it owns a lock knows that this was applied, and all before it.
+    /// Infers apply times where no replica reports them. If a client received a grant, the granting
+    /// entry and all earlier entries had been applied.
     fn fill_granted(&mut self) {
         if self.history.known.is_empty() {
             return;
@@ -146,12 +149,14 @@ impl<'a> Facts<'a> {
         self.fill_deletions();
     }
 
-    /// A claim's key is the one that was written in the revision of its token, and that lies under the claim's name.
+    /// A claim's key is the one that was written in the revision of its token, and that lies under
+    /// the claim's name.
     fn fill_deletions(&mut self) {
         let mut key_of = BTreeMap::new();
         for (_, version) in &self.versions {
-            match self.claims.get(&version.revision) {
+            match self.claims.get_mut(&version.revision) {
                 Some(claim) if version.value.is_some() && under(&version.key, claim.name) => {
+                    claim.key = Some(&version.key);
                     key_of.insert(version.key.as_str(), version.revision);
                 }
                 _ if version.value.is_none() => {
@@ -166,7 +171,7 @@ impl<'a> Facts<'a> {
     }
 
     fn claim(&mut self, name: &'a str, session: u64, token: u64) -> &mut Claim<'a> {
-        let new = Claim { name, session, mode: None, granted: None, ended: None, deleted: None };
+        let new = Claim { name, session, key: None, mode: None, granted: None, ended: None, deleted: None };
         self.claims.entry(token).or_insert(new)
     }
 
@@ -180,8 +185,9 @@ impl<'a> Facts<'a> {
         self.applied_at(index).unwrap_or(self.history.end)
     }
 
-    /// When a claim was gone that this entry ended; the world's end where that isn't known. That somebody else was told that it owns the lock
-    /// doesn't show it: it may have been told too early.
+    /// The time by which a claim that this entry ended was gone, or the world's end if that is
+    /// unknown. A grant to another client is no evidence, since that client may have received it
+    /// too early.
     pub fn gone_at(&self, ended: u64) -> Time {
         self.told.get(&ended).copied().unwrap_or(self.history.end)
     }
@@ -191,7 +197,8 @@ impl<'a> Facts<'a> {
         self.applied.iter().map(|(index, at)| (*index, *at))
     }
 
-    /// The newest revision that anybody had applied at this moment; `None` if the history doesn't say when anything was applied.
+    /// The newest revision that anybody had applied at this moment; `None` if the history doesn't
+    /// say when anything was applied.
     pub fn newest_at(&self, at: Time) -> Option<u64> {
         if self.newest.is_empty() {
             return None;
@@ -200,8 +207,9 @@ impl<'a> Facts<'a> {
         Some(behind.checked_sub(1).map_or(0, |last| self.newest[last].1))
     }
 
-    /// When the state's clock stood still for longest within these moments, though entries were applied; and what it said. `None` if it went on,
-    /// or nobody tells.
+    /// The longest period in this interval in which the state's clock stood still although entries
+    /// were applied, with the clock's reading. `None` if the clock kept running, or if no replica
+    /// reports it.
     pub fn clock_stood(&self, from: Time, to: Time) -> Option<ClockStop> {
         let mut longest: Option<ClockStop> = None;
         let mut stop: Option<ClockStop> = None;
@@ -219,7 +227,7 @@ impl<'a> Facts<'a> {
         longest.filter(|stop| stop.until.saturating_sub(stop.from.max(from)) > CLOCK_STANDS_MIN)
     }
 
-    /// What the state's clock said when the last entry before this moment was applied.
+    /// The state's clock when the last entry before this moment was applied.
     pub fn clock_at(&self, at: Time) -> Option<u64> {
         let entries = self.history.entries.iter().rev();
         entries
@@ -227,14 +235,15 @@ impl<'a> Facts<'a> {
             .find_map(|(_, entry)| entry.clock_ms)
     }
 
-    /// Who led at this moment, as far as anybody was seen to.
+    /// The leader at this moment, if one was observed.
     pub fn leader_at(&self, at: Time) -> Option<Server> {
         let leaders = self.history.leaders.iter().filter(|led| led.from <= at);
         leaders.max_by_key(|led| led.term).map(|led| led.server)
     }
 
-    /// The revision at which the keyspace was read at the end, up to which those who watched to the end waited. A write whose caller had given
-    /// up can come after it, as long as a server may have kept it waiting for a leader.
+    /// The revision of the final read of the keyspace. Watchers that stayed to the end waited for
+    /// this revision. A write whose caller had given up can come later, for as long as a server may
+    /// have kept it waiting for a leader.
     pub fn last_revision(&self) -> u64 {
         match self.history.last_revision {
             0 => u64::MAX,
@@ -248,6 +257,29 @@ impl<'a> Facts<'a> {
         let behind = versions.partition_point(|version| version.revision <= revision);
         let version = versions[behind.checked_sub(1)?];
         Some((version.value.as_deref()?, version.revision))
+    }
+
+    /// The token of an election's leader at a revision: the oldest claim that is there.
+    pub fn elected_at(&self, election: &str, revision: u64) -> Option<u64> {
+        let is_there = |claim: &Claim<'_>| claim.deleted.is_none_or(|deleted| deleted > revision);
+        let mut there = self.claims.range(..=revision).filter(|(_, claim)| claim.name == election && is_there(claim));
+        there.next().map(|(token, _)| *token)
+    }
+
+    /// The value of a claim at a revision.
+    pub fn announced_at(&self, token: u64, revision: u64) -> Option<&'a str> {
+        Some(self.value_at(self.claims.get(&token)?.key?, revision)?.0)
+    }
+
+    /// The highest revision that a call which began by this moment may have compacted.
+    pub fn compacted_by(&self, at: Time) -> u64 {
+        let calls =
+            self.history.calls.iter().filter(|call| call.start <= at && !matches!(call.ended, Ended::Refused(_)));
+        let revisions = calls.filter_map(|call| match call.action {
+            Action::Compact { revision } => Some(revision),
+            _ => None,
+        });
+        revisions.max().unwrap_or_default()
     }
 
     /// All keys with a prefix that have ever been written, in order.

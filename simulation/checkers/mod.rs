@@ -1,9 +1,12 @@
-//! What is promised, one promise a file. Each checker reads a [`History`] and says what it found broken; each has tests with
-//! histories written by hand that it must reject, and with others that look strange and are right.
+//! The guarantees, one in each file. Each checker reads a [`History`] and reports violations. Each
+//! has tests with handwritten histories: some that it must reject, and others that look strange but
+//! are correct.
 //!
-//! To add one: a file with the claim as its first sentence and a function `check`, a line in [`CHECKERS`]. What several checkers want to
-//! know of a history is worked out once, in [`facts`] and [`weather`]; the search for a legal order of calls is in [`search`].
+//! To add a checker, write a file with the claim as its first sentence and a function `check`, and
+//! add a line to [`CHECKERS`]. [`facts`] and [`weather`] compute once the facts that several
+//! checkers need. [`search`] looks for a legal order of calls.
 
+mod certainty;
 mod deadlines;
 mod durability;
 mod elections;
@@ -25,10 +28,12 @@ mod queues;
 mod raft;
 mod reads;
 mod replicas;
+mod restores;
 mod revision_order;
 mod search;
 mod terms;
 mod tokens;
+mod told_in_time;
 mod transactions;
 mod watches;
 mod weather;
@@ -43,7 +48,7 @@ use facts::Facts;
 
 use crate::history::{History, Time};
 
-/// What one checker says at most of one history: the first is what matters.
+/// Maximum number of violations that a checker reports for one history. The first matters most.
 const BROKEN_MAX: usize = 10;
 
 /// A promise that was broken.
@@ -53,20 +58,20 @@ pub struct Broken {
     pub checker: &'static str,
     /// The first moment at which it shows.
     pub at: Time,
-    /// What is wrong, with the events that show it.
+    /// A description of the violation, with the events that show it.
     pub what: String,
 }
 
-/// What all checkers said of a history.
+/// The results of all checkers for one history.
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
-    /// What is broken, earliest first.
+    /// The violations, earliest first.
     pub broken: Vec<Broken>,
     /// Checkers that gave up on a part, with the reason; apart from those that passed.
     pub unknown: Vec<(&'static str, String)>,
 }
 
-/// What one checker found.
+/// The findings of one checker.
 struct Findings {
     checker: &'static str,
     broken: Vec<Broken>,
@@ -91,12 +96,13 @@ impl Findings {
 
 type Checker = fn(&Facts<'_>, &mut Findings);
 
-/// All checkers, in the order in which they look, each with what it holds the cluster to.
+/// All checkers in the order in which they run, each with the guarantee that it checks.
 const CHECKERS: &[(&str, &str, Checker)] = &[
     ("raft", "the log is one, and what was committed stays and is on a majority of disks", raft::check),
     ("replicas", "all servers have the same state after the same entry", replicas::check),
     ("durability", "what was acknowledged is there", durability::check),
     ("one_effect", "a write is done once, and one that was refused isn't done", one_effect::check),
+    ("certainty", "a client reports no refusal while an earlier attempt may be done", certainty::check),
     ("revision_order", "revisions follow real time", revision_order::check),
     ("reads", "a read shows the state of the revision that it names", reads::check),
     (
@@ -119,6 +125,7 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ),
     ("looks", "lists and descriptions of locks and sessions show the revision that they name", looks::check),
     ("queue_order", "nobody overtakes in a lock's queue, and nobody is forgotten there", queue_order::check),
+    ("told_in_time", "a waiter soon learns of its grant, and an observer of the leader", told_in_time::check),
     ("elections", "observers are told who leads, and of none older after that", elections::check),
     (
         "fenced_register",
@@ -129,6 +136,7 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("leases", "a session lives as long as its lease, and little longer", leases::check),
     ("deadlines", "by the state's clock sessions end at their deadlines, and renewals move them", deadlines::check),
     ("watches", "a watcher is told each change once, in order, and nothing else", watches::check),
+    ("restores", "a restore keeps owners and leases, drops waiters, and gives higher tokens", restores::check),
     ("levels", "the feature level is never above what a voter understands", levels::check),
     ("progress", "servers go on, and once all is mended everything works again", progress::check),
     ("shards", "a share has one owner; all are owned and spread evenly soon after the faults", patterns::shards::check),
@@ -137,6 +145,7 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("views", "a view equals the state at its revision, and never goes back", patterns::views::check),
     ("breaker", "one bad process opens no breaker for others; all close after the faults", patterns::breaker::check),
     ("rate", "a fleet makes at most rate × time calls, plus those of one second", patterns::rate::check),
+    ("once", "a run succeeds once, and nobody begins it again", patterns::once::check),
     ("zk_replies", "replies come in the order of requests", zookeeper::replies::check),
     ("zk_writes", "a session's writes take effect in order, and once", zookeeper::writes::check),
     ("zk_reads", "a read sees its session's earlier writes, and no later ones", zookeeper::reads::check),
@@ -145,18 +154,18 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("zk_lock", "the lock recipe has one owner, and its czxid grows", zookeeper::lock::check),
 ];
 
-/// What a checker holds the cluster to, in words.
+/// Describes the guarantee that a checker checks.
 #[must_use]
 pub fn promise(checker: &str) -> Option<&'static str> {
     CHECKERS.iter().find(|(name, ..)| *name == checker).map(|(_, promise, _)| *promise)
 }
 
-/// The checkers' names, in the order in which they look.
+/// The checkers' names, in the order in which they run.
 pub fn names() -> impl Iterator<Item = &'static str> {
     CHECKERS.iter().map(|(name, ..)| *name)
 }
 
-/// Has all checkers look. The same history gives the same verdict.
+/// Runs all checkers. The same history gives the same verdict.
 #[must_use]
 pub fn check(history: &History) -> Verdict {
     let facts = Facts::of(history);

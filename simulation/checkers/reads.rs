@@ -1,4 +1,5 @@
-//! A read, stale or not, or a backup, shows exactly the state that the cluster was in at the revision that it names.
+//! A read or a backup shows exactly the state at the revision that it names, and every revision
+//! that is kept can be read.
 
 use super::Findings;
 use super::facts::{Facts, say};
@@ -7,10 +8,16 @@ use crate::report::words;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for call in &facts.history.calls {
+        if let (Action::ListAt { revision, .. }, Ended::Refused(why)) = (&call.action, &call.ended)
+            && why == "compacted"
+            && facts.compacted_by(call.end) <= *revision
+        {
+            findings.broken(call.end, format!("nobody compacted beyond revision {revision}: {}", say(call)));
+        }
         let Ended::Ok(Answer::Read { found, revision }) = &call.ended else { continue };
         let expected = match &call.action {
             Action::Get { key, .. } => state_of([key.as_str()].into_iter(), facts, *revision),
-            Action::List { prefix, .. } => state(facts, prefix, *revision),
+            Action::List { prefix, .. } | Action::ListAt { prefix, .. } => state(facts, prefix, *revision),
             Action::Backup => state(facts, "", *revision),
             _ => continue,
         };
@@ -72,6 +79,17 @@ mod tests {
         accepts(check, &asked(get("a/1"), &[], 3));
         accepts(check, &asked(list(), &[seen("a/2", "z", 2), seen("a/1", "y", 2)], 2));
         accepts(check, &asked(get("nothing"), &[], 3));
+    }
+
+    #[test]
+    fn only_revisions_below_a_compaction_may_be_refused() {
+        let refused_at = |revision| {
+            let list = Action::ListAt { prefix: "a/".into(), revision };
+            let compaction = call(1, 1, 2, Action::Compact { revision: 5 }, wrote(5));
+            calls(vec![compaction, call(1, 3, 4, list, Ended::Refused("compacted".into()))])
+        };
+        accepts(check, &refused_at(4));
+        rejects(check, &refused_at(5), "nobody compacted beyond revision 5");
     }
 
     #[test]

@@ -1,5 +1,6 @@
-//! Revisions follow real time: each is made once, a write that ended before another began has the smaller one, and a read shows none older than
-//! what was known before it began, nor one that wasn't made yet.
+//! Revisions follow real time. Each revision is created once. A write that ended before another
+//! began has the smaller revision. A read shows no revision older than one known before it began,
+//! and none that didn't exist yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,7 +56,7 @@ fn older(call: &Call, (newest, from): (u64, Option<&Call>), findings: &mut Findi
         .broken(call.end, format!("revision {newest} was known before this began: {}; known from {from}", say(call)));
 }
 
-/// What was known when: ends of calls, in order, with the newest revision that each showed.
+/// Lists the end times of calls in order, with the newest revision that each call showed.
 fn known(calls: &[Call]) -> Vec<(Time, u64, &Call)> {
     let mut known: Vec<_> = calls.iter().filter_map(|call| Some((call.end, shown(call)?, call))).collect();
     known.sort_by_key(|(end, ..)| *end);
@@ -71,7 +72,7 @@ fn shown(call: &Call) -> Option<u64> {
 
 fn revision(call: &Call) -> Option<u64> {
     match &call.ended {
-        // That was the caller's.
+        // The caller chose that revision.
         _ if matches!(call.action, Action::Compact { .. }) => None,
         Ended::Ok(answer) => answer.revision(),
         _ => None,
@@ -87,11 +88,13 @@ fn min_revision(call: &Call) -> Option<u64> {
         Action::Get { read: Read::Stale { min_revision }, .. }
         | Action::List { read: Read::Stale { min_revision }, .. }
         | Action::Look { read: Read::Stale { min_revision }, .. } => Some(*min_revision),
+        Action::ListAt { revision, .. } => Some(*revision),
         _ => None,
     }
 }
 
-/// In the log, revisions go on by one, those of one entry and of one change after the other; unless one is made without a change.
+/// Checks that revisions in the log increase by one, from change to change and from entry to entry,
+/// unless a revision was created without a change.
 fn consecutive(facts: &Facts<'_>, findings: &mut Findings) {
     let advanced: BTreeSet<u64> = facts.history.entries.values().flat_map(|entry| &entry.advanced).copied().collect();
     let jumped = |before: u64, revision: u64| before + 1 < revision && advanced.contains(&(revision - 1));
@@ -122,7 +125,7 @@ mod tests {
                 call(1, 50, 70, put("a", "y"), wrote(3)),
                 call(2, 55, 65, put("b", "z"), wrote(2)),
                 call(3, 60, 68, get("c"), read(&[], 1)),
-                // Old, as it was asked.
+                // The result is old, but the client asked for a stale read.
                 call(3, 80, 90, stale("a", 1), read(&[seen("a", "x", 1)], 2)),
                 call(3, 80, 90, swap("a", None, "?"), unchanged(3)),
                 call(4, 95, 99, Action::Compact { revision: 1 }, wrote(1)),

@@ -1,5 +1,5 @@
-//! A write is done on its terms alone: while the rules allow it, and after the one before it on the connection to which its session is attached. And only
-//! what the rules forbid is refused by them.
+//! A write is done only while the rules allow it, in its connection's order, and never in another
+//! user's session. The rules refuse only writes that they forbid.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +22,10 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let versions = facts.by_key.get(key).into_iter().flatten();
         let own = versions.filter(|version| version.value.as_deref() == Some(value));
         done.extend(own.map(|version| (version.revision, (call, terms))));
+    }
+    for (revision, (call, _)) in done.iter().filter(|(_, (_, terms))| matches!(terms, Terms::Foreign { .. })) {
+        let what = format!("done in revision {revision}, although the session isn't the caller's: {}", say(call));
+        findings.broken(moment(facts, *revision, call), what);
     }
     rules(facts, &done, findings);
     order(facts, facts.history.entries.values().flat_map(|entry| &entry.attached), &done, findings);
@@ -125,7 +129,7 @@ mod tests {
         history
     }
 
-    /// Rules that allow or forbid, told to whoever made them.
+    /// Adds answered changes of the rules.
     fn ruled(mut history: History, rules: &[(u64, Option<bool>)]) -> History {
         let told = rules.iter().map(|(revision, allows)| {
             let ended = Ended::Ok(Answer::Rules { revision: *revision });
@@ -161,6 +165,13 @@ mod tests {
         };
         accepts(check, &refused_at(1, 5));
         rejects(check, &refused_at(1, 1), "no rules forbade it");
+    }
+
+    #[test]
+    fn a_write_in_a_foreign_session_is_rejected() {
+        let foreign = Terms::Foreign { session: 7 };
+        accepts(check, &calls(vec![write(foreign, "v1")]));
+        rejects(check, &history(&[(foreign, Entry::default())]), "isn't the caller's");
     }
 
     #[test]

@@ -1,12 +1,13 @@
-//! A watcher is told every change of its range once, in order, in whole revisions, and nothing that isn't so: nothing uncommitted or from the future, no gap, no
-//! progress ahead of what it was told; a snapshot is the state of its revision, and history is missing only if somebody compacted it.
+//! A watcher receives every change in its range once, in order, and in whole revisions. It receives
+//! nothing uncommitted or from the future, no gap, and no progress ahead of its events. A snapshot
+//! is the state at its revision, and history is missing only if it was compacted.
 
 use std::collections::BTreeMap;
 
 use super::Findings;
 use super::facts::{Facts, time};
 use super::reads;
-use crate::history::{Action, Ended, Told, Version, Wants, Watch};
+use crate::history::{Told, Version, Wants, Watch};
 use crate::report::words;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
@@ -42,7 +43,7 @@ struct Following<'a> {
     watch: &'a Watch,
     /// All changes of its range.
     changes: &'a [&'a Version],
-    /// The first revision of which it wasn't told; `None` as long as nobody can know.
+    /// The first revision that the watcher hasn't received; `None` while that is unknown.
     next: Option<u64>,
     over: bool,
 }
@@ -147,13 +148,7 @@ impl Following<'_> {
     }
 
     fn compacted(&self, at: u64, oldest: u64) -> Result<(), String> {
-        let compactions =
-            self.facts.history.calls.iter().filter(|call| call.start <= at && !matches!(call.ended, Ended::Refused(_)));
-        let revisions = compactions.filter_map(|call| match call.action {
-            Action::Compact { revision } => Some(revision),
-            _ => None,
-        });
-        let gone = revisions.max().unwrap_or_default();
+        let gone = self.facts.compacted_by(at);
         if gone == 0 || oldest > gone + 1 {
             return Err(format!(
                 "revisions below {oldest} are said to be compacted, and nobody compacted beyond {gone}"
@@ -165,13 +160,13 @@ impl Following<'_> {
         }
     }
 
-    /// Changes that it wasn't told of.
+    /// Changes that the watcher hasn't received.
     fn after(&self) -> &[&Version] {
         let next = self.next.unwrap_or_default();
         &self.changes[self.changes.partition_point(|change| change.revision < next)..]
     }
 
-    /// A change of which it must have been told by the end.
+    /// A change that the watcher should have received by the end.
     fn missing(&self) -> Option<&Version> {
         let complete = self.watch.to_the_end && !self.over && self.next.is_some();
         let until = self.facts.last_revision();
@@ -260,8 +255,8 @@ mod tests {
         rejects(check, &from_one(vec![one(), progress(3)]), "progress to 3");
     }
 
-    /// From a round of torture: the keyspace was read, the watches that stayed had seen all up to there, and then a server still made a write whose
-    /// caller had long given up.
+    /// Regression from a torture run: after the final read of the keyspace, which the remaining
+    /// watches had caught up with, a server still applied a write whose caller had long given up.
     #[test]
     fn what_came_after_the_last_read_was_not_waited_for() {
         let mut history = from_one(vec![one(), three()]);

@@ -1,4 +1,4 @@
-//! What clients asked and were answered, what they believed, and what watchers were told.
+//! Clients' requests, answers and beliefs, and the messages that watchers received.
 
 use std::{fmt, str::FromStr};
 
@@ -11,7 +11,7 @@ use super::{ClientId, Look, Time};
 pub enum Read {
     /// Linearizable.
     Linearizable,
-    /// Whatever the member has, at least up to this revision (0: anything).
+    /// The member's local state, at this revision or later (0: any revision).
     Stale {
         /// The revision.
         min_revision: u64,
@@ -39,7 +39,7 @@ impl fmt::Display for Mode {
     }
 }
 
-/// What [`Mode`] is shown as.
+/// Parses the displayed form of a [`Mode`].
 impl FromStr for Mode {
     type Err = String;
 
@@ -53,7 +53,7 @@ impl FromStr for Mode {
     }
 }
 
-/// What a write asks for beside being done: if it isn't so, it must be refused.
+/// A precondition of a write. The cluster must refuse the write if it doesn't hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Terms {
     /// The rules that are in force allow it.
@@ -67,9 +67,15 @@ pub enum Terms {
         /// The write's number, from 1.
         sequence: u64,
     },
+    /// The write names a session of another user, so it must always be refused.
+    Foreign {
+        /// The session.
+        session: u64,
+    },
 }
 
-/// Something a client asked for. Values of writes are unique in a world, so that each can be recognised.
+/// Something a client asked for. Values of writes are unique in a world, so that each can be
+/// recognised.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Writes a key.
@@ -92,7 +98,7 @@ pub enum Action {
     },
     /// Writes a key whose name ends with the next number.
     PutNext {
-        /// What the name begins with.
+        /// The prefix of the key's name.
         prefix: String,
         /// The value.
         value: String,
@@ -146,6 +152,13 @@ pub enum Action {
         /// How.
         read: Read,
     },
+    /// Reads all keys with a prefix as they were at a revision.
+    ListAt {
+        /// The prefix.
+        prefix: String,
+        /// The revision.
+        revision: u64,
+    },
     /// Opens a session.
     OpenSession {
         /// Its TTL.
@@ -183,9 +196,9 @@ pub enum Action {
         /// The lock.
         lock: String,
     },
-    /// Looks at what isn't the caller's.
+    /// Inspects resources that don't belong to the caller.
     Look {
-        /// At what.
+        /// The subject of the query.
         look: Look,
         /// How.
         read: Read,
@@ -199,7 +212,7 @@ pub enum Action {
         /// The value.
         value: String,
     },
-    /// Says how many owners a semaphore has; 0: its claims say it again.
+    /// Sets the number of owners of a semaphore. With 0, its claims determine the number again.
     SetPermits {
         /// The lock.
         lock: String,
@@ -211,19 +224,19 @@ pub enum Action {
         /// Which; 0: the next.
         to: u64,
     },
-    /// Changes whether those may write who write on the terms of rules.
+    /// Changes whether the rules allow the writes that depend on them.
     ChangeRules {
-        /// They may; `None`: as before.
+        /// Whether the rules allow them; `None`: as before.
         allows: Option<bool>,
     },
-    /// Takes a claim away, whosever it is.
+    /// Removes a claim, regardless of its owner.
     ForceRelease {
         /// The lock.
         lock: String,
         /// The token.
         token: u64,
     },
-    /// Takes a backup, and makes a state of it again.
+    /// Takes a backup, and restores a state from it.
     Backup,
     /// Hands a session over to another connection.
     Attach {
@@ -242,7 +255,8 @@ pub enum Action {
         /// In words.
         what: String,
     },
-    /// A write into the register outside of the cluster, which accepts a token not lower than the highest it has seen.
+    /// A write into the register outside of the cluster, which accepts a token not lower than the
+    /// highest it has seen.
     Register {
         /// The lock that protects the register.
         lock: String,
@@ -277,7 +291,7 @@ pub struct Seen {
     pub mod_revision: u64,
 }
 
-/// What a client was answered.
+/// The answer that a client received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// To a write: the revision that it made. Also to [`Action::Compact`] (the revision asked for).
@@ -285,8 +299,9 @@ pub enum Answer {
         /// The revision.
         revision: u64,
     },
-    /// To [`Action::Swap`] and [`Action::FencedPut`] whose comparison didn't hold, and to a [`Action::Delete`] of nothing; nothing was
-    /// changed. The state's revision then.
+    /// To [`Action::Swap`] and [`Action::FencedPut`] whose comparison failed, and to an
+    /// [`Action::Delete`] of a missing key. Nothing changed. Holds the state's revision at that
+    /// time.
     Unchanged {
         /// The revision.
         revision: u64,
@@ -305,9 +320,9 @@ pub enum Answer {
     },
     /// To [`Action::Txn`].
     Txn(TxnReply),
-    /// To a read: what was there (a get: at most one), and the state's revision at which it was read.
+    /// To a read: the keys found (at most one for a get), and the state's revision at the read.
     Read {
-        /// What was there.
+        /// The keys found.
         found: Vec<Seen>,
         /// The revision.
         revision: u64,
@@ -333,7 +348,7 @@ pub enum Answer {
     },
     /// To [`Action::Look`].
     Shown {
-        /// What was there.
+        /// The result, as lines of text.
         lines: Vec<String>,
         /// The state's revision.
         revision: u64,
@@ -387,30 +402,31 @@ pub enum Ended {
     Ok(Answer),
     /// Surely not done: the error's kind.
     Refused(String),
-    /// Done or not done: no answer came, or one that doesn't say. Also calls that were dropped or ran to the end of the world. May take effect at
-    /// any time after its start.
+    /// The outcome is unknown: no answer came, or the answer was inconclusive. This includes calls
+    /// that were dropped or ran until the world ended. The call may take effect at any time after
+    /// its start.
     Unknown,
 }
 
 /// A call and its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
-    /// Who called.
+    /// The calling client.
     pub client: ClientId,
     /// Before it was sent.
     pub start: Time,
     /// After its answer was received, or given up.
     pub end: Time,
-    /// What was asked for.
+    /// The request.
     pub action: Action,
-    /// What became of it.
+    /// The outcome.
     pub ended: Ended,
 }
 
 /// A moment at which a client looked whether it owned a lock, and found itself its owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Belief {
-    /// Who.
+    /// The client.
     pub client: ClientId,
     /// The lock or election.
     pub lock: String,
@@ -446,7 +462,7 @@ pub struct Version {
     pub value: Option<String>,
 }
 
-/// What a watcher was told.
+/// A message that a watcher received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Told {
     /// The state of the watch's range at a revision, in place of all before.
@@ -463,7 +479,7 @@ pub enum Told {
         /// The revision.
         revision: u64,
     },
-    /// Ended: what it asked for was compacted away; the oldest revision that is left.
+    /// The watch ended because its revision was compacted. Holds the oldest remaining revision.
     Compacted {
         /// The revision.
         oldest: u64,
@@ -499,7 +515,7 @@ impl Wants {
 /// A watch, from its creation to its end; reconnections are the client's business and don't show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watch {
-    /// Whose.
+    /// The watching client.
     pub client: ClientId,
     /// When it was asked for.
     pub start: Time,
@@ -511,16 +527,17 @@ pub struct Watch {
     pub snapshot: bool,
     /// Which changes it asked for.
     pub wants: Wants,
-    /// What it was told, in order, with the moment.
+    /// The messages received, in order, each with its time.
     pub told: Vec<(Time, Told)>,
-    /// It was open, undisturbed, until everything was still at the world's end: it must have seen everything.
+    /// The watch stayed open and undisturbed until all activity had stopped at the world's end, so
+    /// it must have seen every change.
     pub to_the_end: bool,
 }
 
-/// Who led an election, as an observer was told.
+/// An election's leader, as reported to an observer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// Whose observer.
+    /// The client that runs the observer.
     pub client: ClientId,
     /// Its number.
     pub observer: u64,
@@ -530,6 +547,8 @@ pub struct Observed {
     pub election: String,
     /// The leader's token, if somebody led.
     pub leader: Option<u64>,
+    /// The leader's value; empty without a leader.
+    pub value: String,
     /// The revision at which that was so.
     pub revision: u64,
 }

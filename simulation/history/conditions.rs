@@ -1,5 +1,5 @@
-//! In which condition machines and links were, for whoever draws or tells what happened. No checker reads it: what is
-//! promised doesn't depend on why something was hard.
+//! The condition of machines and links, for reports. Only a bound on time depends on it: no other
+//! promise has an exception for faults.
 
 use super::{ClientId, Server, Time};
 
@@ -12,7 +12,7 @@ pub enum Machine {
     Client(ClientId),
 }
 
-/// What a machine or a link is from a moment on.
+/// The condition of a machine or a link from some moment on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
     /// It runs: after a start, or after a pause.
@@ -32,6 +32,6 @@ pub enum Condition {
 pub struct Changed {
     /// When.
     pub at: Time,
-    /// What is so from then on.
+    /// The new condition.
     pub now: Condition,
 }

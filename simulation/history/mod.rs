@@ -1,8 +1,8 @@
-//! What happened in a world, for the checkers: what clients asked and were answered, what watchers saw, what replicas applied, who led,
-//! what stood in the logs, and which faults there were.
+//! The record of a world, for the checkers: clients' requests and answers, watch events, applied
+//! entries, leaders, log contents and faults.
 //!
-//! All moments are true time: nanoseconds since the world began, whatever the nodes' own clocks say. Nothing in here knows
-//! madsim, so that a checker is tested with histories written by hand.
+//! All times are true time: nanoseconds since the world began, regardless of the nodes' own clocks.
+//! This module doesn't depend on madsim, so tests can give a checker handwritten histories.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,21 +11,26 @@ mod conditions;
 pub mod looks;
 pub mod patterns;
 pub mod recorder;
+mod restores;
 mod servers;
+mod waits;
 pub mod zookeeper;
 
 pub use clients::*;
 pub use conditions::{Changed, Condition, Machine};
 pub use looks::Look;
 pub use recorder::{OpenCall, OpenWatch, Recorder};
+pub use restores::{Restore, Tokens};
 pub use servers::*;
+pub use waits::{Awaited, LostAnswer, OpenWait, Wait};
 
 /// Nanoseconds of true time since the world began.
 pub type Time = u64;
 /// A server's id.
 pub type Server = u64;
-/// A leadership as one number that grows: raft's term, and whom it elected. openraft's votes are ordered by both, so that a term may elect a
-/// second time, with a greater node; what Raft promises of a term is promised of this.
+/// Encodes a leadership as one increasing number: the Raft term and the elected node. openraft
+/// orders votes by both, so a term may elect a second, greater node. Raft's guarantees for a term
+/// apply to this number.
 #[must_use]
 pub fn term(raft: u64, elected: Server) -> u64 {
     raft << 8 | elected & 0xff
@@ -53,10 +58,10 @@ pub struct Fault {
     pub effective: bool,
 }
 
-/// One of each operation after the faults were over, with what had to work.
+/// An operation that had to succeed after the faults ended. The run tries one of each kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Liveness {
-    /// What was tried.
+    /// The operation attempted.
     pub what: String,
     /// When it could work: all faults healed but those that leave a majority core.
     pub from: Time,
@@ -79,6 +84,14 @@ pub struct History {
     pub watches: Vec<Watch>,
     /// In order of time.
     pub observed: Vec<Observed>,
+    /// In order of their ends.
+    pub waits: Vec<Wait>,
+    /// In order of time.
+    pub lost_answers: Vec<LostAnswer>,
+    /// In order of time.
+    pub restores: Vec<Restore>,
+    /// Whether clients' messages or connections suffer faults, from each of these moments on.
+    pub client_trouble: Vec<(Time, bool)>,
     /// The observations of processes that use the patterns, in order of time.
     pub patterns: Vec<patterns::Noted>,
     /// The connections of ZooKeeper clients, in the order in which they began.
@@ -87,7 +100,8 @@ pub struct History {
     pub entries: BTreeMap<u64, Entry>,
     /// In order of time.
     pub applied: Vec<Applied>,
-    /// Where no replica tells what it applies: indexes of entries, and a moment by which each had surely been applied somewhere.
+    /// Indexes of entries, each with a time by which some replica had certainly applied it. Used
+    /// where no replica reports the entries that it applies.
     pub known: Vec<(u64, Time)>,
     /// In order of time.
     pub accounts: Vec<Account>,
@@ -95,7 +109,7 @@ pub struct History {
     pub differences: Vec<Difference>,
     /// In order of time.
     pub failures: Vec<Failure>,
-    /// What servers warned of.
+    /// The servers' warnings.
     pub complaints: Vec<Complaint>,
     /// In order of their begin.
     pub leaders: Vec<Led>,
@@ -105,17 +119,18 @@ pub struct History {
     pub votes: Vec<Voted>,
     /// Servers that lost their disks and come back with empty ones, in order of time.
     pub lost_disks: Vec<(Server, Time)>,
-    /// What servers understand from their starts on, in order of time.
+    /// The feature level that each server supports from each start on, in order of time.
     pub levels: Vec<Level>,
     /// In order of their indexes. Empty: the voters aren't known, and nobody counts quorums.
     pub voters: Vec<Voters>,
     /// In order of time.
     pub faults: Vec<Fault>,
-    /// In which condition machines and links were, in order of time. A server is down until it is said to be up.
+    /// The conditions of machines and links, in order of time. A server counts as down until it is
+    /// recorded as up.
     pub conditions: Vec<Changed>,
     /// How messages come through between servers, in order of time. Before the first: well.
     pub weather: Vec<Weather>,
-    /// What had to work at the end.
+    /// The operations that had to succeed at the end.
     pub liveness: Vec<Liveness>,
     /// The keyspace at the end, claims included, read linearizably.
     pub last: Vec<Seen>,
@@ -125,7 +140,8 @@ pub struct History {
     pub clocks_within_allowance: bool,
     /// The greatest difference that a clock's rate had from true time, in parts per million.
     pub drift_ppm_max: u64,
-    /// Parts of the public API that clients used, as [`Api`](crate::report::api::Api) numbers them; none where nobody looks.
+    /// Parts of the public API that clients used, as [`Api`](crate::report::api::Api) numbers them.
+    /// Empty if the run doesn't track them.
     pub used: BTreeSet<u16>,
     /// When the world ended.
     pub end: Time,

@@ -64,4 +64,8 @@ pub enum Note {
     Passed { per_second: u32 },
     /// The number of calls that have passed the limit in this process since the faults ended.
     FinalRate { passed: u64 },
+    /// A caller of `once` learned that the run has succeeded: by its own work, or before.
+    OnceDone { run: String, is_own: bool },
+    /// Whether the run that began after the faults has succeeded.
+    FinalOnce { is_done: bool },
 }

@@ -66,14 +66,16 @@ impl Recorder {
         self.call_since(client, self.now(), action)
     }
 
-    /// A client is about to call, or has called since this moment: what it does by itself is known only afterwards.
+    /// Records a call that is about to start, or that has been running since the given time. The
+    /// calls that a client makes by itself are known only afterwards.
     #[must_use]
     pub fn call_since(&self, client: ClientId, since: Time, action: Action) -> OpenCall {
         OpenCall { recorder: self.clone(), call: Some((client, since, action)) }
     }
 
-    /// A client looks whether it owns a lock; recorded if `look` says so. The moment is taken before: a client that is held up after it has
-    /// looked is never recorded as an owner at a moment at which it no longer was one.
+    /// Records that a client believes it owns a lock, if `look` returns true. The time is taken
+    /// before the check, so a client that is delayed afterwards is never recorded as an owner at a
+    /// time when it no longer was one.
     pub fn belief(&self, client: ClientId, lock: &str, mode: Mode, token: u64, look: impl FnOnce() -> bool) -> bool {
         let at = self.now();
         let owns = look();
@@ -84,13 +86,14 @@ impl Recorder {
         owns
     }
 
-    /// A client asks for a watch of all keys with a prefix, from a revision on (0: from the next change on).
+    /// A client asks for a watch of all keys with a prefix, from a revision on (0: from the next
+    /// change on).
     #[must_use]
     pub fn watch(&self, client: ClientId, prefix: &str, from: u64, snapshot: bool) -> OpenWatch {
         let (start, prefix) = (self.now(), prefix.to_owned());
         let watch =
             Watch { client, start, prefix, from, snapshot, wants: Wants::All, told: Vec::new(), to_the_end: false };
-        // After the end there is no place.
+        // A finished history gives the watch no index.
         let mut place = usize::MAX;
         self.write(|book| {
             place = book.history.watches.len();
@@ -176,8 +179,8 @@ impl Recorder {
         self.write(|book| (book.history.last, book.history.last_revision) = (seen, revision));
     }
 
-    /// The greatest difference of a clock's rate from true time, and whether that is within the allowance. The greatest that was said
-    /// counts.
+    /// Records the greatest deviation of a clock's rate from true time, and whether it is within
+    /// the allowance. The history keeps the greatest value reported.
     pub fn drift(&self, ppm: u64, within_allowance: bool) {
         self.write(|book| {
             let history = &mut book.history;
@@ -191,7 +194,7 @@ impl Recorder {
         self.write(|book| book.history.applied.push(applied));
     }
 
-    /// A server has told of its own state.
+    /// Records a server's report of its own state.
     pub fn account(&self, account: Account) {
         self.write(|book| book.history.accounts.push(account));
     }
@@ -208,7 +211,7 @@ impl Recorder {
         self.write(|book| book.history.failures.push(failure));
     }
 
-    /// Nobody told yet what this entry did.
+    /// Whether no replica has reported this entry's effects yet.
     #[must_use]
     pub fn is_news(&self, index: u64) -> bool {
         !self.book().history.entries.contains_key(&index)
@@ -220,12 +223,13 @@ impl Recorder {
         self.write(|book| book.history.levels.push(Level { at, server, level }));
     }
 
-    /// These vote from this entry on: one group, or two while they are being changed.
+    /// Records the voters from this entry on: one group, or two during a membership change.
     pub fn voters(&self, index: u64, groups: Vec<Vec<Server>>) {
         self.write(|book| book.history.voters.push(Voters { index, groups }));
     }
 
-    /// What an entry did, as the first replica that applied it tells; later ones aren't heard. True if this was the first.
+    /// Records an entry's effects, as reported by the first replica that applied it, and ignores
+    /// later reports. Returns true if this report was the first.
     pub fn entry(&self, index: u64, mut entry: Entry) -> bool {
         let mut book = self.book();
         if book.closed || book.history.entries.contains_key(&index) {
@@ -241,7 +245,8 @@ impl Recorder {
         self.write(|book| book.history.known.push((index, at)));
     }
 
-    /// A server begins to lead in a term now, perhaps again: it may have lost its majority, and found one.
+    /// A server begins to lead in a term now, perhaps again: it may have lost its majority, and
+    /// found one.
     pub fn begins_to_lead(&self, server: Server, term: u64) {
         let now = self.now();
         self.write(|book| book.history.leaders.push(Led { server, term, from: now, until: now }));
@@ -271,7 +276,7 @@ impl Recorder {
         self.write(|book| book.history.lost_disks.push(lost));
     }
 
-    /// What stands in a server's log.
+    /// Records the contents of a server's log.
     pub fn log(&self, log: Log) {
         self.write(|book| book.history.logs.push(log));
     }
@@ -281,7 +286,8 @@ impl Recorder {
         read(&self.book().history)
     }
 
-    /// The history, with everything that is still open recorded as such. What is told afterwards isn't heard.
+    /// Returns the history, with everything that is still open recorded as such. The recorder
+    /// ignores later reports.
     #[must_use]
     pub fn finish(&self) -> History {
         let end = self.now();
@@ -297,6 +303,11 @@ impl Recorder {
         history
     }
 
+    /// Adds to the history, unless it is finished.
+    pub(super) fn add(&self, add: impl FnOnce(&mut History)) {
+        self.write(|book| add(&mut book.history));
+    }
+
     fn book(&self) -> MutexGuard<'_, Book> {
         self.inner.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -309,7 +320,8 @@ impl Recorder {
     }
 }
 
-/// A client that opens a session of its own for a lock doesn't say which: the log knows to whom the token was granted.
+/// Fills in missing session ids. A client that opens its own session for a lock doesn't report the
+/// id, but the log shows which session was granted the token.
 fn name_sessions(history: &mut History) {
     let granted: BTreeMap<(&str, u64), u64> = history
         .entries
@@ -458,7 +470,8 @@ mod tests {
         assert_eq!(leaders, [led(2, 1, 1, 8), led(3, 2, 8, 8), led(3, 2, 9, 9)]);
     }
 
-    /// From a round of torture, whose clients are threads: two watches that began at once had the same place.
+    /// Regression from a torture run, whose clients are threads: two watches that began at the same
+    /// time got the same index.
     #[test]
     fn watches_that_begin_at_the_same_time_are_told_apart() {
         const EACH: u64 = 200;

@@ -1,4 +1,4 @@
-//! What replicas applied, who led and who voted, and what stood in the logs.
+//! The servers' history: applied entries, leaders, votes and log contents.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use ringfence_core::KeyVersion;
 
 use super::{Mode, Server, Time, Version};
 
-/// What one entry of the log did to the state, as the first replica that applied it told.
+/// The effects of one log entry on the state, as reported by the first replica that applied it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
     /// The changes, in order; claims are keys too.
@@ -19,21 +19,22 @@ pub struct Entry {
     pub expired: Vec<u64>,
     /// Sessions that were opened, with their TTLs in milliseconds.
     pub opened: Vec<(u64, u64)>,
-    /// Sessions that are alive after it, of those whose opening it answered: the first time, or once more. One that was closed is opened anew by a
-    /// request that comes late.
+    /// Sessions whose opening this entry answered, for the first time or again, and that are alive
+    /// after it. A late request reopens a closed session.
     pub alive: Vec<(u64, u64)>,
     /// Claims that became owners: name, session, token.
     pub granted: Vec<(String, u64, u64)>,
     /// Claims that ended: name, session, token.
     pub ended: Vec<(String, u64, u64)>,
-    /// Claims as their claimers were answered: name, session, token, mode. One that was asked for again stands in several entries. Without
-    /// these no checker knows how a claim shares its name, and takes it from the calls, where they say it.
+    /// Claims as reported to their callers: name, session, token, mode. A repeated claim appears in
+    /// several entries. Without this list, checkers take a claim's mode from the calls, where those
+    /// state it.
     pub claimed: Vec<(String, u64, u64, Mode)>,
-    /// Sessions that were renewed. Where no entry has any, nobody checks that sessions don't end late.
+    /// Sessions that were renewed. If no entry has any, the checkers don't check for late expiry.
     pub renewed: Vec<u64>,
     /// Sessions that were closed. Those that expired aren't among them.
     pub closed: Vec<u64>,
-    /// Semaphores whose permits were set, and to how many; 0: their claims say it again.
+    /// Semaphores whose permits were set, with the number; 0: their claims determine it again.
     pub permits: Vec<(String, u32)>,
     /// Revisions of the rules, each with the keyspace's revision when it was made.
     pub rules: Vec<(u64, u64)>,
@@ -45,12 +46,14 @@ pub struct Entry {
     pub level: Option<u32>,
     /// The state's clock after it, in milliseconds, where a replica tells it.
     pub clock_ms: Option<u64>,
+    /// The leader's stamp on it, in milliseconds; 0 if it has none, or no replica tells it.
+    pub stamp_ms: u64,
 }
 
-/// What a server's state has otherwise than that of another had after the same entry.
+/// A difference between the states of two servers after the same entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// When that was seen: as soon as the second of them had come so far.
+    /// The time of detection: as soon as the second server reached the entry.
     pub at: Time,
     /// Index of the entry.
     pub index: u64,
@@ -58,42 +61,43 @@ pub struct Difference {
     pub server: Server,
     /// The first.
     pub other: Server,
-    /// A line each, in words of the service. None: their hashes differ, and nothing that a snapshot would have.
+    /// One line for each difference, in the service's terms. Empty if the hashes differ but nothing
+    /// that a snapshot would contain does.
     pub what: Vec<String>,
 }
 
 /// Something that a server warned of, once or again and again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Complaint {
-    /// Who.
+    /// The server that logged the warning.
     pub server: Server,
     /// The first time.
     pub first: Time,
     /// The last time.
     pub last: Time,
-    /// How often; numbers in it may have been others.
+    /// The number of occurrences, which may differ in the numbers that they contain.
     pub times: u64,
-    /// What it said the first time, and which part of it.
+    /// The text of the first occurrence, and the component that logged it.
     pub what: String,
 }
 
-/// That a server ended though nobody ended it.
+/// A server exit that nobody requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// When.
     pub at: Time,
-    /// Who.
+    /// The server that exited.
     pub server: Server,
     /// Its own error.
     pub why: String,
-    /// Its disk had failed, was full or rotten: it may.
+    /// The exit is allowed, because the server's disk had failed, was full or was corrupt.
     pub excused: bool,
 }
 
-/// That a replica applied an entry, or (with a snapshot) came to an index at once.
+/// A record that a replica applied an entry, or jumped to an index by installing a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// Who.
+    /// The replica's server.
     pub server: Server,
     /// Which of its lives, from 1: each start is a new one.
     pub life: u32,
@@ -109,12 +113,12 @@ pub struct Applied {
     pub installed: bool,
 }
 
-/// What a server said of its own state.
+/// A server's report of its own state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Account {
-    /// When that was heard.
+    /// The time at which the report arrived.
     pub at: Time,
-    /// Who.
+    /// The reporting server.
     pub server: Server,
     /// Index of the entry that it had applied last.
     pub index: u64,
@@ -129,16 +133,16 @@ pub struct Account {
 pub struct Level {
     /// When it started.
     pub at: Time,
-    /// Who.
+    /// The server.
     pub server: Server,
     /// The level.
     pub level: u32,
 }
 
-/// That a server was seen as leader.
+/// An observation of a server as leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Led {
-    /// Who.
+    /// The leader.
     pub server: Server,
     /// In which term, as [`term`](super::term) counts them.
     pub term: u64,
@@ -159,7 +163,7 @@ pub struct Weather {
     pub lossy: bool,
 }
 
-/// Who votes from an entry of the log on.
+/// The voters from a log entry on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voters {
     /// Index of the entry.
@@ -171,7 +175,7 @@ pub struct Voters {
 /// A server's log at a moment, as it was on its disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Log {
-    /// Who.
+    /// The server.
     pub server: Server,
     /// When.
     pub at: Time,
@@ -183,10 +187,10 @@ pub struct Log {
     pub vote: u64,
 }
 
-/// That a server was about to answer that it votes for a leadership.
+/// A vote for a leadership that a server was about to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voted {
-    /// Who.
+    /// The voter.
     pub server: Server,
     /// Which, as [`term`](super::term) counts them.
     pub term: u64,

@@ -3,7 +3,7 @@
 use super::transactions;
 use crate::history::{Action, Answer, Ended, Look, Mode, Read, Seen, Terms, Told, Version};
 
-/// What kind of operation it is, as it is counted.
+/// The kind of an operation, as used for counting.
 #[must_use]
 pub fn kind(action: &Action) -> String {
     let kind = match action {
@@ -17,6 +17,7 @@ pub fn kind(action: &Action) -> String {
         Action::Get { read: Read::Stale { .. }, .. } => "stale get",
         Action::List { read: Read::Linearizable, .. } => "list",
         Action::List { read: Read::Stale { .. }, .. } => "stale list",
+        Action::ListAt { .. } => "list of the past",
         Action::OpenSession { .. } => "open session",
         Action::CloseSession { .. } => "close session",
         Action::Acquire { only_if_free: true, .. } => "try acquire",
@@ -31,6 +32,7 @@ pub fn kind(action: &Action) -> String {
         Action::Compact { .. } => "compact",
         Action::PutOn { terms: Terms::Allowed, .. } => "put by rules",
         Action::PutOn { terms: Terms::Order { .. }, .. } => "put in order",
+        Action::PutOn { terms: Terms::Foreign { .. }, .. } => "put in a foreign session",
         Action::PutNext { .. } => "put with a numbered name",
         Action::Txn { .. } => "core transaction",
         Action::SetPermits { .. } => "set permits",
@@ -45,7 +47,7 @@ pub fn kind(action: &Action) -> String {
     kind.to_owned()
 }
 
-/// What was asked for.
+/// Describes a request.
 #[must_use]
 pub fn action(action: &Action) -> String {
     match action {
@@ -61,6 +63,7 @@ pub fn action(action: &Action) -> String {
         Action::FencedPut { lock, token, key, value } => format!("put {key}={value} if {token} owns {lock}"),
         Action::Get { key, read: how } => format!("get {key}{}", read(*how)),
         Action::List { prefix, read: how } => format!("list {prefix}{}", read(*how)),
+        Action::ListAt { prefix, revision } => format!("list {prefix} at revision {revision}"),
         Action::OpenSession { ttl_ms } => format!("open a session of {ttl_ms} ms"),
         Action::CloseSession { session } => format!("close session {session}"),
         Action::Acquire { lock, mode: how, session, only_if_free, .. } => {
@@ -75,6 +78,9 @@ pub fn action(action: &Action) -> String {
         Action::PutOn { terms: Terms::Allowed, key, value } => format!("put {key}={value} if the rules allow it"),
         Action::PutOn { terms: Terms::Order { session, connection, sequence }, key, value } => {
             format!("put {key}={value} as write {sequence} of session {session}, connection {connection}")
+        }
+        Action::PutOn { terms: Terms::Foreign { session }, key, value } => {
+            format!("put {key}={value} in session {session} of another user")
         }
         Action::PutNext { prefix, value } => format!("put {prefix}…={value}"),
         Action::Txn { txn } => transactions::txn(txn),
@@ -149,7 +155,7 @@ fn answer(answer: &Answer) -> String {
     }
 }
 
-/// What a watcher was told.
+/// Describes a message that a watcher received.
 #[must_use]
 pub fn told(told: &Told) -> String {
     match told {

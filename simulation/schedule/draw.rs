@@ -1,8 +1,9 @@
 //! A schedule from a seed.
 //!
-//! Each family has a generator of its own, so that a new kind of fault in one changes nothing in the others. Which families are on,
-//! how often their faults come and how long they last is drawn once for each seed, log-uniformly: so some seeds see one rare fault in
-//! calm weather, and others a hundred on top of each other, which find different mistakes.
+//! Each family has its own generator, so a new kind of fault in one family doesn't change the
+//! others. Each seed draws once, log-uniformly, which families are enabled, how often their faults
+//! occur and how long they last. So some seeds see one rare fault in an otherwise calm run, and
+//! others see a hundred overlapping faults. The two find different mistakes.
 
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use ringfence_core::levels::LEVEL_NEWEST;
@@ -11,13 +12,14 @@ use ringfence_probes::hooks::Happening;
 use super::{Family, Fault, Kept, Ms, Of, Profile, Schedule, Timed, When, Whom};
 use crate::history::Machine;
 
-/// What a simulated run takes if nobody says otherwise.
+/// The default length of a simulated run, in seconds.
 pub const SECONDS: u32 = 60;
 /// The first faults come after the cluster has had time to begin.
 const QUIET_MS: u64 = 1500;
-/// Two clocks may differ by 1 % in their rates (see the client's allowance): each by less than half of it from true time.
+/// The rates of two clocks may differ by 1 % (see the client's allowance), so each stays within
+/// less than half of that from true time.
 pub const ALLOWED_PPM: i64 = 4_900;
-/// How far clocks are out where they may be.
+/// The drift of clocks that may exceed the allowance, in parts per million.
 const WILD_PPM: i64 = 300_000;
 
 /// Chance, drawn from a seed.
@@ -29,17 +31,23 @@ impl Chance {
         Self(SmallRng::seed_from_u64(xxhash_rust::xxh3::xxh3_64_with_seed(purpose.as_bytes(), seed)))
     }
 
-    /// So many times of a hundred.
+    /// Returns true with this probability, in percent.
     pub(super) fn percent(&mut self, of_hundred: u32) -> bool {
         self.0.random_range(0..100) < of_hundred
     }
 
-    /// Between the two, each octave as likely as another. With whole numbers alone, so that it is the same everywhere.
+    /// Draws a number between the bounds, with each octave equally likely. Uses only integers, so
+    /// that the result is the same on every platform.
     pub(super) fn log_uniform(&mut self, least: u64, most: u64) -> u64 {
         let least = least.max(1);
         let octaves = (most.max(least) / least).ilog2();
         let low = least << self.0.random_range(0..=octaves);
         self.0.random_range(low..=(2 * low - 1).min(most.max(low)))
+    }
+
+    /// Between the two, both included, each number as likely as another.
+    pub(super) fn between(&mut self, least: u64, most: u64) -> u64 {
+        self.0.random_range(least..=most)
     }
 
     fn pick<T: Copy>(&mut self, of: &[T]) -> Option<T> {
@@ -74,7 +82,7 @@ struct Weather {
     clients: u8,
     /// Typical time that one lasts, in milliseconds.
     hold_ms: u64,
-    /// How many of a thousand messages are met.
+    /// The number of messages affected, per thousand.
     permille: u64,
     /// The kinds that are on.
     kinds: Vec<&'static str>,
@@ -100,7 +108,7 @@ impl Schedule {
         }
     }
 
-    /// What a seed is in a profile. The same one each time.
+    /// Draws the schedule for a seed and a profile. The result is deterministic.
     #[must_use]
     pub fn draw(seed: u64, profile: Profile, seconds: u32) -> Self {
         let mut chance = Chance::new(seed, "world");
@@ -128,7 +136,7 @@ impl Schedule {
         if profile == Profile::ZooKeeper {
             schedule.dying_leaders(&mut faults);
         }
-        for family in Family::ALL {
+        for family in Family::AT_RANDOM {
             schedule.family(family, &mut faults);
         }
         if chance.percent(60) {
@@ -136,11 +144,13 @@ impl Schedule {
         }
         schedule.halved_changes(&mut faults);
         schedule.broken_answers(&mut faults);
+        schedule.moments(&mut faults);
         // The patterns need the newest feature level.
         if !is_fleet {
             schedule.upgrade(&mut faults);
         }
-        // Numbered by time, so that the list reads as a story; those that are tied to an event come last.
+        // Numbered by time, so that the list reads as a story; those that are tied to an event come
+        // last.
         faults.sort_by_key(|(when, _)| match when {
             When::At(ms) => (*ms, 0),
             When::On { nth, .. } => (u64::MAX, *nth),
@@ -252,7 +262,7 @@ impl Schedule {
         let mut chance = Chance::new(self.seed, "tied");
         for _ in 0..chance.log_uniform(1, 24) {
             let Some(happening) = chance.pick(super::text::HAPPENINGS) else { return };
-            // What is rare is met early, or not at all.
+            // Tie the fault to an early occurrence of a rare event, or it would never fire.
             let most = match happening {
                 Happening::EntriesWritten | Happening::EntriesSynced => 2000,
                 Happening::Granted | Happening::WriteForwarded => 300,
@@ -279,10 +289,12 @@ impl Schedule {
         }
     }
 
-    /// Some clusters are of an older version, and most of those are upgraded while clients work and faults go on.
+    /// Some clusters are of an older version, and most of those are upgraded while clients work and
+    /// faults go on.
     fn upgrade(&mut self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "versions");
-        if chance.percent(60) {
+        // Many of the rare moments need the newest level.
+        if chance.percent(60) || self.profile == Profile::Moments {
             return;
         }
         self.level = LEVEL_NEWEST.saturating_sub(if chance.percent(50) { 1 } else { 2 });
@@ -296,8 +308,8 @@ impl Schedule {
         }
     }
 
-    /// Where members change: leaders that die between the two steps of a change of voters. By luck alone that is met in one seed of a
-    /// hundred.
+    /// In runs with membership changes, kills leaders between the two steps of a change of voters.
+    /// By chance alone, only one seed in a hundred hits that moment.
     fn halved_changes(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "halved changes");
         let changes = faults.iter().any(|(_, fault)| fault.family() == Family::Members);

@@ -1,4 +1,4 @@
-//! What can go wrong.
+//! The kinds of faults.
 
 use super::fields::{Field, Kept, Ms, Of, Whom};
 use crate::history::Machine;
@@ -20,11 +20,13 @@ pub enum Family {
     Clocks,
     /// Members that come and go, and leadership that is handed over.
     Members,
+    /// Faults that are drawn only for a rare moment, at which they hurt.
+    Moments,
 }
 
 impl Family {
-    /// All of them.
-    pub const ALL: [Family; 7] = [
+    /// The families whose faults come at random times.
+    pub const AT_RANDOM: [Family; 7] = [
         Family::Network,
         Family::Messages,
         Family::Connections,
@@ -45,6 +47,7 @@ impl Family {
             Family::Disk => "disk",
             Family::Clocks => "clocks",
             Family::Members => "members",
+            Family::Moments => "moments",
         }
     }
 }
@@ -125,7 +128,8 @@ impl Parts<'_> {
 }
 
 faults! {
-    /// A server is cut off from all others, in both directions; and from all clients but those on its side.
+    /// A server is cut off from all others, in both directions; and from all clients but those on
+    /// its side.
     Alone = "alone" in Network {
         /// The server.
         whom: Whom,
@@ -159,7 +163,7 @@ faults! {
     }
     /// One server sees all; the others are two halves that don't see each other.
     Bridge = "bridge" in Network {
-        /// Who sees all.
+        /// The server that sees all others.
         middle: Whom,
         /// How long.
         ms: Ms,
@@ -205,7 +209,7 @@ faults! {
 
     /// Some messages arrive late; what is sent later may overtake them.
     Late = "late" in Messages {
-        /// Whose.
+        /// The messages affected.
         of: Of,
         /// How many of a thousand.
         permille: u32,
@@ -216,7 +220,7 @@ faults! {
     }
     /// All messages arrive a little late, each by another time, so that their order is another.
     Shuffled = "shuffled" in Messages {
-        /// Whose.
+        /// The messages affected.
         of: Of,
         /// By how much at most.
         by_ms: Ms,
@@ -225,7 +229,7 @@ faults! {
     }
     /// Some messages arrive twice.
     Twice = "twice" in Messages {
-        /// Whose.
+        /// The messages affected.
         of: Of,
         /// How many of a thousand.
         permille: u32,
@@ -236,7 +240,7 @@ faults! {
     }
     /// Some messages never arrive.
     Lost = "lost" in Messages {
-        /// Whose.
+        /// The messages affected.
         of: Of,
         /// How many of a thousand.
         permille: u32,
@@ -245,7 +249,7 @@ faults! {
     }
     /// Some messages arrive and are done, and their answers never come.
     Unanswered = "unanswered" in Messages {
-        /// Whose.
+        /// The messages affected.
         of: Of,
         /// How many of a thousand.
         permille: u32,
@@ -254,7 +258,7 @@ faults! {
     }
     /// Some messages never arrive, and the sender waits to its deadline.
     Hanging = "hanging" in Messages {
-        /// Whose.
+        /// The messages affected.
         of: Of,
         /// How many of a thousand.
         permille: u32,
@@ -280,7 +284,8 @@ faults! {
         /// How long this goes on.
         ms: Ms,
     }
-    /// Connections between a server and clients stand still now and then, and deliver late what was sent.
+    /// Connections between a server and clients stand still now and then, and deliver late what was
+    /// sent.
     Stalled = "stalled" in Connections {
         /// The server.
         whom: Whom,
@@ -296,7 +301,7 @@ faults! {
     Kill = "kill" in Process {
         /// The server.
         whom: Whom,
-        /// What is left of the writes that were not synced.
+        /// The part of the unsynced writes that survives.
         kept: Kept,
         /// After how long it is started again.
         down_ms: Ms,
@@ -308,21 +313,21 @@ faults! {
         /// After how long it is started again.
         down_ms: Ms,
     }
-    /// A server stands still, and goes on as if nothing were.
+    /// A server pauses, and then resumes as if nothing had happened.
     Pause = "pause" in Process {
         /// The server.
         whom: Whom,
         /// How long.
         ms: Ms,
     }
-    /// A client's machine stands still, and goes on as if nothing were.
+    /// A client's machine pauses, and then resumes as if nothing had happened.
     Frozen = "frozen" in Process {
         /// The client.
         client: u32,
         /// How long.
         ms: Ms,
     }
-    /// A client's machine is switched off in the middle of whatever it does, and comes back with nothing on it.
+    /// A client's machine is switched off in the middle of its work, and restarts with no state.
     Off = "off" in Process {
         /// The client.
         client: u32,
@@ -335,7 +340,7 @@ faults! {
         whom: Whom,
         /// How often.
         times: u32,
-        /// What is left each time of the writes that were not synced.
+        /// The part of the unsynced writes that survives each crash.
         kept: Kept,
         /// How long it runs each time.
         up_ms: Ms,
@@ -344,7 +349,7 @@ faults! {
     }
     /// Power of all servers is cut at once.
     Blackout = "blackout" in Process {
-        /// What is left on each of the writes that were not synced.
+        /// The part of the unsynced writes that survives on each server.
         kept: Kept,
         /// After how long they are started again, one after the other.
         down_ms: Ms,
@@ -356,7 +361,8 @@ faults! {
         /// How long until the next.
         gap_ms: Ms,
     }
-    /// A server and its disk are gone for good; another takes its place, with a new id and an empty disk.
+    /// A server and its disk are gone for good; another takes its place, with a new id and an empty
+    /// disk.
     LostDisk = "lost-disk" in Process {
         /// The server.
         whom: Whom,
@@ -374,16 +380,17 @@ faults! {
 
     /// Syncs take longer.
     SlowSync = "slow-sync" in Disk {
-        /// Whose.
+        /// The server.
         whom: Whom,
         /// So long at most.
         by_ms: Ms,
         /// How long this goes on.
         ms: Ms,
     }
-    /// What is committed is applied later. A member that is behind answers from an older state.
+    /// A server applies committed entries late. A member that is behind answers from an older
+    /// state.
     SlowApply = "slow-apply" in Disk {
-        /// Whose.
+        /// The server.
         whom: Whom,
         /// By how much.
         by_ms: Ms,
@@ -392,21 +399,23 @@ faults! {
     }
     /// Syncs fail. A server that meets one stops; it is started again when they work.
     FailingSync = "failing-sync" in Disk {
-        /// Whose.
+        /// The server.
         whom: Whom,
         /// How long this goes on.
         ms: Ms,
     }
-    /// Nothing more can be written. A server that meets this stops; it is started again when there is room.
+    /// Nothing more can be written. A server that meets this stops; it is started again when there
+    /// is room.
     FullDisk = "full-disk" in Disk {
-        /// Whose.
+        /// The server.
         whom: Whom,
         /// How long this goes on.
         ms: Ms,
     }
-    /// A record of the log has rotted while the server was down. The server is told to start, may refuse, and is replaced in the end.
+    /// A log record is corrupted while the server is down. The server is told to start, may refuse,
+    /// and is eventually replaced.
     Rot = "rot" in Disk {
-        /// Whose.
+        /// The server.
         whom: Whom,
         /// How many records stand behind it in the log.
         back: u64,
@@ -418,7 +427,7 @@ faults! {
 
     /// A clock's rate changes, until another change.
     Clock = "clock" in Clocks {
-        /// Whose.
+        /// The machine whose clock changes.
         node: Machine,
         /// Parts per million more than true time; less, if negative.
         ppm: i64,
@@ -445,7 +454,37 @@ faults! {
     }
     /// Leadership is handed over.
     Transfer = "transfer" in Members {
-        /// To whom.
+        /// The new leader.
         to: Whom,
+    }
+
+    /// A server is cut off from the other servers. All clients still reach all servers.
+    Apart = "apart" in Moments {
+        /// The server.
+        whom: Whom,
+        /// How long.
+        ms: Ms,
+    }
+    /// All servers are cut off from each other. The leader's links return first, so that it usually
+    /// keeps its term.
+    Leaderless = "leaderless" in Moments {
+        /// How long.
+        ms: Ms,
+    }
+    /// A server learns late that its reads are confirmed.
+    SlowConfirm = "slow-confirm" in Moments {
+        /// The server.
+        whom: Whom,
+        /// By how much.
+        by_ms: Ms,
+        /// How long this goes on.
+        ms: Ms,
+    }
+    /// The state's memory is bounded just above its present size.
+    FullState = "full-state" in Moments {
+        /// Bytes by which the state may still grow.
+        room: u32,
+        /// How long.
+        ms: Ms,
     }
 }

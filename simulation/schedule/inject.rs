@@ -1,4 +1,4 @@
-//! Does the faults of a schedule at their moments, and records each with whether it had an effect.
+//! Injects the faults of a schedule at their times, and records whether each had an effect.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,6 +19,9 @@ use crate::{
     testbed::JoinHandle,
     workload::Stop,
 };
+
+/// How much earlier a leader reaches its followers again than they reach each other.
+const LEADERS_HEAD_START: Ms = Ms(1000);
 
 /// The faults of a run, under way. They end with the value.
 pub struct Injector<T: Target> {
@@ -47,7 +50,7 @@ impl<T: Target> Injector<T> {
         Self { injection, seed: schedule.seed }
     }
 
-    /// To what they are done.
+    /// The target of the faults.
     #[must_use]
     pub fn target(&self) -> &T {
         &self.injection.target
@@ -67,8 +70,9 @@ impl<T: Target> Injector<T> {
         }
     }
 
-    /// Mends a majority of the voters and all that is between them and clients, and leaves the others broken: as they are, or
-    /// without power. Gives the majority; everything is mended if it isn't known now who votes.
+    /// Repairs a majority of the voters and their links to clients. The other servers stay broken:
+    /// cut off, or without power. Returns the majority. Repairs everything if the current voters
+    /// are unknown.
     pub async fn mend_core(&self) -> BTreeSet<Server> {
         let (injection, target) = (&self.injection, self.target());
         let mut chance = Chance::new(self.seed, "core");
@@ -81,7 +85,7 @@ impl<T: Target> Injector<T> {
             chance.shuffled(whole.into_iter().collect()).into_iter().take(voters / 2 + 1).collect();
         injection.mend_all(&core.iter().copied().collect::<Vec<Server>>()).await;
         for server in all.into_iter().filter(|server| !core.contains(server)) {
-            // Some have no power, and some are alone with what they know.
+            // Some lose power, and the others keep running in isolation.
             if chance.percent(50) || !target.can_cut() {
                 target.kill(server, Kept::Nothing).await;
             } else {
@@ -104,9 +108,9 @@ impl<T: Target> Drop for Injector<T> {
     }
 }
 
-/// What each fault works with; a clone is the same one.
+/// The context that all faults share. Clones share the same state.
 pub struct Injection<T> {
-    /// To what it is done.
+    /// The target of the faults.
     pub target: Arc<T>,
     shared: Arc<Shared>,
 }
@@ -143,7 +147,7 @@ impl<T: Target> Injection<T> {
         }));
     }
 
-    /// Waits for what faults are tied to.
+    /// Waits for the events that trigger faults.
     async fn tie(&self, mut tied: BTreeMap<(Happening, u64), Vec<(Ms, Timed)>>) {
         let mut happens = self.target.on_happening();
         let mut counts: BTreeMap<Happening, u64> = BTreeMap::new();
@@ -220,6 +224,7 @@ impl<T: Target> Injection<T> {
                 self.sleep(*down_ms).await;
                 self.target.switch_client(*client, true).await;
             }
+            Fault::Leaderless { ms } => self.leaderless(*ms, record).await,
             Fault::Blackout { kept, down_ms } => self.blackout(*kept, *down_ms, record).await,
             Fault::Rolling { down_ms, gap_ms } => self.rolling(*down_ms, *gap_ms, record).await,
             fault => match cut_by(fault, &self.machines(), |whom| self.server(whom, there)) {
@@ -246,6 +251,7 @@ impl<T: Target> Injection<T> {
         | Fault::Slow { whom, .. }
         | Fault::SlowSync { whom, .. }
         | Fault::SlowApply { whom, .. }
+        | Fault::SlowConfirm { whom, .. }
         | Fault::FailingSync { whom, .. }
         | Fault::FullDisk { whom, .. }
         | Fault::Broken { whom, .. }
@@ -312,7 +318,8 @@ impl<T: Target> Injection<T> {
         }
     }
 
-    /// Does damage for a while, unless it is done already. `set` does it, and undoes it once no fault needs it.
+    /// Applies damage for a while, unless it is already in place. `set` applies it, and reverts it
+    /// once no fault needs it.
     async fn lasting<F>(&self, damage: Damage, ms: Ms, record: Record, set: impl Fn(bool) -> F + Send + Sync)
     where
         F: Future<Output = bool> + Send,
@@ -356,7 +363,7 @@ impl<T: Target> Injection<T> {
 
     async fn swizzle(&self, (cut, mend): (&[Server], &[Server]), step: Ms, ms: Ms, record: Record) {
         let all = self.machines();
-        // What is cut is what is mended, whoever comes or goes meanwhile.
+        // Repair exactly the links that were cut, even if servers join or leave meanwhile.
         let links: BTreeMap<Server, Vec<Link>> =
             cut.iter().map(|server| (*server, around(&[Machine::Server(*server)], &all))).collect();
         let every: Vec<Link> = links.values().flatten().copied().collect();
@@ -373,6 +380,19 @@ impl<T: Target> Injection<T> {
             self.sleep(step).await;
         }
         effect.over(&*self.target).await;
+    }
+
+    async fn leaderless(&self, ms: Ms, record: Record) {
+        let servers: Vec<Machine> = self.target.servers().into_iter().map(Machine::Server).collect();
+        let leader = self.target.leader().map(Machine::Server);
+        let links = servers.iter().flat_map(|from| servers.iter().map(move |to| (*from, *to)));
+        let (first, later): (Vec<Link>, Vec<Link>) =
+            links.filter(|(from, to)| from != to).partition(|(from, to)| [Some(*from), Some(*to)].contains(&leader));
+        record.effective(self.cut(&first).await | self.cut(&later).await);
+        self.sleep(ms).await;
+        self.mend(&first).await;
+        self.sleep(LEADERS_HEAD_START).await;
+        self.mend(&later).await;
     }
 
     async fn blackout(&self, kept: Kept, down: Ms, record: Record) {
@@ -401,8 +421,8 @@ impl<T: Target> Injection<T> {
         }
     }
 
-    /// Mends everything but what is lost for good: links, messages, pauses, and (of these servers) disks and processes that are
-    /// down. Other servers stay as they are.
+    /// Repairs everything that isn't permanently lost: links, messages, pauses, and the disks and
+    /// stopped processes of these servers. Other servers stay as they are.
     async fn mend_all(&self, servers: &[Server]) {
         self.shared.over.stop();
         let paused = self.shared.damages.mend(servers);
@@ -422,7 +442,8 @@ impl<T: Target> Injection<T> {
             self.target.fail_syncs(*server, false).await;
             self.target.fill_disk(*server, false).await;
             self.target.pause(Machine::Server(*server), false).await;
-            // One that isn't a member yet could not become one: the others may use what its version doesn't know.
+            // A server that isn't a member yet couldn't join otherwise: the others may use features
+            // that its version lacks.
             if let Some(version) = self.target.version_missed(*server) {
                 self.target.stop(*server).await;
                 self.target.upgrade(*server, version);
@@ -436,8 +457,8 @@ impl<T: Target> Injection<T> {
     }
 }
 
-/// Whether a fault of links or messages had an effect: by how many messages it affected, or, where nobody counts them, by whether it
-/// changed anything.
+/// Decides whether a link or message fault had an effect. It uses the number of affected messages
+/// or, if the target doesn't count them, whether the fault changed anything.
 struct Effect<'a> {
     record: Option<Record>,
     links: Option<&'a [Link]>,

@@ -17,7 +17,8 @@ pub(super) fn around(side: &[Machine], all: &[Machine]) -> Vec<Link> {
     between(side, &rest)
 }
 
-/// The links that a fault cuts for a while, and for how long: none if whom it means isn't there. `None` if it is another kind of fault.
+/// The links that a fault cuts, and for how long. There are none if its server is absent. Returns
+/// `None` for faults of other kinds.
 pub(super) fn cut_by(
     fault: &Fault,
     all: &[Machine],
@@ -54,6 +55,10 @@ pub(super) fn cut_by(
             }
             None => (Vec::new(), *ms),
         },
+        Fault::Apart { whom, ms } => {
+            let servers: Vec<Machine> = all.iter().copied().filter(|one| matches!(one, Machine::Server(_))).collect();
+            (around(server(*whom).as_slice(), &servers), *ms)
+        }
         Fault::Stranded { client, ms } => (around(&[Machine::Client(*client)], all), *ms),
         _ => return None,
     })
@@ -80,6 +85,12 @@ mod tests {
         assert_eq!(alone, between(&[S(2), C(2)], &[S(1), S(3), C(1)]).into_iter().collect());
         let split = cut(&Fault::Split { side: vec![Whom::Leader, Whom::Server(2)], clients: vec![], ms: Ms(1) });
         assert_eq!(split, around(&[S(2)], &[S(1), S(2), S(3), C(1), C(2)]).into_iter().collect());
+    }
+
+    #[test]
+    fn a_server_that_is_apart_keeps_all_clients() {
+        let apart = cut(&Fault::Apart { whom: Whom::Leader, ms: Ms(1) });
+        assert_eq!(apart, between(&[S(2)], &[S(1), S(3)]).into_iter().collect());
     }
 
     #[test]

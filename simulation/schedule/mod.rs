@@ -1,16 +1,18 @@
-//! The faults of a run: an explicit list, made up front from the seed. It can be printed, read back, replayed and shrunk.
+//! The faults of a run: an explicit list, made up front from the seed. It can be printed, read
+//! back, replayed and shrunk.
 //!
 //! - [`faults`]: what can go wrong, and when.
 //! - [`draw`]: a list from a seed: families switched on and off, intensities and gaps log-uniform.
-//! - [`profiles`]: what a set of seeds is to look at most.
+//! - `moments`: faults for rare moments, which special workers bring about.
+//! - [`profiles`]: the focus of a set of seeds.
 //! - [`text`]: the list as a file that a person reads and edits.
 //! - [`shrink`]: the smallest list that still fails.
-//! - [`inject`]: does the faults at their times, to whatever [`target`] there is; [`damage`] keeps apart what overlaps, [`links`] says what is
-//!   cut.
+//! - [`inject`]: injects the faults at their times into any [`target`]. [`damage`] tracks
+//!   overlapping faults, and [`links`] says which links are cut.
 //! - `simulated` (simulated world only): that target, with `operator` for members.
 //!
-//! A fault that lasts ends by itself, after a time that is part of it; so each line stands alone, and taking one away leaves
-//! a list that makes sense.
+//! A fault that lasts ends by itself, after a time that is part of it; so each line stands alone,
+//! and taking one away leaves a list that makes sense.
 
 pub mod damage;
 pub mod draw;
@@ -18,6 +20,7 @@ pub mod faults;
 pub mod fields;
 pub mod inject;
 pub mod links;
+mod moments;
 #[cfg(madsim)]
 pub mod operator;
 pub mod profiles;
@@ -45,7 +48,7 @@ pub enum When {
     At(u64),
     /// After something happened.
     On {
-        /// What.
+        /// The triggering event.
         happening: Happening,
         /// Which time it happened, anywhere in the world; the first is 1.
         nth: u64,
@@ -57,20 +60,21 @@ pub enum When {
 /// A fault and its moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timed {
-    /// Its number in the list that was drawn. It stays when others are taken away, so that what the fault does stays the same.
+    /// Its number in the list as drawn. Removing other faults doesn't change the number, so the
+    /// fault behaves the same.
     pub id: u32,
     /// When.
     pub when: When,
-    /// What.
+    /// The fault.
     pub fault: Fault,
 }
 
-/// How the world is made, and what goes wrong in it. With the sources, this is all that a run depends on.
+/// The world's configuration and its faults. A run depends only on this and the source code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
     /// Everything that is drawn while the world runs comes from it.
     pub seed: u64,
-    /// What the list was drawn for.
+    /// The profile for which the list was drawn.
     pub profile: Profile,
     /// How many servers found the cluster.
     pub servers: u8,
@@ -82,7 +86,8 @@ pub struct Schedule {
     pub seconds: u32,
     /// How often a leader is heard, in milliseconds.
     pub heartbeat_ms: u64,
-    /// Shortest silence of a leader after which a follower stands for election, in milliseconds; the longest is twice that.
+    /// Shortest silence of a leader after which a follower stands for election, in milliseconds;
+    /// the longest is twice that.
     pub election_ms: u64,
     /// A snapshot is built after so many entries.
     pub snapshot_entries: u64,

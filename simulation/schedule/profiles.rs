@@ -1,13 +1,14 @@
-//! What a set of seeds is to look at most.
+//! Profiles, which set the focus of a set of seeds.
 
 use std::str::FromStr;
 
 use super::Family;
 
-/// What a set of seeds is to look at most.
+/// The focus of a set of seeds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Profile {
-    /// Everything that clocks within the allowance permit; each seed with other families and other intensities.
+    /// Everything that clocks within the allowance permit; each seed with other families and other
+    /// intensities.
     #[default]
     Default,
     /// No faults at all.
@@ -30,6 +31,8 @@ pub enum Profile {
     Members,
     /// Real sled in real directories. Processes are killed; disks have no faults.
     Sled,
+    /// Every kind of work, and faults at rare moments.
+    Moments,
     /// ZooKeeper clients and keys that expire, beside the other work.
     ZooKeeper,
     /// A fleet uses this pattern instead of plain calls, and its processes fail often.
@@ -51,6 +54,8 @@ pub enum Pattern {
     Breaker,
     /// Callers that share a rate limit.
     Rate,
+    /// Callers of runs that must succeed once.
+    Once,
 }
 
 /// Each with its name, and what it is in a line.
@@ -66,6 +71,7 @@ const TABLE: &[(Profile, &str, &str)] = &[
     (Profile::LostDisk, "lost-disk", "servers that lose their disks and come back empty, while others are down"),
     (Profile::Members, "members", "members that come and go all the time"),
     (Profile::Sled, "sled", "real sled in real directories: processes crash, disks don't"),
+    (Profile::Moments, "moments", "as default, with every kind of work and faults at rare moments"),
     (Profile::ZooKeeper, "zookeeper", "as default, with ZooKeeper clients and keys that expire"),
     (Profile::Fleet(Pattern::Shards), "shards", "processes that divide work into shares"),
     (Profile::Fleet(Pattern::Sagas), "sagas", "workers of a saga, whose calls to services arrive late"),
@@ -73,6 +79,7 @@ const TABLE: &[(Profile, &str, &str)] = &[
     (Profile::Fleet(Pattern::Views), "views", "views of a prefix whose history is compacted"),
     (Profile::Fleet(Pattern::Breaker), "breaker", "registered instances, called through a circuit breaker"),
     (Profile::Fleet(Pattern::Rate), "rate", "callers that share a rate limit"),
+    (Profile::Fleet(Pattern::Once), "once", "callers of runs that must succeed once"),
 ];
 
 impl Profile {
@@ -91,13 +98,13 @@ impl Profile {
         self.row().map_or("", |(_, name, _)| name)
     }
 
-    /// What it is, in a line.
+    /// A one-line description.
     #[must_use]
     pub fn about(self) -> &'static str {
         self.row().map_or("", |(.., about)| about)
     }
 
-    /// How many servers it always has, if it says.
+    /// The fixed number of servers, if the profile sets one.
     pub(super) fn servers(self) -> Option<u8> {
         match self {
             Profile::Three => Some(3),
@@ -106,7 +113,7 @@ impl Profile {
         }
     }
 
-    /// Logs are in real directories, whose faults nobody here makes.
+    /// Whether logs are in real directories, where the simulation injects no disk faults.
     #[must_use]
     pub fn has_real_disks(self) -> bool {
         self == Profile::Sled
@@ -132,6 +139,7 @@ impl Profile {
             | Profile::Calm
             | Profile::Three
             | Profile::Five
+            | Profile::Moments
             | Profile::ZooKeeper
             | Profile::Fleet(_) => false,
         }

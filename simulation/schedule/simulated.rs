@@ -18,7 +18,7 @@ use crate::{
     world::{MessageFaults, Odds, Trouble, World},
 };
 
-/// A simulated world, and who changes its members.
+/// A simulated world, and the operator that changes its members.
 pub struct SimulatedTarget {
     world: World,
     operator: Operator,
@@ -31,7 +31,7 @@ impl SimulatedTarget {
         Self { world: world.clone(), operator: Operator::new(world) }
     }
 
-    /// Who changes the members.
+    /// The operator that changes the members.
     #[must_use]
     pub fn operator(&self) -> &Operator {
         &self.operator
@@ -51,7 +51,8 @@ impl SimulatedTarget {
         record.affected(world.calm(&disturbance));
     }
 
-    /// A record of a server's log has rotted while it was down. It is started, may refuse, and is replaced in the end.
+    /// Corrupts a record of a server's log while the server is down. The server is then started,
+    /// may refuse, and is eventually replaced.
     async fn rot(injection: &Injection<Self>, id: Server, back: u64, (down, wait): (Ms, Ms), record: Record) {
         let Self { world, operator } = &*injection.target;
         if !world.is_up(id) || !operator.may_lose(id) {
@@ -231,6 +232,18 @@ impl Target for SimulatedTarget {
                     let trouble = Trouble::Stalls(Duration::from_millis(by_ms.0));
                     Self::disturb(injection, id, (trouble, permille), ms, record).await;
                 }
+                (Fault::SlowConfirm { by_ms, ms, .. }, Some(id)) => {
+                    record.effective(world.is_up(id));
+                    world.confirm_time(id, Duration::from_millis(by_ms.0));
+                    injection.sleep(ms).await;
+                    world.confirm_time(id, Duration::ZERO);
+                }
+                (Fault::FullState { room, ms }, _) => {
+                    record.effective(true);
+                    world.bound_state(Some(room.into()));
+                    injection.sleep(ms).await;
+                    world.bound_state(None);
+                }
                 (Fault::Clock { node, ppm }, _) => {
                     world.drift(node, ppm);
                     record.effective(ppm != 0);
@@ -270,7 +283,7 @@ impl Target for SimulatedTarget {
     }
 }
 
-/// Whose messages a fault affects, and how likely each fate becomes by it.
+/// Returns the messages that a fault affects, and the probability that it gives each fate.
 fn odds(fault: &Fault) -> Option<(Of, Odds)> {
     let share = |permille: u32| f64::from(permille.min(1000)) / 1000.0;
     let late = |by: Ms| Duration::from_millis(by.0);

@@ -29,7 +29,7 @@ fn a_seed_is_the_same_each_time_and_another_is_another() {
 #[test]
 fn every_kind_of_fault_and_every_happening_is_drawn() {
     let mut kinds: BTreeSet<&str> = Fault::KINDS.iter().map(|(kind, _)| *kind).collect();
-    let mut happenings: BTreeSet<_> = text::HAPPENINGS.iter().copied().collect();
+    let mut happenings: BTreeSet<_> = text::happenings().collect();
     for timed in (1..=SEEDS).flat_map(|seed| Schedule::draw(seed, Profile::Default, 60).faults) {
         kinds.remove(timed.fault.kind());
         if let When::On { happening, .. } = timed.when {

@@ -13,7 +13,7 @@ use ringfence_probes::hooks::Happening;
 
 use super::{Fault, Profile, Schedule, Timed, When, faults::Parts};
 
-/// All to which a fault can be tied.
+/// The happenings to which any fault may be tied.
 pub const HAPPENINGS: &[Happening] = &[
     Happening::VoteWritten,
     Happening::EntriesWritten,
@@ -26,6 +26,11 @@ pub const HAPPENINGS: &[Happening] = &[
     Happening::Led,
     Happening::WriteForwarded,
 ];
+
+/// Those, and the rare moments that have faults of their own.
+pub fn happenings() -> impl Iterator<Item = Happening> {
+    HAPPENINGS.iter().copied().chain(super::moments::happenings())
+}
 
 /// Its name in a file: `VoteWritten` is `vote-written`.
 fn happening_name(happening: Happening) -> String {
@@ -82,8 +87,8 @@ impl FromStr for When {
         match words[..] {
             ["at", ms] => Ok(When::At(number(ms)?)),
             ["on", name, nth, "after", delay] => {
-                let known = HAPPENINGS.iter().find(|happening| happening_name(**happening) == name);
-                let happening = *known.ok_or_else(|| format!("`{name}` is nothing that happens"))?;
+                let known = happenings().find(|happening| happening_name(*happening) == name);
+                let happening = known.ok_or_else(|| format!("`{name}` is nothing that happens"))?;
                 Ok(When::On { happening, nth: number(nth)?, delay_ms: number(delay)? })
             }
             _ => Err(format!("`{text}` is no moment: `at MS` or `on WHAT NTH after MS`")),

@@ -30,7 +30,8 @@ pub(super) async fn candidate(mut worker: Worker) {
 /// One candidacy, through all leaderships that it wins.
 async fn stand(worker: &mut Worker, election: &str) {
     let until = tokio::time::Instant::now() + worker.time(500.0, 20_000.0);
-    // From when on the claim of the next leadership may have been made: a latch stands again by itself.
+    // The earliest time at which the claim for the next leadership may have been made. A latch
+    // campaigns again by itself.
     let mut since = worker.recorder().now();
     let value = worker.value();
     let ttl = worker.ttl();
@@ -142,6 +143,7 @@ pub(super) fn observed(worker: &Worker, observer: u64, election: &str, view: &Le
         at: recorder.now(),
         election: election.to_owned(),
         leader: view.leader.as_ref().map(|leader| leader.token),
+        value: view.leader.as_ref().map(|leader| String::from_utf8_lossy(&leader.value).into()).unwrap_or_default(),
         revision: view.revision,
     });
 }

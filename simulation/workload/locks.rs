@@ -1,4 +1,5 @@
-//! Locks under contention: tried, waited for, given up, held for a while, given back, dropped, and abandoned so that they expire.
+//! Locks under contention: tried, waited for, given up, held for a while, given back, dropped, and
+//! abandoned so that they expire.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use super::{
     worker::{Watchful, Worker},
 };
 use crate::{
-    history::{Action, Answer, Ended, Mode},
+    history::{Action, Answer, Awaited, Ended, Mode},
     testbed,
 };
 
@@ -58,7 +59,8 @@ async fn some_turns(worker: &mut Worker, session: &Session) -> bool {
     true
 }
 
-/// Takes a lock, holds it, and gives it back one way or the other. False if it was abandoned together with its session.
+/// Takes a lock, holds it, and gives it back one way or the other. False if it was abandoned
+/// together with its session.
 async fn one_turn(worker: &mut Worker, session: Option<&Session>) -> bool {
     let wanted = wanted(worker);
     let Some(guard) = take(worker, &wanted, session).await else { return true };
@@ -66,7 +68,7 @@ async fn one_turn(worker: &mut Worker, session: Option<&Session>) -> bool {
     let token = guard.token();
     let given_back = leave(worker, &wanted, guard).await;
     if worker.chance(0.1) {
-        // Who doesn't know that its time is over.
+        // Act as a former owner that doesn't know it has lost the lock.
         late(worker, &wanted.lock, token).await;
     }
     given_back
@@ -122,6 +124,9 @@ async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -
         }
         _ => Ended::Unknown,
     };
+    // Only the simulation knows the faults that excuse a late grant.
+    let awaited = Awaited::Grant { lock: wanted.lock.clone(), session: subject };
+    let _waiting = cfg!(madsim).then(|| worker.recorder().wait(worker.me(), None, awaited));
     let wait = worker.call(action, lock.acquire(), token, failed);
     let granted = worker.common.stop.or(tokio::time::timeout(given_up, wait)).await;
     granted?.ok()?.ok()
@@ -143,7 +148,8 @@ fn ready(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -> Loc
     }
 }
 
-/// Holds it for a while, looking now and then whether it is still held, and writing what it protects.
+/// Holds it for a while, looking now and then whether it is still held, and writing what it
+/// protects.
 async fn hold(worker: &mut Worker, wanted: &Wanted, guard: &LockGuard) {
     let longest = worker.common.weights.hold_ms_max;
     let until = tokio::time::Instant::now() + worker.time(1.0, longest);
@@ -235,7 +241,8 @@ pub(super) async fn fenced_put(worker: &mut Worker, lock: &str, token: u64) {
     worker.call(action, kv.txn(txn), conditional, ended::write).await.ok();
 }
 
-/// Writes into the register that the lock protects. The write is on its way for a while, mostly short.
+/// Writes to the register that the lock protects. The write is in flight for a while, usually
+/// briefly.
 pub(super) async fn write_register(worker: &mut Worker, lock: &str, token: u64) {
     let open = worker.recorder().call(worker.me(), Action::Register { lock: lock.to_owned(), token });
     let way = worker.time(0.1, 1_500.0);

@@ -1,21 +1,26 @@
-//! What the clients of a world do: the real clients, on machines of their own, and every call written into the history.
+//! The workload of a world: real clients on their own machines, with every call recorded in the
+//! history.
 //!
-//! One file a kind of work: locks, elections, sessions, keys, reads, watches. How much there is of each is drawn from
-//! the seed ([`Weights`]). What the clients were answered is judged in `ended`: a call counts as refused only if the client says that it
-//! surely wasn't done.
+//! Each kind of work has one file: locks, elections, sessions, keys, reads, watches. The seed
+//! determines the amount of each ([`Weights`]). `ended` classifies the answers: a call counts as
+//! refused only if the client reports that it certainly had no effect.
 //!
-//! What the history's readers must know of it:
+//! Code that reads the history must know these conventions:
 //!
-//! - Keys `k/…` are everybody's, keys `f/<lock>` are written under a fence, keys `s/<session>/…` are bound to their session and go with it.
-//!   Locks are `l/…`, elections `e/…`; their claims are keys as well.
-//! - The suffix of a claim is the client's to draw, and isn't known: it is empty in the history. So is the session (0) where the
-//!   client opens one for the lock or the candidacy, unless the answer told it.
-//! - A guard, a latch, a session that is dropped is released or closed in the background: a call that is recorded as unknown. So is an
-//!   acquisition that was given up or ran out of time: it stood in the queue for a while, may have been granted, and is withdrawn.
-//! - The time of a candidate's claim counts from the begin of its candidacy, or from its leadership before: a latch stands
-//!   again by itself.
+//! - All workers share the keys `k/…`. Writes to `f/<lock>` are fenced. Keys `s/<session>/…` are
+//!   bound to their session and end with it. Locks are `l/…` and elections are `e/…`; their claims
+//!   are keys as well.
+//! - The client draws a claim's suffix, so the suffix is unknown and empty in the history. The
+//!   session is also unknown (0) if the client opens one for the lock or the candidacy, unless the
+//!   answer named it.
+//! - The client releases or closes a dropped guard, latch or session in the background. The history
+//!   records that call as unknown. The same applies to an acquisition that was cancelled or timed
+//!   out: it was queued for a while, may have been granted, and is withdrawn.
+//! - The time of a candidate's claim counts from the start of its candidacy, or from its previous
+//!   leadership, because a latch campaigns again by itself.
 //!
-//! The same workers work in the simulated world and against real processes; what they ask of the one or the other is in [`crate::testbed`].
+//! The same workers run in the simulated world and against real processes. [`crate::testbed`]
+//! defines the interface that they need from either.
 
 pub mod draw;
 pub mod weights;
@@ -28,6 +33,8 @@ mod keys;
 mod last;
 mod liveness;
 mod locks;
+#[cfg(madsim)]
+mod moments;
 #[cfg(madsim)]
 pub mod patterns;
 #[cfg(madsim)]

@@ -1,4 +1,5 @@
-//! Reading keys and locks: linearizably on every server, stale with and without a bound, and on purpose where leadership was just lost.
+//! Reading keys and locks: linearizably on every server, stale with and without a bound, and on
+//! purpose where leadership was just lost.
 
 use std::time::Duration;
 
@@ -35,7 +36,8 @@ pub(super) async fn reader(mut worker: Worker) {
 
 /// How often [`former_reader`] looks who leads.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// How long one of its reads may take: who is cut off from that server is not to wait for it until it knows.
+/// Timeout of one of its reads. A client that is cut off from the former leader must not keep
+/// waiting until that server learns of the change.
 const SOON: Duration = Duration::from_millis(300);
 
 /// A worker that reads where leadership was just lost, as long as that server may not know it yet.
@@ -56,7 +58,8 @@ pub(super) async fn former_reader(mut worker: Worker) {
     }
 }
 
-/// A worker that reads, stale, where a snapshot has just arrived: while it is put in place, and a moment after.
+/// A worker that makes stale reads on a server that has just received a snapshot, during the
+/// installation and shortly after.
 pub(super) async fn newcomer_reader(mut worker: Worker) {
     let mut happens = worker.common.testbed.on_happening();
     let stop = worker.stop();
@@ -113,7 +116,7 @@ async fn read_history(worker: &mut Worker, client: &Client) {
     }
 }
 
-fn answered(read: &RangeResult) -> Answer {
+pub(super) fn answered(read: &RangeResult) -> Answer {
     Answer::Read { found: read.kvs.iter().map(seen).collect(), revision: read.revision }
 }
 
@@ -147,7 +150,7 @@ pub(super) async fn describer(mut worker: Worker) {
     }
 }
 
-/// Asks once who leads, as an observer does who looks again and again.
+/// Asks once for the leader, as a polling observer does.
 async fn leader(worker: &mut Worker, client: &Client, election: &str) {
     if let Ok(view) = client.election(election).leader().await {
         let observer = worker.rng.random();

@@ -18,7 +18,7 @@ use crate::{
     testbed::{JoinHandle, Testbed},
 };
 
-/// No call takes longer, with what follows it: whoever still works then is given up.
+/// Maximum duration of a call and its follow-up. Workers that still run after it are cancelled.
 const END_MAX: Duration = Duration::from_secs(20);
 
 /// They work seldom.
@@ -70,6 +70,10 @@ enum Commanding {
     Expirer,
     ZooKeeperPipeliner,
     ZooKeeperLocker,
+    Repeater,
+    Intruder,
+    Listener,
+    Moment(super::moments::Kind),
 }
 
 /// Starts all workers. They work until they are told to stop.
@@ -81,9 +85,12 @@ pub fn start(testbed: &Testbed, weights: &Weights, seed: u64, stop: Stop) -> Wor
     let all = kinds(weights);
     #[cfg(madsim)]
     let all = if testbed.plan().zookeeper { with_zookeeper(all) } else { all };
+    #[cfg(madsim)]
+    let all = if testbed.plan().moments { with_moments(all) } else { all };
     let mut machines = Vec::new();
     for (place, client) in clients.iter().enumerate() {
-        // All clients in turn, so that each has about as many workers and as many kinds as the others.
+        // All clients in turn, so that each has about as many workers and as many kinds as the
+        // others.
         let mine = all.iter().copied().enumerate().skip(place).step_by(clients.len());
         let mine: Vec<(u64, Kind)> = mine.map(|(number, kind)| (number as u64, kind)).collect();
         #[cfg(madsim)]
@@ -124,7 +131,15 @@ fn with_zookeeper(mut kinds: Vec<Kind>) -> Vec<Kind> {
 }
 
 #[cfg(madsim)]
-fn commands(weights: &Weights) -> [(Kind, u64); 10] {
+fn with_moments(mut kinds: Vec<Kind>) -> Vec<Kind> {
+    // A full state renumbers the writes behind a refused one, so that their order isn't known.
+    kinds.retain(|kind| *kind != Kind::Command(Commanding::Connected));
+    kinds.extend(super::moments::WORKERS.map(|kind| Kind::Command(Commanding::Moment(kind))));
+    kinds
+}
+
+#[cfg(madsim)]
+fn commands(weights: &Weights) -> [(Kind, u64); 13] {
     let commands = &weights.commands;
     [
         (Commanding::Transactor, commands.transactors),
@@ -137,6 +152,9 @@ fn commands(weights: &Weights) -> [(Kind, u64); 10] {
         (Commanding::Archivist, commands.archivists),
         (Commanding::Contender, commands.contenders),
         (Commanding::Looker, commands.lookers),
+        (Commanding::Repeater, commands.ruled.min(1)),
+        (Commanding::Intruder, commands.ruled.min(1)),
+        (Commanding::Listener, commands.contenders.min(2)),
     ]
     .map(|(kind, number)| (Kind::Command(kind), number))
 }
@@ -211,7 +229,7 @@ fn work(kind: Kind, worker: Worker) -> Pin<Box<dyn Future<Output = ()> + Send>> 
 
 #[cfg(madsim)]
 fn command(kind: Commanding, worker: Worker) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-    use super::commands::{backups, claims, connections, ends, raw_watches, rules, settings, transactions};
+    use super::commands::{backups, claims, connections, ends, raw_watches, rules, settings, transactions, users};
     match kind {
         Commanding::Transactor => Box::pin(transactions::transactor(worker)),
         Commanding::Claimer => Box::pin(claims::claimer(worker)),
@@ -226,16 +244,20 @@ fn command(kind: Commanding, worker: Worker) -> Pin<Box<dyn Future<Output = ()> 
         Commanding::Expirer => Box::pin(ends::expirer(worker)),
         Commanding::ZooKeeperPipeliner => Box::pin(super::zookeeper::pipeliner(worker)),
         Commanding::ZooKeeperLocker => Box::pin(super::zookeeper::locker(worker)),
+        Commanding::Repeater => Box::pin(users::repeater(worker)),
+        Commanding::Intruder => Box::pin(users::intruder(worker)),
+        Commanding::Listener => Box::pin(super::plain::listener(worker)),
+        Commanding::Moment(kind) => super::moments::work(kind, worker),
     }
 }
 
 impl Workers {
-    /// Stops the work, and waits until all calls have ended: those that don't in time are dropped. Watchers that stay to the end go on until
-    /// [`final_read`](super::final_read).
+    /// Stops the work, and waits until all calls have ended: those that don't in time are dropped.
+    /// Watchers that stay to the end go on until [`final_read`](super::final_read).
     pub async fn finish(&mut self) {
         self.common.stop.stop();
         let waiting = async {
-            // Who still watches needs no more calls.
+            // Workers that are still watching make no more calls.
             while self.common.working.load(Ordering::Relaxed) > self.common.enduring.load(Ordering::Relaxed) {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
@@ -244,7 +266,7 @@ impl Workers {
         self.common.cut.stop();
     }
 
-    /// Waits for everybody, a while, and drops who is still there.
+    /// Waits a while for all workers, and drops those that remain.
     pub(super) async fn join(&mut self) {
         for mut machine in self.machines.drain(..) {
             if tokio::time::timeout(END_MAX, &mut machine).await.is_err() {

@@ -1,5 +1,5 @@
-//! How much of each kind of work there is in a world: drawn from its seed, so that some worlds are crowded at one lock, and others
-//! have no locks at all.
+//! How much of each kind of work there is in a world: drawn from its seed, so that some worlds are
+//! crowded at one lock, and others have no locks at all.
 
 use rand::{Rng, RngExt};
 
@@ -16,7 +16,8 @@ pub enum Sharing {
     Permits(u32),
 }
 
-/// How much of what. Numbers of workers are for all clients together, and 0 means that there is no such work.
+/// The amount of each kind of work. Numbers of workers are totals for all clients, and 0 disables
+/// that kind.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Weights {
     /// About so many calls a second, of all workers together.
@@ -31,7 +32,7 @@ pub struct Weights {
     pub candidates: u64,
     /// The elections in which they stand.
     pub elections: u64,
-    /// Who observes elections.
+    /// Workers that observe elections.
     pub observers: u64,
     /// Workers that open sessions with keys of their own, and let them die.
     pub mortals: u64,
@@ -61,7 +62,8 @@ pub struct Weights {
     pub commands: Commands,
 }
 
-/// How much there is of what only the simulated world can ask for. Numbers of workers, as in [`Weights`].
+/// The amount of work that only the simulated world can request. The fields are numbers of workers,
+/// as in [`Weights`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Commands {
     /// Workers that do transactions with all that the state can do.
@@ -118,6 +120,20 @@ impl Weights {
             weights.writers = 4;
         }
         weights
+    }
+
+    /// Adds the kinds of work that rare moments need. Changes of the rules stay as drawn: they wake
+    /// every waiter, which would hide a lost wake-up.
+    #[must_use]
+    pub fn with_every_kind(mut self) -> Self {
+        let commands = &mut self.commands;
+        for workers in [&mut self.lockers, &mut self.watchers, &mut commands.contenders, &mut self.writers] {
+            *workers = (*workers).max(3);
+        }
+        commands.archivists = 1;
+        self.numbered = self.numbered.max(0.5);
+        self.hold_ms_max = self.hold_ms_max.max(1_500.0);
+        self
     }
 
     /// All workers together.

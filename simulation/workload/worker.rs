@@ -1,4 +1,4 @@
-//! What a worker has: its client, its generator, and the ways of recording what it does.
+//! A worker's tools: its client, its random generator, and helpers that record its calls.
 
 use std::{
     collections::BTreeMap,
@@ -20,7 +20,7 @@ use crate::{
     testbed::{self, Testbed},
 };
 
-/// What all workers of a world share.
+/// State shared by all workers of a world.
 pub(super) struct Common {
     pub(super) testbed: Testbed,
     pub(super) weights: Weights,
@@ -28,16 +28,23 @@ pub(super) struct Common {
     pub(super) registers: Registers,
     /// Counts the values, so that each is unique.
     values: AtomicU64,
-    /// When everything is still: the last revision, up to which enduring watchers read on. 0 until then.
+    /// The last revision, up to which enduring watchers keep reading. 0 until all activity has
+    /// stopped.
     pub(super) last_revision: AtomicU64,
     /// How many workers there are.
     pub(super) working: AtomicU64,
     /// How many of them are watchers that read on to the end.
     pub(super) enduring: AtomicU64,
-    /// Told to who should have stopped long ago.
+    /// Cancels workers that should have stopped long ago.
     pub(super) cut: Stop,
-    /// Told once enduring watchers have to end.
+    /// Signals that enduring watchers must end.
     pub(super) over: Stop,
+    /// Signals that access rules are enforced.
+    #[cfg(madsim)]
+    pub(super) enforced: Stop,
+    /// The newest session that a named user opened; 0 before the first.
+    #[cfg(madsim)]
+    pub(super) users_session: AtomicU64,
 }
 
 impl Common {
@@ -53,11 +60,15 @@ impl Common {
             enduring: AtomicU64::new(0),
             cut: Stop::new(),
             over: Stop::new(),
+            #[cfg(madsim)]
+            enforced: Stop::new(),
+            #[cfg(madsim)]
+            users_session: AtomicU64::new(0),
         }
     }
 }
 
-/// What all workers of one client share.
+/// State shared by all workers of one client.
 pub(super) struct Desk {
     pub(super) me: ClientId,
     pub(super) client: Client,
@@ -78,7 +89,7 @@ impl Desk {
 /// The longest time of a call.
 const DEADLINE_MAX: Duration = Duration::from_secs(8);
 
-/// One worker's.
+/// The state of one worker.
 pub(super) struct Worker {
     pub(super) common: Arc<Common>,
     pub(super) desk: Arc<Desk>,
@@ -177,7 +188,8 @@ impl Worker {
         self.stop().sleep(pause).await;
     }
 
-    /// Makes a call and records it; `answer` says what its result means, `failed` what its error means.
+    /// Makes a call and records it; `answer` says what its result means, `failed` what its error
+    /// means.
     pub(super) async fn call<T>(
         &self,
         action: Action,
@@ -251,7 +263,8 @@ impl Worker {
     }
 }
 
-/// Knows whether all attempts of the calls about a subject (a session or a token; 0: about none) were answered since it began.
+/// Tracks whether all attempts of the calls about a subject (a session or a token; 0: none) have
+/// been answered since the tracking began.
 pub(super) struct Watchful {
     subject: u64,
     before: u64,
@@ -263,12 +276,12 @@ impl Watchful {
     }
 
     pub(super) fn all_answered(&self) -> bool {
-        // Outside of the simulation nobody tells of attempts, so that any may be one without an answer.
+        // Outside the simulation the client doesn't report attempts, so any may be unanswered.
         cfg!(madsim) && unsure::count(self.subject) == self.before
     }
 }
 
-/// One of those that are counted, for as long as it is there.
+/// Adds one to a counter until it is dropped.
 pub(super) struct Counted<'a>(&'a AtomicU64);
 
 impl<'a> Counted<'a> {

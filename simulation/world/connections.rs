@@ -1,4 +1,4 @@
-//! What becomes of the bytes of connections between clients and servers.
+//! Delivery and faults of the byte streams between clients and servers.
 
 use std::{
     sync::{
@@ -34,7 +34,8 @@ pub enum Trouble {
     Stalls(Duration),
 }
 
-/// Something that happens to a share of what is sent between a server and its clients, until it is dropped.
+/// A fault that affects a share of the traffic between a server and its clients, until it is
+/// dropped.
 #[derive(Clone, Debug)]
 pub struct Disturbance {
     server: u64,
@@ -45,23 +46,26 @@ pub struct Disturbance {
 }
 
 impl World {
-    /// From now on connections of a server's clients have this trouble, with so many of a thousand segments.
+    /// Starts this trouble on the connections of a server's clients, for `permille` of a thousand
+    /// segments.
     pub fn disturb(&self, server: u64, trouble: Trouble, permille: u32) -> Disturbance {
         let share = f64::from(permille.min(1000)) / 1000.0;
         let disturbance = Disturbance { server, trouble, share, struck: Arc::default() };
         self.inner().net.disturbances.push(disturbance.clone());
+        self.note_weather();
         disturbance
     }
 
-    /// They have it no more. How often it happened.
+    /// Ends a disturbance, and returns how often it struck.
     pub fn calm(&self, disturbance: &Disturbance) -> u64 {
         self.inner().net.disturbances.retain(|other| !Arc::ptr_eq(&other.struck, &disturbance.struck));
+        self.note_weather();
         disturbance.struck.load(Ordering::Relaxed)
     }
 }
 
 impl Inner {
-    /// What becomes of a segment.
+    /// Decides the fate of a segment.
     pub(super) fn transit(&mut self, (from, to): (Machine, Machine)) -> Transit {
         let off =
             |machine| matches!(machine, Machine::Server(id) if self.servers.get(&id).is_some_and(|server| server.off));

@@ -1,4 +1,4 @@
-//! What servers and clients tell from inside, and what they are told.
+//! Hooks through which servers and clients report internal events and query the world.
 
 use std::{rc::Rc, sync::Weak, time::Duration};
 
@@ -8,10 +8,13 @@ use ringfence_probes::hooks::{self, Fate, Happening, Message, Transit};
 use super::{Machine, Shared, World, here};
 use crate::history;
 
-/// Holds the world weakly: what it is asked outlives it in nobody.
+/// Room for one or two events.
+const PART_BYTES: usize = 220;
+
+/// Holds the world weakly, so that the hooks don't keep it alive.
 struct Ear(Weak<Shared>);
 
-/// From now on this world is told, and asked.
+/// Routes the hooks' reports and queries to this world from now on.
 pub(super) fn listen(world: &World) {
     hooks::listen(Some(Rc::new(Ear(std::sync::Arc::downgrade(&world.shared)))));
 }
@@ -25,7 +28,8 @@ impl Ear {
 impl hooks::World for Ear {
     fn happened(&self, happening: Happening) {
         let Some(world) = self.world() else { return };
-        if let Some(Machine::Server(id)) = here() {
+        let Some(Machine::Server(id)) = here() else { return };
+        if happening != Happening::WaitBegun || world.leader() != Some(id) {
             world.tell(id, happening);
         }
     }
@@ -50,6 +54,25 @@ impl hooks::World for Ear {
     fn apply_time(&self) -> Duration {
         let (Some(world), Some(Machine::Server(id))) = (self.world(), here()) else { return Duration::ZERO };
         world.inner().net.applies.get(&id).copied().unwrap_or_default()
+    }
+
+    fn confirm_time(&self) -> Duration {
+        let (Some(world), Some(Machine::Server(id))) = (self.world(), here()) else { return Duration::ZERO };
+        world.inner().net.confirmations.get(&id).copied().unwrap_or_default()
+    }
+
+    fn part_bytes(&self) -> Option<usize> {
+        self.world()?.plan().moments.then_some(PART_BYTES)
+    }
+
+    fn state_bytes_max(&self) -> Option<u64> {
+        self.world()?.inner().state_bytes_max
+    }
+
+    fn unanswered(&self, session: u64) {
+        let Some(world) = self.world() else { return };
+        world.recorder().lost_answer(session);
+        world.tell_of_leader(Happening::AnswerLost);
     }
 
     fn drift_ppm(&self) -> i64 {
@@ -87,8 +110,15 @@ impl hooks::World for Ear {
 }
 
 impl World {
+    /// A client did something that concerns the leader, if there is one.
+    pub(crate) fn tell_of_leader(&self, happening: Happening) {
+        if let Some(leader) = self.leader() {
+            self.tell(leader, happening);
+        }
+    }
+
     /// Something happened on a server.
-    pub(super) fn tell(&self, id: u64, happening: Happening) {
+    pub(crate) fn tell(&self, id: u64, happening: Happening) {
         let now = self.recorder().now();
         let mut inner = self.inner();
         *inner.happened.entry(happening).or_default() += 1;

@@ -4,8 +4,8 @@
 //! - [`net`]: links that are cut or slow, and the fates of messages.
 //! - [`connections`]: the same for connections that carry bytes.
 //! - [`observer`]: tells the recorder what replicas apply.
-//! - `door`: what clients ask for that no call of the public API offers.
-//! - `hooks`: what servers and clients tell from inside, and what they are told.
+//! - `door`: client requests that the public API doesn't offer.
+//! - `hooks`: internal events that servers and clients report, and their queries to the world.
 //! - [`look`]: clients, and waits for what they see.
 //!
 //! All of it runs on one thread. A [`World`] is cheap to clone; clones are the same world.
@@ -53,10 +53,11 @@ const PEER_PORT: u16 = 7611;
 const ZOOKEEPER_PORT: u16 = 7621;
 /// How often the logs on the disks are written down.
 const LOGS_EVERY: Duration = Duration::from_secs(5);
-/// How much faster or slower a clock may run: the allowance of leases is a hundredth of the TTL, shared by two clocks.
+/// How much faster or slower a clock may run: the allowance of leases is a hundredth of the TTL,
+/// shared by two clocks.
 pub const DRIFT_ALLOWANCE_PPM: u64 = 5_000;
 
-/// What a world is made of.
+/// The configuration of a world.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// Servers that found the cluster, 1 and up.
@@ -65,7 +66,7 @@ pub struct Plan {
     pub level: u32,
     /// Machines for clients, numbered from 1.
     pub clients: u8,
-    /// Of the world's own generators.
+    /// The seed of the world's own generators.
     pub seed: u64,
     /// Entries between snapshots.
     pub snapshot_entries: u64,
@@ -79,11 +80,13 @@ pub struct Plan {
     pub election_timeout_ms_max: u64,
     /// How long a sync of a healthy disk takes; 0: none at all.
     pub sync_time: Duration,
-    /// Logs are kept by real sled in a directory of the system, and not on simulated disks. What a kill leaves is all that was
-    /// written, and what is on a disk isn't known to the history.
+    /// Real sled keeps the logs in a system directory instead of on simulated disks. All written
+    /// data survives a kill, and the history doesn't record the disks' contents.
     pub real_disks: bool,
     /// Servers whose version has ZooKeeper's protocol serve it.
     pub zookeeper: bool,
+    /// Workers bring rare moments about, and watches get each revision in small parts.
+    pub moments: bool,
 }
 
 impl Default for Plan {
@@ -101,6 +104,7 @@ impl Default for Plan {
             sync_time: Duration::from_millis(1),
             real_disks: false,
             zookeeper: false,
+            moments: false,
         }
     }
 }
@@ -132,6 +136,7 @@ struct Inner {
     happened: BTreeMap<Happening, u64>,
     terms: logs::Terms,
     states: observer::States,
+    state_bytes_max: Option<u64>,
     next_server: u64,
     gone: BTreeSet<u64>,
 }
@@ -142,7 +147,7 @@ struct Drift {
     ppm: i64,
     /// True time at which it began to run like this.
     since: Time,
-    /// What it read then, in nanoseconds.
+    /// The clock's reading at that time, in nanoseconds.
     local: u64,
 }
 
@@ -185,6 +190,7 @@ impl World {
             happened: BTreeMap::new(),
             terms: logs::Terms::default(),
             states: observer::States::default(),
+            state_bytes_max: None,
             next_server: u64::from(plan.servers) + 1,
             gone: BTreeSet::new(),
         };
@@ -244,13 +250,13 @@ impl World {
         !drawn(self.shared.plan.seed, "links", machine).is_multiple_of(3)
     }
 
-    /// What it is made of.
+    /// The world's configuration.
     #[must_use]
     pub fn plan(&self) -> &Plan {
         &self.shared.plan
     }
 
-    /// Who writes down what happens.
+    /// The recorder of the world's history.
     #[must_use]
     pub fn recorder(&self) -> &Recorder {
         &self.shared.recorder
@@ -270,7 +276,8 @@ impl World {
         self.inner().happened.clone()
     }
 
-    /// Lets a machine's clock run faster (or slower) from now on, by parts per million of true time.
+    /// Lets a machine's clock run faster (or slower) from now on, by parts per million of true
+    /// time.
     pub fn drift(&self, machine: Machine, ppm: i64) {
         self.recorder().drift(ppm.unsigned_abs(), ppm.unsigned_abs() <= DRIFT_ALLOWANCE_PPM);
         let now = self.recorder().now();
@@ -279,7 +286,8 @@ impl World {
         inner.drift.insert(machine, Drift { ppm, since: now, local });
     }
 
-    /// A client that knows these servers. Make it and use it on a machine of its own only: see [`World::spawn_on_client`].
+    /// A client that knows these servers. Make it and use it on a machine of its own only: see
+    /// [`World::spawn_on_client`].
     ///
     /// # Errors
     /// If the client can't be made.
@@ -316,6 +324,12 @@ impl World {
         self.spawn_on_client(machine, work).await.map_err(|error| error.to_string())?
     }
 
+    /// Lets the state grow by so many bytes from its present size. `None` lifts the bound.
+    pub fn bound_state(&self, room: Option<u64>) {
+        let mut inner = self.inner();
+        inner.state_bytes_max = room.map(|room| inner.states.newest_bytes() + room);
+    }
+
     /// A server's disk, with its faults.
     #[must_use]
     pub fn disk(&self, id: u64) -> Option<MemoryDisk> {
@@ -323,7 +337,7 @@ impl World {
     }
 }
 
-/// What a machine's clock reads at its start, in nanoseconds: up to a year.
+/// The initial reading of a machine's clock, in nanoseconds: up to a year.
 fn clock_begins(seed: u64, machine: Machine) -> u64 {
     const YEAR: u64 = 365 * 24 * 3_600 * 1_000_000_000;
     drawn(seed, "", machine) % YEAR

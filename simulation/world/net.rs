@@ -29,7 +29,7 @@ pub struct Odds {
     pub late_max: Duration,
 }
 
-/// What messages suffer in general.
+/// The fault probabilities that apply to messages in general.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct MessageFaults {
     /// Between servers.
@@ -47,8 +47,10 @@ pub(super) struct Net {
     syncs: BTreeMap<u64, Duration>,
     /// How long servers take before they apply what is committed.
     pub(super) applies: BTreeMap<u64, Duration>,
+    /// How long servers take to learn that a read is confirmed.
+    pub(super) confirmations: BTreeMap<u64, Duration>,
     pub(super) cut: BTreeSet<(Machine, Machine)>,
-    /// What happens to connections.
+    /// The active faults of connections.
     pub(super) disturbances: Vec<Disturbance>,
     /// How many messages had another fate than to arrive at once.
     pub(super) troubled: BTreeMap<&'static str, u64>,
@@ -63,6 +65,7 @@ impl Net {
             slow: BTreeMap::new(),
             syncs: BTreeMap::new(),
             applies: BTreeMap::new(),
+            confirmations: BTreeMap::new(),
             cut: BTreeSet::new(),
             disturbances: Vec::new(),
             troubled: BTreeMap::new(),
@@ -84,8 +87,8 @@ impl Net {
     /// Draws a message's fate.
     pub(super) fn fate(&mut self, from: Machine, message: Message) -> Fate {
         let to = Machine::Server(message.to);
-        // A new call over a cut link fails at once in madsim, where reality doesn't answer.
-        // What is on an open stream stalls there, as on a connection of TCP.
+        // A new call over a cut link fails at once in madsim, whereas a real one gets no answer.
+        // Messages on an open stream stall in madsim, as on a TCP connection.
         if !matches!(message.kind, "stream" | "snapshot") {
             if self.cut.contains(&(from, to)) {
                 return Fate::Hang;
@@ -184,12 +187,19 @@ impl World {
         before.unwrap_or_default() != time
     }
 
-    fn note_weather(&self) {
-        let (late, lossy) = self.inner().net.weather();
-        self.recorder().weather(late, lossy);
+    /// A server takes so long to learn that a read is confirmed.
+    pub fn confirm_time(&self, id: u64, time: Duration) {
+        self.inner().net.confirmations.insert(id, time);
     }
 
-    /// What messages suffer from now on.
+    pub(super) fn note_weather(&self) {
+        let net = &self.inner().net;
+        let (late, lossy) = net.weather();
+        self.recorder().weather(late, lossy);
+        self.recorder().client_trouble(net.faults.clients != Odds::default() || !net.disturbances.is_empty());
+    }
+
+    /// Sets the message faults from now on.
     pub fn messages(&self, faults: MessageFaults) {
         self.inner().net.faults = faults;
         self.note_weather();
@@ -219,8 +229,8 @@ impl World {
         for (from, to) in slow.into_keys() {
             self.slow_link(from, to, Duration::ZERO);
         }
-        self.messages(MessageFaults::default());
         self.inner().net.disturbances.clear();
+        self.messages(MessageFaults::default());
     }
 
     /// Cuts or mends every link between the one side and the other, in both directions.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Weak};
 use ringfence_core::{
     Grant, KeyVersion, Outcome, Refusal, Reply, SessionId, State,
     levels::LEVEL_DOORS,
-    query::{Session, Stats, StatsAnswer},
+    query::{Memory, Session, Stats, StatsAnswer},
 };
 use ringfence_probes::{
     effects::{self, Effects},
@@ -16,10 +16,14 @@ use ringfence_replica::{Observer, Replica};
 use super::{World, difference};
 use crate::history::{Applied, Entry, Mode, Version};
 
-/// Entries after which the first state is kept. A replica that is further behind gets a snapshot, or is compared by hashes alone.
+/// Number of entries for which the first replica's state is kept. A replica that is further behind
+/// gets a snapshot, or is compared by hashes alone.
 const STATES_MAX: usize = 1000;
 /// Once states differ, all later ones do.
 const DIFFERENCES_MAX: u32 = 3;
+
+/// A session with less time than this is about to expire.
+const NEAR_END_MS: u64 = 300;
 
 /// Follows one replica in one life of its server.
 pub(super) struct Follower {
@@ -31,7 +35,8 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// The replica has come to this state with this entry, or (without an outcome) with a snapshot. Gives the state's figures.
+    /// Records that the replica reached this state by applying this entry or, without an outcome,
+    /// by installing a snapshot. Returns the state's statistics.
     fn reached(&self, index: u64, state: &State, outcome: Option<&Outcome>) -> StatsAnswer {
         let (server, life, installed) = (self.server, self.life, outcome.is_none());
         let stats = state.read(&Stats).unwrap_or_default();
@@ -41,7 +46,7 @@ impl Follower {
         let first = self.world.inner().states.first(index, server, state);
         if let Some((other, first)) = first {
             let same = first.read(&Stats).unwrap_or_default().hash == hash;
-            // With a snapshot comes the hash that its writer had, whatever else the snapshot forgot.
+            // A snapshot carries its writer's hash, even if it omits other parts of the state.
             let mut what = Vec::new();
             if installed || !same {
                 what = difference::between((server, state), (other, &first));
@@ -67,8 +72,15 @@ pub(super) struct States {
 }
 
 impl States {
-    /// Who was the first with this entry, and its state then; `None` if this one is, or if nobody wants to know: the first differences say
-    /// all.
+    /// The memory that the newest state takes.
+    pub(super) fn newest_bytes(&self) -> u64 {
+        let memory = self.by_index.values().next_back().and_then(|(_, state)| state.read(&Memory).ok());
+        memory.unwrap_or_default().total()
+    }
+
+    /// Returns the server that first reached this entry, and its state at that point. Returns
+    /// `None` if this server is the first, or if enough differences are recorded: the first few
+    /// explain the rest.
     fn first(&mut self, index: u64, server: u64, state: &State) -> Option<(u64, State)> {
         if self.differences >= DIFFERENCES_MAX {
             return None;
@@ -107,6 +119,9 @@ impl Observer for Follower {
             if granted {
                 self.world.tell(self.server, Happening::Granted);
             }
+            if stats.next_deadline_ms.is_some_and(|deadline_ms| deadline_ms < stats.clock_ms + NEAR_END_MS) {
+                self.world.tell(self.server, Happening::SessionNearEnd);
+            }
         }
     }
 
@@ -115,7 +130,7 @@ impl Observer for Follower {
     }
 }
 
-/// What an outcome says, for the history, and what it doesn't.
+/// Builds a history entry from an outcome and the effects that the outcome doesn't report.
 fn entry(outcome: &Outcome, effects: Effects) -> Entry {
     let events = outcome.changes.iter().flat_map(|change| &change.events);
     let versions: Vec<KeyVersion> = events.map(ringfence_core::Event::version).collect();
@@ -165,6 +180,7 @@ fn entry(outcome: &Outcome, effects: Effects) -> Entry {
         level: outcome.level,
         alive: Vec::new(),
         clock_ms: None,
+        stamp_ms: effects.stamp_ms,
         versions: versions.into_iter().filter(|version| !version.deleted).collect(),
     }
 }

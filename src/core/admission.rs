@@ -79,6 +79,8 @@ pub(crate) fn find_session(request: &Request, matches: &impl Fn(&SessionId) -> b
 fn find_in_txn(txn: &Txn, matches: &impl Fn(&SessionId) -> bool) -> Option<SessionId> {
     txn.then.iter().chain(&txn.otherwise).find_map(|op| match op {
         Op::Put(put) => put.session.filter(matches),
+        #[cfg(madsim)]
+        Op::Txn(_) if ringfence_probes::on(ringfence_probes::Bug::NestedSessionUnchecked) => None,
         Op::Txn(inner) => find_in_txn(inner, matches),
         Op::Delete(_) | Op::Range(_) | Op::End(_) => None,
     })

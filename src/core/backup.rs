@@ -24,7 +24,7 @@ use crate::step::Step;
 /// The greatest revision to begin with. It leaves room for writes below [`REVISION_MAX`].
 const FIRST_REVISION_MAX: Revision = REVISION_MAX - (1 << 32);
 
-/// The revision can't jump so.
+/// The reason why a revision jump is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadJump {
     /// Revisions, and with them tokens, would be given out a second time.
@@ -33,9 +33,9 @@ pub enum BadJump {
     /// There would be no room for further revisions.
     #[error("a jump from revision {revision} by {jump} passes the greatest revision, {FIRST_REVISION_MAX}")]
     TooFar {
-        /// The backup's.
+        /// The backup's revision.
         revision: Revision,
-        /// What was asked for.
+        /// The requested jump.
         jump: u64,
     },
 }
@@ -50,6 +50,8 @@ impl State {
         if jump == 0 {
             return Err(BadJump::Zero);
         }
+        #[cfg(madsim)]
+        let jump = if ringfence_probes::on(ringfence_probes::Bug::RestoreWithoutJump) { 1 } else { jump };
         let newest = revision.checked_add(jump).filter(|newest| *newest <= FIRST_REVISION_MAX);
         let newest = newest.ok_or(BadJump::TooFar { revision, jump })?;
         self.keyspace.revision = newest - 1;
@@ -57,6 +59,8 @@ impl State {
         self.keyspace.revision = newest;
         self.keyspace.compact(newest);
         let ids: Vec<_> = self.sessions.iter().map(|(id, _)| id).collect();
+        #[cfg(madsim)]
+        let ids = crate::mistakes::forgotten(ringfence_probes::Bug::RestoreKeepsDeadlines, ids.into_iter());
         for id in ids {
             self.sessions.renew(id, self.clock_ms);
         }
@@ -70,6 +74,8 @@ impl State {
         let before = self.clone();
         let attached = || before.sessions.iter().filter(|(_, session)| session.kind == SessionKind::Attached);
         let waiting = before.queues.from(Bound::Unbounded).flat_map(|(_, queue)| queue.waiters());
+        #[cfg(madsim)]
+        let waiting = crate::mistakes::forgotten(ringfence_probes::Bug::RestoreKeepsWaiters, waiting);
         let mut step = Step::new(self, 0);
         let (mut draft, mut queues) = (step.draft(), BTreeSet::new());
         for key in waiting.map(|(_, claim)| &claim.key).chain(attached().flat_map(|(_, session)| &session.keys)) {

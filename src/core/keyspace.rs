@@ -45,7 +45,7 @@ pub(crate) struct Keyspace {
     pub compacted: Revision,
     /// Bytes of keys and values, all versions.
     pub bytes: u64,
-    /// What the live keys take; see [`PackedVersion::memory`].
+    /// Memory used by the live keys; see [`PackedVersion::memory`].
     pub live_memory: u64,
     live: OrdSet<PackedVersion>,
     history: History,
@@ -66,7 +66,7 @@ impl Draft {
     }
 }
 
-/// What a put writes.
+/// The data that a put writes.
 #[derive(Debug)]
 pub(crate) struct KeyWrite<'a> {
     pub key: &'a [u8],
@@ -224,12 +224,13 @@ impl Keyspace {
         Some(Arc::new(Change { revision: draft.revision, events: draft.events }))
     }
 
-    /// About what the changes above the compacted revision take.
+    /// Approximate size of the changes above the compacted revision, in bytes.
     pub fn history_bytes(&self) -> u64 {
         self.history.bytes
     }
 
-    /// The revision up to which to compact so that the changes after it take no more than so many bytes. At most so many revisions are given up.
+    /// The revision up to which to compact so that the later changes take at most `bytes_max`
+    /// bytes. The compaction drops at most `revisions_max` revisions.
     pub fn excess(&self, bytes_max: u64, revisions_max: usize) -> Option<Revision> {
         self.history.excess(bytes_max, revisions_max)
     }
@@ -296,6 +297,11 @@ impl Keyspace {
         // A key has one at most, as the oldest of its versions.
         let mut living = self.live.iter().filter(|version| version.mod_revision() <= self.compacted).peekable();
         let oldest = self.history.keys().filter_map(|versions| versions.get(0));
+        #[cfg(madsim)]
+        let oldest = oldest.filter(|version| {
+            version.mod_revision() != self.compacted
+                || !ringfence_probes::on(ringfence_probes::Bug::OldestVersionMissing)
+        });
         let mut older = oldest.filter(|version| version.mod_revision() <= self.compacted).peekable();
         let mut next_older = move |alive: Option<&&PackedVersion>| {
             older.next_if(|old| alive.is_none_or(|alive| old.key() < alive.key()))
@@ -312,11 +318,11 @@ impl Keyspace {
         versions.map(|version| Ok(self.history.read(version)?.unpack()))
     }
 
-    /// Puts versions of a snapshot back: those of [`Self::base`] one by one, then those of [`Self::later`], all of one
-    /// revision at a time.
+    /// Restores the versions of a snapshot: those of [`Self::base`] one by one, then those of
+    /// [`Self::later`], one whole revision at a time.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// A description of the problem, if the versions are invalid.
     pub fn restore(&mut self, revision: Revision, versions: Vec<PackedVersion>) -> Result<(), String> {
         for version in &versions {
             self.bytes = self.bytes.saturating_add(version.size() as u64);

@@ -1,4 +1,4 @@
-//! What sessions and operators do: open, renew, close, compact.
+//! Commands of sessions and operators: open, renew, close, compact.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::retry::Retries;
 use crate::sessions::Session;
 use crate::step::Step;
 
-/// What each part of the digest says, beside those of [`Step`] itself.
+/// Tags that identify the parts of the digest, in addition to those of [`Step`] itself.
 mod tag {
     pub const OPEN: u8 = 20;
     pub const RENEW: u8 = 21;
@@ -23,8 +23,9 @@ mod tag {
 }
 
 impl Step<'_> {
-    /// A session with this id is found, if it lives and was opened alike: that is a retry. It is renewed then, since its
-    /// client counts from the moment at which it sent the last one.
+    /// Opens a session. If a live session has this id and the same parameters, the request is a
+    /// retry. A retry renews the session, since the client counts from when it sent its last
+    /// attempt.
     pub fn open_session(&mut self, opened: &OpenSession) -> Result<Reply, Refusal> {
         let OpenSession { id, ttl_ms, ref owner, ref principal, kind, ref password, connection } = *opened;
         let clock_ms = self.state.clock_ms;
@@ -84,7 +85,7 @@ impl Step<'_> {
         let ttl_ms = self.state.sessions.renew(id, self.state.clock_ms);
         #[cfg(madsim)]
         if ttl_ms.is_none() {
-            ringfence_probes::hit(ringfence_probes::marks::RENEWAL_AFTER_EXPIRY);
+            return self.renewed_too_late(id);
         }
         let ttl_ms = ttl_ms?;
         #[cfg(madsim)]
@@ -93,7 +94,7 @@ impl Step<'_> {
         Some(ttl_ms)
     }
 
-    /// Also closes one that is over and not yet removed: to whoever asks it is the same.
+    /// Closes a session, even an expired one that isn't removed yet: the caller sees no difference.
     pub fn close_session(&mut self, id: SessionId) -> Result<Reply, Refusal> {
         if self.state.sessions.get(id).is_none() {
             return Err(Refusal::SessionUnknown(id));
@@ -103,7 +104,8 @@ impl Step<'_> {
         Ok(Reply::SessionClosed { deleted: self.end_session(id) as u64 })
     }
 
-    /// One that is reached already is no refusal, since a retry finds it so.
+    /// Advances the revision. A target that is already reached is accepted, since a retry finds it
+    /// so.
     pub fn advance_revision(&mut self, to: Revision) -> Reply {
         let newest = self.state.keyspace.revision;
         let revision = if to == 0 { newest + 1 } else { to.max(newest) };

@@ -1,11 +1,15 @@
-//! Mistakes that the simulation can switch on, one at a time, to prove that its checkers find them. Each is a guard of a line or two at its place; what is
-//! longer stands here. No program that serves anybody has them.
+//! Mistakes that the simulation can switch on, one at a time, to prove that its checkers find them.
+//! Most are a guard of a line or two at their place; longer ones are here. Real programs have none.
 
 use bytes::Bytes;
 use imbl::OrdSet;
-use ringfence_probes::{Bug, on};
+use ringfence_probes::{Bug, hit, marks, on};
 
-use crate::command::{Token, Which};
+use crate::command::{SessionId, Token, Which};
+use crate::keyspace::Keyspace;
+use crate::limits::TTL_MS_MIN;
+use crate::query::Range;
+use crate::queues::Queue;
 use crate::step::Step;
 
 /// Records that a snapshot forgets.
@@ -22,8 +26,28 @@ pub(crate) fn in_some_order(keys: OrdSet<Bytes>) -> Vec<Bytes> {
     keys.into_iter().collect()
 }
 
+/// Whether a read of a queue from its end overlooks this claim.
+pub(crate) fn is_missed(range: &Range, queue: &Queue, token: Token) -> bool {
+    on(Bug::PredecessorMissed) && range.descending && queue.is_owner(token)
+}
+
+/// Whether the oldest revision counts as compacted. The newest is always readable.
+pub(crate) fn refuses_oldest(keyspace: &Keyspace) -> bool {
+    on(Bug::OldestRevisionRefused) && keyspace.compacted < keyspace.revision
+}
+
 impl Step<'_> {
-    /// Who owns the name now, if the claim that is to be released is gone: releases go by the name.
+    /// The answer to the renewal of a session that isn't alive: `None`, unless by mistake.
+    pub(crate) fn renewed_too_late(&self, id: SessionId) -> Option<u64> {
+        hit(marks::RENEWAL_AFTER_EXPIRY);
+        if !self.outcome.expired.contains(&id) {
+            return None;
+        }
+        hit(marks::RENEWAL_IN_LAST_ENTRY);
+        on(Bug::ExpiredSessionRenewed).then_some(TTL_MS_MIN)
+    }
+
+    /// The name's owner, if the claim to release is gone: by mistake, releases go by the name.
     pub(crate) fn successor_by_mistake(&self, name: &Bytes, which: &Which) -> Option<Token> {
         let Which::Token(token) = which else { return None };
         let queue = self.state.queues.get(name).filter(|_| on(Bug::ReleaseFreesSuccessor))?;

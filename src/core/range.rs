@@ -1,4 +1,5 @@
-//! Range reads: keys of an interval or children of a path, at the newest revision or at an earlier one.
+//! Range reads: keys of an interval or children of a path, at the newest revision or at an earlier
+//! one.
 
 mod sorted;
 #[cfg(test)]
@@ -29,12 +30,12 @@ enum Ties {
     Descending,
 }
 
-/// What an answer may still hold of bytes. An answer with all of its budget takes any one entry.
+/// The bytes that an answer may still hold. An answer with its full budget accepts any one entry.
 #[derive(Debug)]
 pub(crate) struct Budget(pub usize);
 
 impl Budget {
-    /// For all there is.
+    /// A budget without a limit.
     fn unbounded() -> Self {
         Self(usize::MAX)
     }
@@ -90,6 +91,10 @@ fn revision(keyspace: &Keyspace, requested: Revision) -> Result<Option<Revision>
         requested if requested > keyspace.revision => {
             Err(Refusal::RevisionFuture { requested, newest: keyspace.revision })
         }
+        #[cfg(madsim)]
+        requested if requested == keyspace.compacted && crate::mistakes::refuses_oldest(keyspace) => {
+            Err(Refusal::RevisionCompacted { requested, compacted: keyspace.compacted })
+        }
         requested if requested < keyspace.compacted => {
             Err(Refusal::RevisionCompacted { requested, compacted: keyspace.compacted })
         }
@@ -100,8 +105,8 @@ fn revision(keyspace: &Keyspace, requested: Revision) -> Result<Option<Revision>
 
 /// Answers a range of a transaction, after its check. It sees the revision that is being made.
 ///
-/// Members keep the replies to writes, so an entry must give the same reply each time it is applied.
-/// That is why ties keep the order that feature levels 1 and 2 gave them.
+/// Members keep the replies to writes, so an entry must give the same reply each time it is
+/// applied. That is why ties keep the order that feature levels 1 and 2 gave them.
 ///
 /// # Errors
 /// As [`fill`].
@@ -110,7 +115,8 @@ pub(crate) fn read(state: &State, range: &Range, counts: bool, budget: &mut Budg
     fill(state, range, counts, budget, ties)
 }
 
-/// Answers a range after its check. With `counts`, the answer also counts the entries that don't fit.
+/// Answers a range after its check. With `counts`, the answer also counts the entries that don't
+/// fit.
 ///
 /// # Errors
 /// For a revision that can't be read, and for a range that must be told whole and has no room.
@@ -243,7 +249,7 @@ impl Filling<'_> {
         self.answer.keys.push(if self.range.keys_only { version.unpack_key() } else { version.unpack() });
     }
 
-    /// As [`Self::add`]. Only what is told is read, and what a filter looks at.
+    /// As [`Self::add`]. Reads a version only if the answer includes it or a filter inspects it.
     fn add_past(
         &mut self,
         keyspace: &Keyspace,
@@ -268,7 +274,7 @@ impl Filling<'_> {
         ControlFlow::Continue(())
     }
 
-    /// Counts an entry, and says whether it is told; `size` is that of key and value.
+    /// Counts an entry, and says whether the answer includes it. `size` covers key and value.
     fn has_room(&mut self, key: &[u8], size: impl FnOnce() -> usize) -> ControlFlow<(), bool> {
         let Self { range, limit, budget, counts, answer, .. } = self;
         answer.count += 1;
@@ -287,7 +293,7 @@ impl Filling<'_> {
     }
 }
 
-/// What all keys below a path begin with.
+/// The prefix of all keys below a path.
 fn below(path: &Bytes) -> Bytes {
     if path.is_empty() { Bytes::new() } else { [&path[..], b"/"].concat().into() }
 }
@@ -308,10 +314,11 @@ impl<V: Borrow<[u8]>> Child<V> {
     }
 }
 
-/// The direct children of a path, in order: the keys `<path>/<name>`, and as paths those that only have keys below them. `first` gives the first key of
-/// an interval, and `is_key` says whether there is this one.
+/// The direct children of a path, in order: the keys `<path>/<name>`, and, as paths, the children
+/// that only have keys below them. `first` returns the first key of an interval, and `is_key` says
+/// whether a key exists.
 ///
-/// The empty path has what keys begin with: `a` for `a/b`, and `/a` for `/a/b`.
+/// The children of the empty path are the keys' first parts: `a` for `a/b`, and `/a` for `/a/b`.
 fn children<V: Borrow<[u8]>>(
     path: &Bytes,
     descending: bool,
@@ -327,7 +334,7 @@ fn children<V: Borrow<[u8]>>(
             found.push(Child::Key(version));
             continue;
         };
-        // What follows "/" in the order of bytes: all keys below the child are passed over.
+        // "0" follows "/" in byte order, so this skips all keys below the child.
         rest.start = [&child[..], b"0"].concat().into();
         #[cfg(madsim)]
         if ringfence_probes::on(ringfence_probes::Bug::PathListedTwice) {

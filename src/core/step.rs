@@ -55,6 +55,8 @@ impl<'a> Step<'a> {
 
     /// Moves the clock, never back.
     pub fn advance(&mut self, clock_ms: u64) {
+        #[cfg(madsim)]
+        ringfence_probes::effects::note(|effects| effects.stamp_ms = clock_ms);
         self.state.clock_ms = self.state.clock_ms.max(clock_ms);
         self.digest.tag(tag::CLOCK).number(self.state.clock_ms);
     }

@@ -28,7 +28,7 @@ pub(crate) use check::check_txn;
 use compare::Comparing;
 use plan::{Plan, Planned, PlannedPut};
 
-/// What each part of the digest says, beside those of [`Step`] itself.
+/// A tag that identifies a part of the digest, in addition to those of [`Step`] itself.
 const TAG_SEQUENTIAL: u8 = 40;
 
 /// The lists that are done of a transaction and of those in it.
@@ -36,7 +36,7 @@ const TAG_SEQUENTIAL: u8 = 40;
 struct Choice<'a> {
     /// For each transaction, in the order in which they begin: whether its comparisons held.
     succeeded: Vec<bool>,
-    /// What is done, in order; no transactions.
+    /// The operations to execute, in order. None of them is a transaction.
     ops: Vec<&'a Op>,
 }
 
@@ -175,6 +175,8 @@ impl Step<'_> {
         if let Some(session) = session.filter(|_| joins) {
             queues.extend(self.join_by_put(&key, session, draft.revision));
         }
+        #[cfg(madsim)]
+        let changes_claim = changes_claim && !ringfence_probes::on(ringfence_probes::Bug::PutProclaimsUnseen);
         if changes_claim
             && let Some((name, token)) = self.state.claim_of(&key)
             && self.state.is_owner(&name, token)

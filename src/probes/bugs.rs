@@ -61,7 +61,7 @@ bank! {
     PurgeBeforeSnapshot = "purge-before-snapshot",
     /// A voter is swapped for another without a joint configuration.
     VoterSwappedInOneStep = "voter-swapped-in-one-step",
-    /// What is applied depends on the order of a hash map.
+    /// The result of applying an entry depends on the order of a hash map.
     HashMapOrder = "hash-map-order",
     /// An expired owner's late release frees its successor.
     ReleaseFreesSuccessor = "release-frees-successor",
@@ -119,7 +119,8 @@ bank! {
     PathListedTwice = "path-listed-twice",
     /// A founder whose disk is empty founds the cluster without asking the others.
     BlankFounds = "blank-founds",
-    /// A member whose disk is empty votes, and acknowledges entries, before it has everything again.
+    /// A member whose disk is empty votes, and acknowledges entries, before it has everything
+    /// again.
     BlankVotes = "blank-votes",
     /// A member whose disk is empty takes part with a snapshot that the leader had already.
     ReadmittedWithoutBarrier = "readmitted-without-barrier",
@@ -155,6 +156,48 @@ bank! {
     ZkMissedChangeIgnored = "zk-missed-change-ignored",
     /// Each connection numbers its sequential nodes itself.
     ZkLocalSequence = "zk-local-sequence",
+    /// A read of the claim before one's own looks only at the waiters.
+    PredecessorMissed = "predecessor-missed",
+    /// A put that changes a leader's value wakes no observer.
+    PutProclaimsUnseen = "put-proclaims-unseen",
+    /// A repeated write is forbidden, although its first attempt was done.
+    FirstAnswerForgotten = "first-answer-forgotten",
+    /// The state doesn't check the owners of sessions in nested transactions.
+    NestedSessionUnchecked = "nested-session-unchecked",
+    /// A full state gives several refusals of one entry to the wrong requests.
+    RefusalsMisplaced = "refusals-misplaced",
+    /// The mark of a finished run goes with its caller.
+    OnceMarkNotKept = "once-mark-not-kept",
+    /// A snapshot drops the events that a watch hasn't delivered yet.
+    SnapshotDropsEvents = "snapshot-drops-events",
+    /// A snapshot that contains a grant doesn't wake the waiter.
+    SnapshotWakesNobody = "snapshot-wakes-nobody",
+    /// The client keeps the first parts of a revision when their stream breaks.
+    PartsKeptAfterBreak = "parts-kept-after-break",
+    /// A member forgets a lost answer when its later attempts find no leader.
+    LostAnswerForgotten = "lost-answer-forgotten",
+    /// A leader that regains its majority ignores the stamps of its pending entries.
+    ClockSetBack = "clock-set-back",
+    /// A read shares a confirmation that began before the read.
+    ReadJoinsRound = "read-joins-round",
+    /// The client doesn't withdraw a lock request that arrives after the release.
+    LateClaimStays = "late-claim-stays",
+    /// A read at the oldest revision that is kept is refused as compacted.
+    OldestRevisionRefused = "oldest-revision-refused",
+    /// A snapshot omits replaced versions of the oldest revision that is kept.
+    OldestVersionMissing = "oldest-version-missing",
+    /// A renewal is acknowledged in the entry that ends its session.
+    ExpiredSessionRenewed = "expired-session-renewed",
+    /// A grant that follows from an expiry doesn't wake the waiter.
+    ExpiryWakesNobody = "expiry-wakes-nobody",
+    /// A restore keeps waiting claims, with their old tokens.
+    RestoreKeepsWaiters = "restore-keeps-waiters",
+    /// A restore continues with the backup's revision.
+    RestoreWithoutJump = "restore-without-jump",
+    /// A restore doesn't give sessions their whole TTL.
+    RestoreKeepsDeadlines = "restore-keeps-deadlines",
+    /// The client reports the last attempt's refusal, although an earlier one may be done.
+    LastRefusalCounts = "last-refusal-counts",
 }
 
 thread_local! {

@@ -1,10 +1,12 @@
-//! What an applied entry did that its outcome doesn't tell.
+//! Effects of an applied entry that its outcome doesn't report.
 
 use std::cell::RefCell;
 
 /// See the module. Each kind in the order in which it was done.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
+    /// The leader's stamp on the entry, in milliseconds; 0 if it has none.
+    pub stamp_ms: u64,
     /// Sessions that were renewed: their replies say for how long, and not whose they are.
     pub renewed: Vec<u64>,
     /// Sessions that were closed.

@@ -1,4 +1,4 @@
-//! What happens inside the servers and clients of a world, told to it as it happens.
+//! Hooks that report events inside servers and clients to their world as they happen.
 
 use std::{any::Any, cell::RefCell, rc::Rc, time::Duration};
 
@@ -8,8 +8,8 @@ use madsim::task::NodeId;
 /// A message of raft, or a client's call, that is about to leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// What it is: `append`, `stream` (appends in order), `vote`, `snapshot`, `transfer`, `forward`, `knock`, `call`, `reset` (the end of a call that was
-    /// given up).
+    /// The kind: `append`, `stream` (appends in order), `vote`, `snapshot`, `transfer`, `forward`,
+    /// `knock`, `call`, or `reset` (the end of a cancelled call).
     pub kind: &'static str,
     /// 1 if a server sends it, 0 for a client; which one is known by where it happens.
     pub from: u64,
@@ -17,7 +17,7 @@ pub struct Message {
     pub to: u64,
 }
 
-/// What becomes of a message.
+/// The fate of a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fate {
     /// It arrives.
@@ -35,18 +35,18 @@ pub enum Fate {
     Hang,
 }
 
-/// What becomes of a segment of a connection's bytes.
+/// The fate of a segment of a connection's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transit {
     /// It arrives so much later, behind all before it.
     Arrives(Duration),
     /// Nothing comes through now. It is sent again.
     Stalls,
-    /// So much later the connection breaks, with so many thousandths of the segment as its last bytes.
+    /// The connection breaks after a delay, and delivers a part of the segment as its last bytes.
     Breaks {
-        /// How much.
+        /// The delay.
         late: Duration,
-        /// How many.
+        /// The part delivered, in thousandths of the segment.
         permille: u16,
     },
 }
@@ -74,12 +74,31 @@ pub enum Happening {
     SnapshotReceived,
     /// A change of members was proposed.
     MembersProposed,
-    /// A change of voters is half done: the leader that makes it has applied the configuration with both groups.
+    /// A change of voters is half done: the leader that makes it has applied the configuration with
+    /// both groups.
     VotersHalfChanged,
     /// This node became leader.
     Led,
     /// A write is about to be forwarded to the leader.
     WriteForwarded,
+    /// A caller began to wait for a lock on a member that doesn't lead.
+    WaitBegun,
+    /// A watch's reader pauses, so that events pile up.
+    WatchHeldUp,
+    /// A part of a revision was sent, and the next is about to follow.
+    PartSent,
+    /// An attempt of a numbered write ended without an answer. Told of the leader.
+    AnswerLost,
+    /// A client sends a numbered write, and will wait long for it. Told of the leader.
+    NumberedWriteSent,
+    /// A session is about to expire.
+    SessionNearEnd,
+    /// A client is about to write, and to read on this member as soon as it has the answer.
+    ReadFollowsWrite,
+    /// A client is about to ask for a lock that it releases at once. Told of the leader.
+    LockAsked,
+    /// A client is about to send several writes at once. Told of the leader.
+    BurstBegun,
 }
 
 /// The world that listens.
@@ -97,12 +116,21 @@ pub trait World {
     fn apply_time(&self) -> Duration {
         Duration::ZERO
     }
-    /// How fast the current node's clock runs, in parts per million more than true time (negative: slower).
+    /// How long the current node, a server, takes to learn that a read is confirmed.
+    fn confirm_time(&self) -> Duration;
+    /// The size of a part of a revision, if it is smaller than the protocol's.
+    fn part_bytes(&self) -> Option<usize>;
+    /// The bound of the state's memory, if there is one now.
+    fn state_bytes_max(&self) -> Option<u64>;
+    /// An attempt of a numbered put in this session ended without an answer.
+    fn unanswered(&self, session: u64);
+    /// How fast the current node's clock runs, in parts per million more than true time (negative:
+    /// slower).
     fn drift_ppm(&self) -> i64;
-    /// What the current node's clock has measured since the world began, in nanoseconds.
+    /// The time since the world began by the current node's clock, in nanoseconds.
     fn local_ns(&self) -> u64;
-    /// A renewal of these sessions was acknowledged to the client that runs on the current node, which had sent it at this moment of true
-    /// time (nanoseconds since the world began).
+    /// The client on the current node received the acknowledgement of this session's renewal. It
+    /// sent the renewal at `sent_ns`, in nanoseconds of true time since the world began.
     fn renewed(&self, session: u64, ttl: Duration, sent_ns: u64);
     /// The current node is about to answer that it votes for this candidate in this term of raft.
     fn voted(&self, term: u64, candidate: u64);
@@ -136,6 +164,29 @@ pub fn apply_time() -> Duration {
     ask(|world| world.apply_time())
 }
 
+/// See [`World::confirm_time`].
+#[must_use]
+pub fn confirm_time() -> Duration {
+    ask(|world| world.confirm_time())
+}
+
+/// See [`World::part_bytes`].
+#[must_use]
+pub fn part_bytes() -> Option<usize> {
+    ask(|world| world.part_bytes())
+}
+
+/// See [`World::state_bytes_max`].
+#[must_use]
+pub fn state_bytes_max() -> Option<u64> {
+    ask(|world| world.state_bytes_max())
+}
+
+/// See [`World::unanswered`].
+pub fn unanswered(session: u64) {
+    ask(|world| world.unanswered(session));
+}
+
 /// See [`World::fate`].
 #[must_use]
 pub fn fate(message: Message) -> Fate {
@@ -167,7 +218,7 @@ pub fn local_ns() -> u64 {
     ask(|world| world.local_ns())
 }
 
-/// What the current node's clock measures in this much of true time.
+/// Converts a duration of true time to the duration that the current node's clock measures.
 #[must_use]
 pub fn drifted(time: Duration) -> Duration {
     let nanoseconds = i128::try_from(time.as_nanos()).unwrap_or(i128::MAX);

@@ -97,17 +97,36 @@ marks! {
     WATCHED_THROUGH_SNAPSHOT = "watch fell back to history",
     /// A watch asked for what was compacted away.
     WATCH_COMPACTED = "watch was told that its past is compacted",
+    /// A client waited for a lock by watching the claim before its own.
+    PREDECESSOR_AWAITED = "claim's predecessor was awaited",
+    /// A caller repeated a write after it had lost the right to it.
+    RETRY_AFTER_REVOCATION = "retry was answered after its right was revoked",
+    /// A caller named another user's session.
+    FOREIGN_SESSION_REFUSED = "another user's session was refused",
+    /// A full state refused several requests of one entry, and admitted others.
+    SEVERAL_REFUSED = "full state refused several requests of an entry",
+    /// A snapshot replaced the state while a watch had events to deliver.
+    SNAPSHOT_OVER_EVENTS = "snapshot arrived while events waited",
+    /// A snapshot replaced the state while a caller waited for a lock.
+    SNAPSHOT_OVER_WAITERS = "snapshot arrived while a caller waited for a lock",
+    /// A watch's stream broke between two parts of a revision.
+    BROKE_BETWEEN_PARTS = "stream broke between the parts of a revision",
+    /// A leader regained its majority in the same term.
+    LED_AGAIN = "leader regained its majority in the same term",
+    /// A renewal was in the entry that ended its session.
+    RENEWAL_IN_LAST_ENTRY = "renewal was in the entry that ended its session",
 }
 
-/// Replication asked for entries that were purged. Counted, but not asked of a good set: not one seed in two hundred comes to it. That it is
-/// met well is tested where the log is read.
+/// Replication asked for purged entries. This mark is counted but not required of a good set: fewer
+/// than one seed in two hundred reaches it. The tests of log reads cover the case.
 pub const PURGED_UNDER_READER: &str = "log was purged under a stream to a follower";
 
 thread_local! {
     static HITS: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Counts that a state was reached. The name says it in words: one of [`ALL`], or any other that is worth counting.
+/// Counts that a run reached a state. The name describes the state: one of [`ALL`], or any other
+/// that is worth counting.
 pub fn hit(mark: &'static str) {
     HITS.with_borrow_mut(|hits| *hits.entry(mark).or_default() += 1);
 }

@@ -1,13 +1,14 @@
-//! Has a message meet its fate.
+//! Applies simulated network faults to messages.
 
-use std::future::Future;
+use std::{future::Future, time::Duration};
 
 use madsim::{task::spawn, time::sleep};
 
-use crate::hooks::{Fate, Message, apply_time, fate};
+use crate::hooks::{Fate, Happening, Message, apply_time, confirm_time, fate, happened};
 
-/// Sends a message (see [`Message`]) by calling, and gives what its sender gets. It may be sent later than the sender waits for it, and go on
-/// when the sender is gone. `lost` is what a sender gets whose message is lost.
+/// Sends a message (see [`Message`]) through `call`, and returns the result that the sender sees.
+/// The message may leave after the sender stops waiting, and continue after the sender is gone. The
+/// sender gets `lost` if the message is lost.
 pub async fn pass<T, F>(kind: &'static str, to: u64, from_server: bool, lost: T, call: impl Fn() -> F) -> T
 where
     T: Send + 'static,
@@ -43,8 +44,8 @@ where
     }
 }
 
-/// A message on a stream on which nothing is overtaken: waits for as long as it is late, or for ever where it hangs. False if the stream
-/// breaks here.
+/// Passes a message on an ordered stream. Waits out its delay, or waits forever if it hangs.
+/// Returns false if the stream breaks here.
 pub async fn pass_in_order(kind: &'static str, to: u64) -> bool {
     match fate(Message { kind, from: 1, to }) {
         Fate::Deliver => true,
@@ -65,13 +66,28 @@ pub async fn wait_to_apply() {
     }
 }
 
+/// Waits for as long as the confirmation of a read takes to reach the current node.
+pub async fn wait_for_confirmation() {
+    let time = confirm_time();
+    if !time.is_zero() {
+        sleep(time).await;
+    }
+}
+
+/// Waits between two parts of a revision, as a real connection's window makes a server do.
+pub async fn wait_between_parts() {
+    happened(Happening::PartSent);
+    sleep(Duration::from_millis(2)).await;
+}
+
 /// Whether a message to this address arrives, and its answer comes back.
 #[must_use]
 pub fn reaches(kind: &'static str, address: &str) -> bool {
     !matches!(fate(Message { kind, from: 1, to: server_at(address) }), Fate::Lose | Fate::LoseAnswer | Fate::Hang)
 }
 
-/// The server at a simulated address (`http://10.0.0.<id>:<port>`, with or without the scheme); 0 if it is none.
+/// The server at a simulated address (`http://10.0.0.<id>:<port>`, with or without the scheme); 0
+/// for any other address.
 #[must_use]
 pub fn server_at(address: &str) -> u64 {
     let host = address.rsplit('/').next().and_then(|host| host.split(':').next());

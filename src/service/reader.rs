@@ -79,6 +79,8 @@ impl Rounds {
     /// answered.
     fn may_begin(&self) -> bool {
         let max = if self.delay.target(Instant::now()).is_some() { 1 } else { ROUNDS_MAX };
+        #[cfg(madsim)]
+        let max = if ringfence_probes::on(ringfence_probes::Bug::ReadJoinsRound) { 1 } else { max };
         self.running < max
     }
 }
@@ -220,7 +222,13 @@ async fn run(inner: Arc<Inner>) {
             index = round(&inner) => index,
             () = inner.stopping.wait() => Err(ReadError::Stopping),
         };
+        #[cfg(madsim)]
+        ringfence_probes::messages::wait_for_confirmation().await;
         inner.rounds.lock().ended(waiting.len());
+        #[cfg(madsim)]
+        if ringfence_probes::on(ringfence_probes::Bug::ReadJoinsRound) {
+            inner.rounds.lock().waiting.drain(..).for_each(|late| drop(late.send(index.clone())));
+        }
         for answer in waiting {
             let _ = answer.send(index.clone());
         }

@@ -63,6 +63,10 @@ impl StateBound {
 
     /// The least of all limits.
     pub fn now(&self) -> Option<Bound> {
+        #[cfg(madsim)]
+        if let Some(bytes) = ringfence_probes::hooks::state_bytes_max() {
+            return Some(Bound { bytes, member: 0 });
+        }
         let limits = self.limits.read();
         limits.iter().map(|(member, bytes)| Bound { bytes: *bytes, member: *member }).min_by_key(|bound| bound.bytes)
     }

@@ -136,6 +136,8 @@ impl Wait<'_> {
         if claimed.owner {
             return Ok(claimed);
         }
+        #[cfg(madsim)]
+        ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::WaitBegun);
         // Listen before the first look, so that no grant is missed.
         let mut signal = member.hub.claim(claimed.key.clone());
         let mut right = Lasting::new(member, self.principal, Need::Lock(Span::Key(claimed.name.clone())));

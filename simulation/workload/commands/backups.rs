@@ -1,17 +1,19 @@
-//! Backups, taken while everybody works, of which a state is made again: it has all that was acknowledged before, as any read has.
+//! Backups that are taken while everybody works, and the clusters that are restored from them.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use ringfence_client::{Client, Error};
 use ringfence_core::{
-    SessionKind, Span, State,
-    query::{Range, Select},
+    Caller, Claim, Command, Entry, Mode, OpenSession, Refusal, Reply, Request, SessionId, SessionKind, Span, State,
+    access::InForce,
+    query::{ClaimByKey, Range, Select, Stats},
     snapshot::Record,
 };
+use ringfence_probes::effects;
 
 use crate::{
-    history::{Action, Answer, Ended, Liveness, Seen},
+    history::{Action, Answer, Ended, Liveness, Restore, Seen, Tokens},
     workload::worker::Worker,
 };
 
@@ -19,6 +21,8 @@ use crate::{
 const JUMP: u64 = 1_000;
 /// A backup that takes longer is given up.
 const PATIENCE: Duration = Duration::from_secs(10);
+
+type Failure = Box<dyn std::error::Error>;
 
 /// A worker that takes backups.
 pub(in crate::workload) async fn archivist(mut worker: Worker) {
@@ -32,11 +36,11 @@ pub(in crate::workload) async fn archivist(mut worker: Worker) {
             open.end(Ended::Refused("unavailable".to_owned()));
             continue;
         };
-        match restored(&file) {
-            Ok((found, revision)) => open.end(Ended::Ok(Answer::Read { found, revision })),
-            Err(last) => {
+        match examine(&worker, &file) {
+            Ok(answer) => open.end(Ended::Ok(answer)),
+            Err(why) => {
                 let (from, what) = (worker.recorder().now(), "a restore".to_owned());
-                worker.recorder().liveness(Liveness { what, from, done: None, last });
+                worker.recorder().liveness(Liveness { what, from, done: None, last: why.to_string() });
             }
         }
     }
@@ -51,29 +55,92 @@ async fn take(client: &Client) -> Result<Vec<u8>, Error> {
     Ok(file)
 }
 
-/// All keys of a backup, and its revision, if a cluster can begin with it.
-fn restored(file: &[u8]) -> Result<(Vec<Seen>, u64), String> {
-    let (header, state) = ringfence_codec::backup::read(file).map_err(|error| error.to_string())?;
-    let all = state.read(&Range::new(Select::Span(Span::Prefix(Bytes::new())))).map_err(|why| why.to_string())?;
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let found = all.keys.iter().map(|kept| Seen {
-        key: text(&kept.key),
-        value: text(&kept.value),
-        mod_revision: kept.mod_revision,
-    });
-    let found = found.collect();
-    let mut surviving = sessions(&state);
-    surviving.retain(|(_, kind)| *kind != SessionKind::Attached);
-    let founded = state.restored_from_backup(JUMP).map_err(|why| why.to_string())?;
-    founded.verify_invariants()?;
-    if sessions(&founded) != surviving {
-        return Err(format!("it has the sessions {:?} instead of {surviving:?}", sessions(&founded)));
+/// Records a backup's oldest revision and a restore from it, and returns its keys.
+fn examine(worker: &Worker, file: &[u8]) -> Result<Answer, Failure> {
+    let (header, saved) = ringfence_codec::backup::read(file)?;
+    let oldest = saved.read(&Stats)?.compacted;
+    if oldest > 0 {
+        let call = worker.recorder().call(worker.me(), Action::ListAt { prefix: "k/".to_owned(), revision: oldest });
+        call.end(Ended::Ok(Answer::Read { found: keys(&saved, "k/", oldest)?, revision: oldest }));
     }
-    Ok((found, header.revision))
+    let restored = saved.clone().restored_from_backup(JUMP)?;
+    restored.verify_invariants()?;
+    worker.recorder().restore(Restore {
+        at: worker.recorder().now(),
+        revision: header.revision,
+        jump: JUMP,
+        saved: tokens(&saved)?,
+        restored: tokens(&restored)?,
+        first_token: first_token(restored.clone())?,
+        ttls_ms: ttls_ms(&saved),
+        lives_ms: lives_ms(restored)?,
+    });
+    Ok(Answer::Read { found: keys(&saved, "", 0)?, revision: header.revision })
 }
 
-fn sessions(state: &State) -> Vec<(u64, SessionKind)> {
-    let session =
-        |record| if let Record::Session(session) = record { Some((session.id.0, session.kind)) } else { None };
-    state.records().map_while(Result::ok).filter_map(session).collect()
+fn below(prefix: &'static str) -> Range {
+    Range::new(Select::Span(Span::Prefix(prefix.into())))
+}
+
+fn keys(state: &State, prefix: &'static str, revision: u64) -> Result<Vec<Seen>, Refusal> {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let found = state.read(&Range { revision, ..below(prefix) })?.keys.into_iter();
+    Ok(found
+        .map(|kept| Seen { key: text(&kept.key), value: text(&kept.value), mod_revision: kept.mod_revision })
+        .collect())
+}
+
+fn tokens(state: &State) -> Result<Tokens, Refusal> {
+    let mut tokens = Tokens::default();
+    for kept in state.read(&below(""))?.keys {
+        match state.read(&ClaimByKey { key: kept.key })? {
+            Some(claim) if claim.owner => tokens.owners.insert(claim.token),
+            Some(claim) => tokens.waiters.insert(claim.token),
+            None => continue,
+        };
+    }
+    Ok(tokens)
+}
+
+fn ttls_ms(state: &State) -> BTreeMap<u64, u64> {
+    let lasting = |record| match record {
+        Record::Session(session) if session.kind != SessionKind::Attached => Some((session.id.0, session.ttl_ms)),
+        _ => None,
+    };
+    state.records().map_while(Result::ok).filter_map(lasting).collect()
+}
+
+/// Takes a new lock in a restored cluster.
+fn first_token(mut state: State) -> Result<u64, Failure> {
+    let (session, rules) = (SessionId(1), state.read(&InForce)?.rules);
+    let claim = Claim {
+        name: "restored".into(),
+        session,
+        suffix: Bytes::new(),
+        mode: Mode::Exclusive,
+        value: Bytes::new(),
+        attempt: 0,
+        only_if_free: true,
+    };
+    let by = (rules > 0).then(|| Caller { principal: String::new(), rules });
+    let commands = [Command::OpenSession(OpenSession::new(session, 1_000, "restored")), Command::Claim(claim)];
+    let requests = commands.map(|command| Request { by: by.clone(), ..command.into() }).into();
+    let reply = state.apply(&Entry { requests, ..Entry::default() }).replies.pop();
+    // These effects aren't those of the world's log.
+    drop(effects::take());
+    match reply {
+        Some(Ok(Reply::Claimed(claim))) => Ok(claim.token),
+        other => Err(format!("its first claim got {other:?}").into()),
+    }
+}
+
+/// Lets time pass in a restored cluster until all sessions have ended.
+fn lives_ms(mut state: State) -> Result<BTreeMap<u64, u64>, Refusal> {
+    let (start_ms, mut lives_ms) = (state.read(&Stats)?.clock_ms, BTreeMap::new());
+    while let Some(clock_ms) = state.read(&Stats)?.next_deadline_ms {
+        let expired = state.apply(&Entry { clock_ms, ..Entry::default() }).expired;
+        lives_ms.extend(expired.into_iter().map(|id| (id.0, clock_ms.saturating_sub(start_ms))));
+    }
+    drop(effects::take());
+    Ok(lives_ms)
 }

@@ -1,8 +1,10 @@
-//! What the state can do, also what no call of the public API offers: clients ask a server's service for it, as doors for other protocols do. In the
-//! simulated world alone.
+//! Exercises the state's commands, including those that the public API doesn't offer. Clients call
+//! a server's service directly, as the front ends for other protocols do. Only the simulated world
+//! runs this workload.
 //!
-//! Keys `t/…` are written by transactions, `o/…` in the order of a connection, `r/…` by rules that change; names below `q/` end with numbers. Claims by
-//! transaction are for the same locks as all others.
+//! Transactions write the keys `t/…`. Writes to `o/…` follow a connection's order, and writes to
+//! `r/…` depend on rules that change. Names below `q/` end with numbers. Transactions claim the
+//! same locks as all other workers.
 
 pub(super) mod backups;
 pub(super) mod claims;
@@ -12,6 +14,7 @@ pub(super) mod raw_watches;
 pub(super) mod rules;
 pub(super) mod settings;
 pub(super) mod transactions;
+pub(super) mod users;
 
 use std::{future::Future, time::Duration};
 
@@ -24,13 +27,13 @@ use crate::{
     world::{Unanswered, World},
 };
 
-/// What a refusal is called that isn't the state's.
+/// The name of any refusal that doesn't come from the state.
 const UNAVAILABLE: &str = "unavailable";
 
-/// What came of a question: an answer, or how the call ended without one.
+/// The result of a request: an answer, or how the call ended without one.
 type Asked<T> = Result<T, Ended>;
 
-/// Who asks a server, and for how long.
+/// A caller's handle to one server, with its principal and timeout.
 #[derive(Clone)]
 struct Asking {
     world: World,
@@ -89,7 +92,7 @@ impl Asking {
     }
 }
 
-/// Only what surely wasn't done is refused.
+/// Counts a call as refused only if it certainly had no effect.
 fn ended(error: &ServiceError) -> Ended {
     match error {
         ServiceError::Refused(refusal) => Ended::Refused(name(refusal)),
@@ -105,13 +108,13 @@ fn name(refusal: &Refusal) -> String {
     format!("{refusal:?}").split(|letter: char| !letter.is_alphanumeric()).next().unwrap_or_default().to_owned()
 }
 
-/// An answer of another kind than was asked for says nothing.
+/// Treats an answer of an unexpected kind as an unknown outcome.
 fn strange<T>(_: T) -> Ended {
     Ended::Unknown
 }
 
 impl Worker {
-    /// At any of the servers.
+    /// Returns a handle to a random server.
     fn asking(&mut self) -> Asking {
         let server = self.any_server().unwrap_or(1);
         Asking { world: self.common.testbed.clone(), server, principal: "", patience: self.deadline() }

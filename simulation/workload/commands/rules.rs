@@ -12,11 +12,13 @@ use crate::{
     workload::worker::Worker,
 };
 
-/// Who writes by rules.
-const WRITER: &str = "writer";
-/// Whoever says no name may do everything.
+/// The user whose right to write comes and goes.
+pub(super) const WRITER: &str = "writer";
+/// A user who may always write below `x/`.
+pub(super) const INTRUDER: &str = "intruder";
+/// The role of callers without a name, who may do everything.
 const EVERYBODY: &str = "everybody";
-const KEYS: usize = 3;
+pub(super) const KEYS: usize = 3;
 
 fn role(name: &str, rules: Vec<Rule>) -> AccessChange {
     AccessChange::PutRole(Role { name: name.to_owned(), rules })
@@ -27,10 +29,18 @@ fn user(name: &str, role: &str) -> AccessChange {
 }
 
 fn may_write(write: bool) -> AccessChange {
-    role(WRITER, vec![Rule { span: Span::Prefix("r/".into()), rights: Rights { write, ..Rights::default() } }])
+    writes_below(WRITER, "r/", write)
 }
 
-/// What makes rules of none, each with whether the writer may write from then on, if it says so. A worker that begins anew on its machine finds rules.
+fn writes_below(name: &str, prefix: &'static str, write: bool) -> AccessChange {
+    role(
+        name,
+        vec![Rule { span: Span::Prefix(prefix.into()), rights: Rights { read: true, write, ..Rights::default() } }],
+    )
+}
+
+/// The changes that set the rules up, each with whether the writer may write from then on, if it
+/// decides that. A worker that restarts on its machine repeats them.
 fn first() -> Vec<(AccessChange, Option<bool>)> {
     let all = Rights { read: true, write: true, lock: true, admin: true };
     vec![
@@ -38,6 +48,8 @@ fn first() -> Vec<(AccessChange, Option<bool>)> {
         (role(EVERYBODY, vec![Rule { span: Span::From(Vec::new().into()), rights: all }]), None),
         (user("", EVERYBODY), None),
         (user(WRITER, WRITER), None),
+        (writes_below(INTRUDER, "x/", true), None),
+        (user(INTRUDER, INTRUDER), None),
         (AccessChange::Enforce(true), None),
     ]
 }
@@ -49,6 +61,7 @@ pub(in crate::workload) async fn ruler(mut worker: Worker) {
         let (change, allows) = match first.peek() {
             Some(first) => first.clone(),
             None => {
+                worker.common.enforced.stop();
                 let allows = worker.chance(0.6);
                 (may_write(allows), Some(allows))
             }
@@ -62,7 +75,7 @@ pub(in crate::workload) async fn ruler(mut worker: Worker) {
             Ok(other) => strange(other),
             Err(ended) => ended,
         });
-        let pause = worker.time(20.0, 3_000.0);
+        let pause = worker.time(20.0, if first.peek().is_some() { 300.0 } else { 3_000.0 });
         worker.stop().sleep(pause).await;
     }
 }
@@ -81,7 +94,7 @@ pub(in crate::workload) async fn ruled(mut worker: Worker) {
         let (key, value) = (format!("r/{}", worker.below(KEYS)), worker.value());
         let put = Put::new(key.clone(), value.clone());
         let command = Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() });
-        // A session is its owner's alone: who says no name may do everything.
+        // The session was opened without a name, and such callers may do everything.
         let asking = match id {
             Some(_) => worker.asking(),
             None => Asking { principal: WRITER, ..worker.asking() },

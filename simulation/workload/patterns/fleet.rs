@@ -6,7 +6,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    breaker,
+    breaker, once,
     process::{Process, Surroundings},
     rate, sagas,
     services::{self, Services},
@@ -35,6 +35,7 @@ pub fn marks(pattern: Pattern) -> &'static [&'static str] {
         Pattern::Views => &[views::BEHIND],
         Pattern::Breaker => &[breaker::OPEN_HERE, breaker::OPEN_FOR_FLEET],
         Pattern::Rate => &[rate::REFUSED],
+        Pattern::Once => &[once::INTERRUPTED, once::SKIPPED],
     }
 }
 
@@ -110,5 +111,6 @@ fn program(pattern: Pattern, process: Process, services: Services) -> BoxFuture<
         Pattern::Views => views::run(process).boxed(),
         Pattern::Breaker => breaker::run(process).boxed(),
         Pattern::Rate => rate::run(process).boxed(),
+        Pattern::Once => once::run(process).boxed(),
     }
 }

@@ -6,6 +6,7 @@
 
 mod breaker;
 mod fleet;
+mod once;
 mod process;
 mod rate;
 mod sagas;

@@ -10,7 +10,7 @@ use tonic::{
 
 use crate::world;
 
-/// Who asks a server, and for how long.
+/// The server that a caller asks, and how long it waits.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::workload) struct Asking {
     pub(in crate::workload) server: u64,
@@ -18,6 +18,12 @@ pub(in crate::workload) struct Asking {
 }
 
 impl Asking {
+    /// A connection to the server, which is made with the first call.
+    pub(in crate::workload) fn channel(self) -> Result<Channel, Status> {
+        let unavailable = |error: tonic::transport::Error| Status::unavailable(error.to_string());
+        Ok(Endpoint::from_shared(world::endpoint(self.server)).map_err(unavailable)?.connect_lazy())
+    }
+
     /// Makes a call. Dropped, or out of time, it is given up, and the server learns of that.
     pub(in crate::workload) async fn ask<Q, A, F>(
         self,
@@ -27,8 +33,7 @@ impl Asking {
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
-        let unavailable = |error: tonic::transport::Error| Status::unavailable(error.to_string());
-        let channel = Endpoint::from_shared(world::endpoint(self.server)).map_err(unavailable)?.connect_lazy();
+        let channel = self.channel()?;
         let (caller, line) = Caller::to(self.server);
         let mut request = Request::new(question);
         request.extensions_mut().insert(line);

@@ -1,11 +1,14 @@
-//! What programs do that don't use our client: plain calls of etcd's API, and of ours. They take the locks and stand in the elections that everybody wants, and
-//! look at what there is. In the simulated world alone.
+//! Programs without our client, which make plain calls of etcd's API and of ours. They contend for
+//! the same locks and elections as all others. They exist only in the simulated world.
 
 mod calls;
+mod leaders;
 mod lease;
 mod looks;
 mod own;
+mod predecessor;
 mod queues;
 
+pub(super) use leaders::listener;
 pub(super) use looks::looker;
-pub(super) use queues::contender;
+pub(super) use queues::{contender, patient_contender};

@@ -1,14 +1,15 @@
-//! Locks and elections, by each of the ways that there are without our client: etcd's lock service, its election service, and transactions as Go's
-//! `concurrency` does them; and the calls of our own API.
+//! Locks and elections without our client: by etcd's services, by transactions as Go's
+//! `concurrency` makes them, and by the calls of our own API.
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use ringfence_etcd_proto::{
     etcdserverpb::{
         Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
         compare::{CompareResult, CompareTarget, TargetUnion},
         kv_client::KvClient,
-        range_request::{SortOrder, SortTarget},
+        range_request::SortOrder,
         request_op::Request,
         response_op::Response,
     },
@@ -20,10 +21,12 @@ use tonic::{Code, Status};
 
 use super::{
     calls::Asking,
+    leaders::proclaim,
     lease::{Api, Lease},
+    predecessor::end_of_queue,
 };
 use crate::{
-    history::{Action, Answer, Ended, Mode},
+    history::{Action, Answer, Awaited, Ended, Mode},
     workload::{commands::claims, elections, locks, weights::TTL_MS_MIN, worker::Worker},
 };
 
@@ -32,22 +35,42 @@ use crate::{
 enum Way {
     LockService,
     ElectionService,
+    /// A transaction, then reads of the oldest claim.
     Transactions,
+    /// A transaction, then watches of the claim before.
+    Predecessor,
     Acquire,
     TryAcquire,
     Campaign,
 }
 
-const WAYS: [Way; 6] =
-    [Way::LockService, Way::ElectionService, Way::Transactions, Way::Acquire, Way::TryAcquire, Way::Campaign];
+const WAYS: [Way; 7] = [
+    Way::LockService,
+    Way::ElectionService,
+    Way::Transactions,
+    Way::Predecessor,
+    Way::Acquire,
+    Way::TryAcquire,
+    Way::Campaign,
+];
 
-/// What somebody owns, or waits for.
+/// Far longer than a grant may take to reach its caller.
+const LONG_PATIENCE: Duration = Duration::from_secs(25);
+
+/// A place in a queue, held by an owner or a waiter.
 struct Place {
     name: String,
-    /// The claim's, which etcd's clients make of the name and the lease.
+    /// The claim's key, which etcd's clients build from the name and the lease.
     key: String,
     /// Revision in which the key was created.
     token: u64,
+}
+
+impl Place {
+    fn leader_key(&self, lease: &Lease) -> LeaderKey {
+        let (name, key) = (self.name.clone().into(), self.key.clone().into());
+        LeaderKey { name, key, rev: self.token.cast_signed(), lease: lease.id.cast_signed() }
+    }
 }
 
 /// A worker that takes locks and leads, some of them by one lease.
@@ -55,7 +78,7 @@ pub(in crate::workload) async fn contender(mut worker: Worker) {
     while !worker.stopped() {
         if let Some(lease) = grant(&mut worker).await {
             for _ in 0..worker.below(8) + 1 {
-                // What may still delete the key would take the next claim, too.
+                // A pending request that may still delete the key would also delete the next claim.
                 if worker.stopped() || !lease.is_valid() || !one_turn(&mut worker, &lease).await {
                     break;
                 }
@@ -67,8 +90,28 @@ pub(in crate::workload) async fn contender(mut worker: Worker) {
     }
 }
 
+/// A worker that waits so long for a lock that a lost wake-up shows. Some of its leases expire
+/// while they hold the lock.
+pub(in crate::workload) async fn patient_contender(mut worker: Worker) {
+    while !worker.stopped() {
+        if let Some(lease) = grant(&mut worker).await {
+            let way = if worker.chance(0.5) { Way::Acquire } else { Way::LockService };
+            while let Some(place) = take(&mut worker, &lease, way, "m/1".to_owned(), LONG_PATIENCE).await.ok().flatten()
+            {
+                let pause = worker.time(300.0, 1_000.0);
+                worker.stop().sleep(pause).await;
+                if worker.stopped() || worker.chance(0.1) || !give_back(&mut worker, way, &place, &lease).await {
+                    break;
+                }
+            }
+        }
+        let pause = worker.time(50.0, 500.0);
+        worker.stop().sleep(pause).await;
+    }
+}
+
 impl Worker {
-    /// At any of the servers.
+    /// Returns a handle to a random server.
     pub(in crate::workload) fn asking_plainly(&mut self) -> Asking {
         Asking { server: self.any_server().unwrap_or(1), patience: self.deadline() }
     }
@@ -103,6 +146,29 @@ async fn one_turn(worker: &mut Worker, lease: &Lease) -> bool {
         Way::ElectionService | Way::Campaign => elections::name(worker.below(worker.common.weights.elections as usize)),
         _ => locks::name(worker.below(worker.common.weights.locks.len())),
     };
+    let patience = worker.time(20.0, 8_000.0);
+    let place = match take(worker, lease, way, name, patience).await {
+        Ok(Some(place)) => place,
+        refused => return refused.is_ok(),
+    };
+    if way == Way::ElectionService {
+        for _ in 0..worker.below(3) {
+            proclaim(worker, place.leader_key(lease)).await;
+        }
+    }
+    claims::hold(worker, &place.name, place.token, || lease.is_valid()).await;
+    give_back(worker, way, &place, lease).await
+}
+
+/// Takes a lock or leads, and records it. Returns `None` if a try found the lock taken. After an
+/// error, the claim may be there.
+async fn take(
+    worker: &mut Worker,
+    lease: &Lease,
+    way: Way,
+    name: String,
+    patience: Duration,
+) -> Result<Option<Place>, Status> {
     let action = Action::Acquire {
         lock: name.clone(),
         mode: Mode::Exclusive,
@@ -111,26 +177,28 @@ async fn one_turn(worker: &mut Worker, lease: &Lease) -> bool {
         only_if_free: way == Way::TryAcquire,
     };
     let open = worker.recorder().call(worker.me(), action);
-    let patience = worker.time(20.0, 8_000.0);
     let asking = Asking { patience, ..worker.asking_plainly() };
     let place = Place { key: format!("{name}/{:x}", lease.id), name, token: 0 };
-    let waited = worker.stop().or(wait(asking, way, place, lease)).await;
-    let place = match waited {
-        Some(Ok(place)) => place,
-        Some(Err(status)) if way == Way::TryAcquire && status.code() == Code::FailedPrecondition => {
-            open.end(Ended::Refused(status.message().to_owned()));
-            return true;
+    let waited = worker.stop().or(wait(worker, asking, way, place, lease)).await;
+    match waited.unwrap_or_else(|| Err(Status::cancelled("the work is over"))) {
+        Ok(place) => {
+            open.end(Ended::Ok(Answer::Token { token: place.token }));
+            Ok(Some(place))
         }
-        _ => return false,
-    };
-    open.end(Ended::Ok(Answer::Token { token: place.token }));
-    claims::hold(worker, &place.name, place.token, || lease.is_valid()).await;
-    give_back(worker, way, &place, lease).await
+        Err(status) if way == Way::TryAcquire && status.code() == Code::FailedPrecondition => {
+            open.end(Ended::Refused(status.message().to_owned()));
+            Ok(None)
+        }
+        Err(status) => Err(status),
+    }
 }
 
 /// Waits for the ownership of a name.
-async fn wait(asking: Asking, way: Way, place: Place, lease: &Lease) -> Result<Place, Status> {
+async fn wait(worker: &Worker, asking: Asking, way: Way, place: Place, lease: &Lease) -> Result<Place, Status> {
     let (name, session, lease) = (place.name.clone().into(), lease.id, lease.id.cast_signed());
+    let awaited = Awaited::Grant { lock: place.name.clone(), session };
+    let is_notified = !matches!(way, Way::Transactions | Way::Predecessor);
+    let waiting = is_notified.then(|| worker.recorder().wait(worker.me(), Some(asking.server), awaited));
     let token = match way {
         Way::Acquire => asking.acquire(name, session).await?.cast_signed(),
         Way::TryAcquire => asking.try_acquire(name, session).await?.cast_signed(),
@@ -140,9 +208,8 @@ async fn wait(asking: Asking, way: Way, place: Place, lease: &Lease) -> Result<P
             let locked = asking
                 .ask(question, |channel, request| async move { LockClient::new(channel).lock(request).await })
                 .await?;
-            let own = RangeRequest { key: locked.key, ..RangeRequest::default() };
-            let found = asking.range(own).await?;
-            found.ok_or_else(|| Status::not_found("the lock is gone again"))?.create_revision
+            drop(waiting);
+            asking.creation(locked.key).await?
         }
         Way::ElectionService => {
             let question = CampaignRequest { name, lease, value: "etcd".into() };
@@ -153,14 +220,7 @@ async fn wait(asking: Asking, way: Way, place: Place, lease: &Lease) -> Result<P
         }
         Way::Transactions => {
             let created = asking.create(&place.key, lease).await?;
-            let first = || RangeRequest {
-                key: format!("{}/", place.name).into(),
-                range_end: format!("{}0", place.name).into(),
-                limit: 1,
-                sort_order: SortOrder::Ascend.into(),
-                sort_target: SortTarget::Create.into(),
-                ..RangeRequest::default()
-            };
+            let first = || end_of_queue(&place.name, SortOrder::Ascend);
             let until = tokio::time::Instant::now() + asking.patience;
             while asking.range(first()).await?.is_none_or(|first| first.key != place.key) {
                 if tokio::time::Instant::now() > until {
@@ -170,11 +230,34 @@ async fn wait(asking: Asking, way: Way, place: Place, lease: &Lease) -> Result<P
             }
             created
         }
+        Way::Predecessor => {
+            let created = asking.create(&place.key, lease).await?;
+            let waited = tokio::time::timeout(asking.patience, asking.outlast_predecessors(&place.name, created));
+            waited.await.map_err(|_| Status::deadline_exceeded("somebody else has the lock"))??;
+            asking.creation(place.key.clone().into()).await?
+        }
     };
     Ok(Place { token: token.unsigned_abs(), ..place })
 }
 
+/// Compares the revision in which a key was created; 0 means that it is absent.
+pub(super) fn created_in(key: Bytes, revision: i64) -> Compare {
+    Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Create.into(),
+        key,
+        target_union: Some(TargetUnion::CreateRevision(revision)),
+        ..Compare::default()
+    }
+}
+
 impl Asking {
+    /// Reads the revision in which a claim was created.
+    async fn creation(self, key: Bytes) -> Result<i64, Status> {
+        let found = self.range(RangeRequest { key, ..RangeRequest::default() }).await?;
+        Ok(found.ok_or_else(|| Status::not_found("the lock is gone again"))?.create_revision)
+    }
+
     /// The first key of a range.
     async fn range(self, question: RangeRequest) -> Result<Option<KeyValue>, Status> {
         let found =
@@ -184,13 +267,7 @@ impl Asking {
 
     /// Creates a key, unless it is there, and gives the revision in which it was created.
     async fn create(self, key: &str, lease: i64) -> Result<i64, Status> {
-        let is_absent = Compare {
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Create.into(),
-            key: key.to_owned().into(),
-            target_union: Some(TargetUnion::CreateRevision(0)),
-            ..Compare::default()
-        };
+        let is_absent = created_in(key.to_owned().into(), 0);
         let put = PutRequest { key: key.to_owned().into(), lease, ..PutRequest::default() };
         let own = RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() };
         let question = TxnRequest {
@@ -239,9 +316,7 @@ async fn give_back(worker: &mut Worker, way: Way, place: &Place, lease: &Lease) 
                 .is_ok()
         }
         Way::ElectionService if by_service => {
-            let (rev, lease) = (place.token.cast_signed(), lease.id.cast_signed());
-            let question =
-                ResignRequest { leader: Some(LeaderKey { name: place.name.clone().into(), key, rev, lease }) };
+            let question = ResignRequest { leader: Some(place.leader_key(lease)) };
             asking
                 .ask(question, |channel, request| async move { ElectionClient::new(channel).resign(request).await })
                 .await

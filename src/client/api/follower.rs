@@ -1,8 +1,9 @@
 //! The task behind a watcher: follows the changes on one member after the other.
 //!
-//! What it has handed on is known by one number, the next revision. A new stream begins there, and
-//! what comes from below it is dropped. Progress moves it while nothing happens, so that a resume
-//! doesn't ask for history long gone. A snapshot that broke off has no such number: it starts over.
+//! The task tracks its position with one number: the next revision to deliver. A new stream begins
+//! there, and the task drops events below it. Progress advances the position while nothing changes,
+//! so that a resume doesn't ask for history that is long gone. An interrupted snapshot has no such
+//! number, and starts over.
 
 use std::{convert::Infallible, mem, sync::Arc, time::Duration};
 
@@ -26,7 +27,7 @@ use crate::{
     wire::{Address, Answers, millis},
 };
 
-/// A member that says nothing for thrice as long, and a little, is left.
+/// The task leaves a member that stays silent for a little over three times this long.
 const PROGRESS_MAX: Duration = Duration::from_secs(5);
 const PROGRESS_MIN: Duration = Duration::from_millis(100);
 /// How long a member may take to put the watch in place.
@@ -131,7 +132,7 @@ impl Follower {
         loop {
             let Some(address) = self.dispatcher.pick(Toward::Home, &self.tried) else {
                 self.tried.clear();
-                // A watch that is in place waits for better times.
+                // An established watch waits for the trouble to pass.
                 if let Some(error) = self.distrust.of_all()
                     && let Some(ready) = self.ready.take()
                 {
@@ -170,7 +171,10 @@ impl Follower {
             self.position = Position::Start;
         }
         // The revision comes again from its first part on.
-        self.parts = Parts::default();
+        let parts = Parts::default();
+        #[cfg(madsim)]
+        let parts = self.parts.kept_by_mistake().unwrap_or(parts);
+        self.parts = parts;
         let opened = timeout(START_TIMEOUT, self.dispatcher.member(address).watch(self.create())).await;
         let (requests, mut answers) = match opened {
             Ok(Ok(stream)) => stream,
@@ -320,8 +324,8 @@ impl Follower {
         self.hand_on(WatchItem::Events(events)).await
     }
 
-    /// Progress moves the position. It is handed on if there is room: who doesn't read needn't
-    /// know.
+    /// Advances the position. Passes the progress on only if there is room: a watcher that isn't
+    /// reading doesn't need it.
     fn progress(&mut self, revision: Revision) -> Result<(), StreamEnd> {
         if let Position::From(next) = self.position {
             self.position = Position::From(next.max(revision + 1));
@@ -357,6 +361,15 @@ impl Follower {
 }
 
 impl Parts {
+    /// The parts that a broken stream left behind.
+    #[cfg(madsim)]
+    fn kept_by_mistake(&mut self) -> Option<Self> {
+        if !self.events.is_empty() {
+            ringfence_probes::hit(ringfence_probes::marks::BROKE_BETWEEN_PARTS);
+        }
+        ringfence_probes::on(ringfence_probes::Bug::PartsKeptAfterBreak).then(|| mem::take(self))
+    }
+
     fn add(&mut self, events: Vec<v1::Event>) -> Result<(), StreamEnd> {
         let versions = events.iter().flat_map(|event| event.kv.iter().chain(&event.prev_kv));
         self.bytes += versions.map(|kv| kv.key.len() + kv.value.len()).sum::<usize>();

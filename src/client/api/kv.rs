@@ -221,6 +221,8 @@ fn written(failure: Failure) -> Error {
         Error::Refused { reason, .. } => PASSING_REFUSALS.contains(&reason.as_str()),
         _ => false,
     };
+    #[cfg(madsim)]
+    let is_passing = is_passing && !ringfence_probes::on(ringfence_probes::Bug::LastRefusalCounts);
     match failure.repeated && is_passing {
         true => Error::Unknown {
             message: format!("an earlier attempt may have been done; the last one says: {}", failure.error),

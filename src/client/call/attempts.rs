@@ -137,7 +137,7 @@ struct Attempts<'a> {
     pause: Option<Duration>,
     /// One attempt may have been done.
     unknown: bool,
-    /// What became of the last attempt, if there was any.
+    /// The outcome of the last attempt, if there was one.
     last: Option<String>,
     last_unknown: bool,
     distrust: Distrust,
@@ -162,8 +162,8 @@ impl<'a> Attempts<'a> {
         }
     }
 
-    /// Whom to ask next, after the pause that is due. `None`: there is no time, or there are no
-    /// attempts left.
+    /// Returns the next member to ask, after any pause that is due. Returns `None` if no time or no
+    /// attempts are left.
     async fn next_member(&mut self) -> Option<Address> {
         if self.made >= self.dispatcher.retry.attempts_max.max(1) {
             return None;
@@ -206,13 +206,23 @@ impl<'a> Attempts<'a> {
         self.pause = self.pause.max(trouble.retry_after);
         if unknown {
             #[cfg(madsim)]
-            ringfence_probes::unsure::note(self.plan.subject.session, self.plan.subject.token);
+            self.note_lost_answer();
             self.unknown = self.plan.safety != Safety::Read;
             if self.plan.safety == Safety::Once {
                 return Err(self.give_up());
             }
         }
         Ok(())
+    }
+
+    /// Tells the simulation of an attempt without an answer.
+    #[cfg(madsim)]
+    fn note_lost_answer(&self) {
+        let Plan { what, safety, subject, .. } = self.plan;
+        ringfence_probes::unsure::note(subject.session, subject.token);
+        if (what, safety) == ("put", Safety::Idempotent) {
+            ringfence_probes::hooks::unanswered(subject.session);
+        }
     }
 
     fn failure(&self, error: Error) -> Failure {

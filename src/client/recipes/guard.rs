@@ -24,8 +24,8 @@ pub struct LockGuard {
     /// The session was opened for this lock, and goes with it.
     own: bool,
     claim: Claim,
-    /// It was asked for several times. What wasn't answered may arrive after the release, and claim
-    /// the lock again.
+    /// The client sent the lock request several times. An unanswered attempt may arrive after the
+    /// release, and claim the lock again.
     repeated: bool,
     revoked: AtomicBool,
     released: bool,
@@ -33,6 +33,8 @@ pub struct LockGuard {
 
 impl LockGuard {
     pub(crate) fn new(session: Session, own: bool, claim: Claim, repeated: bool) -> Self {
+        #[cfg(madsim)]
+        let repeated = repeated && !ringfence_probes::on(ringfence_probes::Bug::LateClaimStays);
         Self { session, own, claim, repeated, revoked: AtomicBool::new(false), released: false }
     }
 

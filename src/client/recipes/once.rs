@@ -74,7 +74,7 @@ impl Client {
     }
 }
 
-/// Whose turn it is.
+/// Whether the caller must do the work, or the run has already succeeded.
 #[derive(Debug)]
 pub enum OnceTurn {
     /// The caller does the work now.
@@ -192,11 +192,11 @@ impl Once {
 #[must_use = "the run is given up when this is dropped"]
 pub struct OnceRun {
     once: Once,
-    /// The lock's.
+    /// The lock's session.
     session: Session,
     token: Token,
     owner: String,
-    /// The mark's.
+    /// The mark's session.
     memory: Session,
 }
 
@@ -211,6 +211,10 @@ impl OnceRun {
     pub async fn finish(mut self) -> Result<()> {
         // From here on the mark must stay, also if this future is dropped: it may say that all is
         // done.
+        #[cfg(madsim)]
+        if ringfence_probes::on(ringfence_probes::Bug::OnceMarkNotKept) {
+            return insist(&self.session, &self.written(DONE)).await.map(drop);
+        }
         self.memory.leave();
         let mut answer = insist(&self.session, &self.written(DONE)).await;
         if matches!(answer, Err(Error::SessionLost { .. })) && self.session.is_valid() {
@@ -243,7 +247,7 @@ fn not_held(token: Token) -> Error {
     Error::NotHeld { token, message: "the lock of the run was lost".to_owned() }
 }
 
-/// What a mark says of a run that has succeeded.
+/// Parses a mark, if it records a successful run.
 fn finished(mark: &KeyValue) -> Option<FinishedRun> {
     let value = String::from_utf8_lossy(&mark.value);
     let by = value.strip_prefix(DONE)?.trim().to_owned();

@@ -46,7 +46,10 @@ impl Filling<'_> {
         let Select::Span(span) = &self.range.select else { return };
         if let Some(queue) = queue(state, self.range) {
             let (min, max) = self.range.filter.create_revision;
-            let keys = queue.between(min, max).map(|(_, claim)| &claim.key[..]);
+            let claims = queue.between(min, max);
+            #[cfg(madsim)]
+            let claims = claims.filter(|(token, _)| !crate::mistakes::is_missed(self.range, queue, *token));
+            let keys = claims.map(|(_, claim)| &claim.key[..]);
             let found = |key: &[u8]| state.keyspace.get(key);
             if self.range.descending {
                 self.add_first(keys.rev().filter_map(found));

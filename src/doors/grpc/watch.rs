@@ -76,7 +76,10 @@ impl Watch {
     /// for parts.
     fn respond(&self, requests: Requests, delivery: Delivery) -> Responses {
         let responses = ResponseStream::new(Session::new(self.service.clone(), requests, delivery));
-        stream::unfold(responses, |mut responses| async { Some((responses.next().await?, responses)) }).boxed()
+        let responses = stream::unfold(responses, |mut responses| async { Some((responses.next().await?, responses)) });
+        #[cfg(madsim)]
+        let responses = with_gaps(responses.boxed());
+        responses.boxed()
     }
 
     /// Serves a [link](ringfence_link) that was agreed on, to its end.
@@ -100,6 +103,19 @@ impl Watch {
             tracing::debug!(%error, "a link for watches broke off");
         }
     }
+}
+
+/// Pauses after each part of a revision, so that a simulated fault can strike there.
+#[cfg(madsim)]
+fn with_gaps(responses: Responses) -> impl futures::Stream<Item = Sent> {
+    stream::unfold((responses, false), |(mut responses, follows_part)| async move {
+        if follows_part {
+            ringfence_probes::messages::wait_between_parts().await;
+        }
+        let sent = responses.next().await?;
+        let is_part = matches!(&sent, Ok(v1::WatchResponse { response: Some(Answer::Events(part)), .. }) if part.more);
+        Some((sent, (responses, is_part)))
+    })
 }
 
 /// How long a member that takes no part in the cluster keeps a stream open. It has no quorum, but

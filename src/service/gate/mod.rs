@@ -77,7 +77,13 @@ pub(crate) fn refuse(member: &Member, request: &Request, error: ServiceError) ->
     let is_forbidden =
         matches!(error, ServiceError::Forbidden { .. } | ServiceError::Refused(Refusal::SessionForeign(_)));
     match is_forbidden.then(|| member.replica.read(&FirstAnswer(request))) {
-        Some(Ok(Some(first))) => Ok(first?),
+        #[cfg(madsim)]
+        Some(Ok(Some(_))) if ringfence_probes::on(ringfence_probes::Bug::FirstAnswerForgotten) => Err(error),
+        Some(Ok(Some(first))) => {
+            #[cfg(madsim)]
+            ringfence_probes::hit(ringfence_probes::marks::RETRY_AFTER_REVOCATION);
+            Ok(first?)
+        }
         _ => Err(error),
     }
 }

@@ -146,6 +146,8 @@ impl Group {
             answer => answer,
         };
         let last_alone = match &answer {
+            #[cfg(madsim)]
+            Err(WriteError::NoLeader) if ringfence_probes::on(ringfence_probes::Bug::LostAnswerForgotten) => false,
             Ok(replies) => replies.iter().any(|reply| reply.as_ref().is_err_and(forgotten)),
             Err(
                 WriteError::NoLeader

@@ -63,6 +63,11 @@ async fn lead(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, seen: Leadership, a
 /// Waits until all that was in the log before is applied here, and starts the clock from there.
 /// `again`: this node has led in this term before.
 async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: bool) -> Arc<Clock> {
+    #[cfg(madsim)]
+    let again = again && {
+        ringfence_probes::hit(ringfence_probes::marks::LED_AGAIN);
+        !ringfence_probes::on(ringfence_probes::Bug::ClockSetBack)
+    };
     loop {
         // Its proposals from a time without a majority may be committed only now, with later
         // stamps: an entry behind them waits for that.

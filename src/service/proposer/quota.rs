@@ -82,7 +82,10 @@ pub struct Admitted {
 impl Admitted {
     /// The replies to all requests, where these are those to the ones that went into the log.
     pub fn replies(&self, mut replies: Replies) -> Replies {
-        for (place, refusal) in &self.refused {
+        let refused = self.refused.iter();
+        #[cfg(madsim)]
+        let refused = in_some_order(refused.collect(), &replies);
+        for (place, refusal) in refused {
             replies.insert((*place).min(replies.len()), Err(refusal.clone()));
         }
         replies
@@ -97,6 +100,18 @@ impl Admitted {
             });
         }
     }
+}
+
+/// By mistake, the refusals are put among the replies from the last to the first.
+#[cfg(madsim)]
+fn in_some_order<T>(mut refused: Vec<T>, replies: &Replies) -> Vec<T> {
+    if refused.len() > 1 && !replies.is_empty() {
+        ringfence_probes::hit(ringfence_probes::marks::SEVERAL_REFUSED);
+    }
+    if ringfence_probes::on(ringfence_probes::Bug::RefusalsMisplaced) {
+        refused.reverse();
+    }
+    refused
 }
 
 impl Quota {
@@ -194,6 +209,9 @@ fn tried(state: &State, request: &Request) -> (State, Growth) {
     let memory = |state: &State| state.read(&Memory).unwrap_or_default();
     let mut after = state.clone();
     after.apply(&Entry { requests: vec![request.clone()], ..Entry::default() });
+    // A trial is no entry of the log.
+    #[cfg(madsim)]
+    drop(ringfence_probes::effects::take());
     let (before, now) = (memory(state), memory(&after));
     let bytes = now.total().saturating_sub(before.total());
     (after, Growth { total: now.total(), bytes, keys: now.keys.cmp(&before.keys) })

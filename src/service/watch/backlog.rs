@@ -110,7 +110,7 @@ impl Backlog {
 
     /// How many whole revisions surely fit into one message.
     fn fitting<W: Wording>(&self, watching: &Watching, delivery: Delivery) -> usize {
-        let one_max = if delivery == Delivery::InParts { W::PART_BYTES } else { TOGETHER_BYTES };
+        let one_max = if delivery == Delivery::InParts { part_bytes::<W>() } else { TOGETHER_BYTES };
         let mut room = TOGETHER_BYTES;
         let fits = |change: &&Arc<Change>| {
             let bytes = watching.select(change).map(|event| event_bytes(event, watching.wants_prev())).sum();
@@ -122,7 +122,7 @@ impl Backlog {
     }
 
     fn part<W: Wording>(&mut self, watching: &Watching, change: &Change) -> Portion<W::Event> {
-        let (prev_kv, mut room) = (watching.wants_prev(), W::PART_BYTES);
+        let (prev_kv, mut room) = (watching.wants_prev(), part_bytes::<W>());
         let mut events = Vec::new();
         let mut left = watching.select(change).skip(self.sent).peekable();
         while let Some(event) = left.next_if(|event| events.is_empty() || event_bytes(event, prev_kv) <= room) {
@@ -133,6 +133,14 @@ impl Backlog {
         self.sent += events.len();
         Portion { events, more: left.peek().is_some() }
     }
+}
+
+fn part_bytes<W: Wording>() -> usize {
+    #[cfg(madsim)]
+    if let Some(bytes) = ringfence_probes::hooks::part_bytes() {
+        return bytes;
+    }
+    W::PART_BYTES
 }
 
 /// A whole revision, with as many former versions as there is room for.

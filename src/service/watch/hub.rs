@@ -136,6 +136,10 @@ impl Hub {
             }
         }
         for grant in outcome.granted.iter().chain(&outcome.ended) {
+            #[cfg(madsim)]
+            if !outcome.expired.is_empty() && ringfence_probes::on(ringfence_probes::Bug::ExpiryWakesNobody) {
+                break;
+            }
             self.claims.raise(&grant.key);
         }
         for name in &outcome.queues {
@@ -163,6 +167,13 @@ impl Hub {
                 #[cfg(madsim)]
                 ringfence_probes::hit(ringfence_probes::marks::WATCHED_THROUGH_SNAPSHOT);
                 let mut position = feed.position();
+                #[cfg(madsim)]
+                if !position.waiting.is_empty() {
+                    ringfence_probes::hit(ringfence_probes::marks::SNAPSHOT_OVER_EVENTS);
+                    if ringfence_probes::on(ringfence_probes::Bug::SnapshotDropsEvents) {
+                        position.waiting.clear();
+                    }
+                }
                 if position.live && position.waiting.is_empty() {
                     position.next = position.next.max(feeds.published + 1);
                 }
@@ -173,8 +184,15 @@ impl Hub {
             feeds.published = revision;
             feeds.compacted = None;
         }
-        self.claims.raise_all();
         self.queues.raise_all();
+        #[cfg(madsim)]
+        if !self.claims.is_empty() {
+            ringfence_probes::hit(ringfence_probes::marks::SNAPSHOT_OVER_WAITERS);
+            if ringfence_probes::on(ringfence_probes::Bug::SnapshotWakesNobody) {
+                return;
+            }
+        }
+        self.claims.raise_all();
     }
 
     /// Makes a feed live if nothing beyond its cursor was published yet.

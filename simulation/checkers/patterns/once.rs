@@ -1,0 +1,72 @@
+//! A run succeeds once, nobody begins it again, and after the faults a new run succeeds.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    checkers::{Findings, facts::Facts},
+    history::patterns::{Note, Noted},
+};
+
+const MARK_SUFFIX: &str = "~once";
+
+pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+    let mut done_at = BTreeMap::new();
+    for (index, version) in &facts.versions {
+        let (Some(run), Some(value)) = (version.key.strip_suffix(MARK_SUFFIX), &version.value) else { continue };
+        let at = facts.shown_at(*index);
+        if value.starts_with("done") {
+            done_at.entry(run).or_insert(at);
+        } else if done_at.contains_key(run) {
+            findings.broken(at, format!("{run} has succeeded, and begins again in revision {}", version.revision));
+        }
+    }
+    let mut winners = BTreeMap::new();
+    for Noted { at, process, note, .. } in &facts.history.patterns {
+        match note {
+            Note::OnceDone { run, .. } if done_at.get(run.as_str()).is_none_or(|done| done > at) => {
+                findings.broken(*at, format!("process {process} was told that {run} is done, and its mark isn't"));
+            }
+            Note::OnceDone { run, is_own: true } => {
+                if let Some(first) = winners.insert(run, process) {
+                    findings.broken(*at, format!("{run} succeeded in process {first}, and again in {process}"));
+                }
+            }
+            Note::FinalOnce { is_done: false } => {
+                findings.broken(*at, format!("process {process} sees no success of the run after the faults"));
+            }
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{checkers::hand::*, history::History};
+
+    /// The mark has these values, from moment 10 on, one every 10.
+    fn marked(values: &[Option<&str>], notes: Vec<(u64, u64, Note)>) -> History {
+        let mut history = noted(notes);
+        let entries = (1..).zip(values).map(|(nth, value)| (nth * 10, changes(&[version(nth, "r~once", *value)])));
+        log(&mut history, entries.collect());
+        history
+    }
+
+    #[test]
+    fn a_run_that_begins_after_its_success_is_rejected() {
+        accepts(check, &marked(&[Some("running a"), None, Some("running b"), Some("done b"), None], Vec::new()));
+        rejects(check, &marked(&[Some("done a"), None, Some("running b")], Vec::new()), "begins again");
+    }
+
+    #[test]
+    fn false_and_repeated_successes_are_rejected() {
+        let told = |notes: &[(u64, bool)]| {
+            let note = |is_own| Note::OnceDone { run: "r".into(), is_own };
+            marked(&[Some("done a")], notes.iter().map(|(at, is_own)| (*at, *at, note(*is_own))).collect())
+        };
+        accepts(check, &told(&[(11, true), (12, false)]));
+        rejects(check, &told(&[(9, false)]), "its mark isn't");
+        rejects(check, &told(&[(11, true), (12, true)]), "and again");
+        rejects(check, &noted([(1, 1, Note::FinalOnce { is_done: false })]), "no success");
+    }
+}

@@ -1,0 +1,135 @@
+//! A waiter learns of its grant within a bounded time, and an observer of each new leader or value.
+//!
+//! The bounds hold while faults continue. A wait is excused only by faults of the caller's machine,
+//! of its links, or of the one server that it insists on.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    Findings,
+    facts::{Facts, time},
+    weather::Weather,
+};
+use crate::history::{Applied, Awaited, Changed, Condition, History, Machine, Observed, Server, Time, Wait};
+
+const SECOND: Time = 1_000_000_000;
+/// From the moment at which a server applies a change until its caller has the message.
+const NOTICE_MAX: Time = SECOND / 2;
+/// A member may wait for a leader, and then for the reply to the claim, before the wait begins.
+const CLAIM_MAX: Time = 11 * SECOND;
+/// Our client checks its member every 4 s for 1.5 s, and then has to find a better one.
+const MOVE_MAX: Time = 10 * SECOND;
+
+/// The entries that each server applied, in order of time.
+type Applications<'a> = BTreeMap<Server, Vec<&'a Applied>>;
+
+pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+    if facts.history.waits.is_empty() {
+        return;
+    }
+    let mut applications = Applications::new();
+    for applied in &facts.history.applied {
+        applications.entry(applied.server).or_default().push(applied);
+    }
+    let weather = Weather::of(facts);
+    for wait in &facts.history.waits {
+        let applied = wait.server.and_then(|server| applications.get(&server)).map(Vec::as_slice).unwrap_or_default();
+        let late = match &wait.awaited {
+            Awaited::Grant { lock, session } => late_grant(facts, &weather, wait, applied, (lock, *session)),
+            Awaited::Leader { election, observer } => late_leader(facts, wait, applied, (election, *observer)),
+        };
+        if let Some((due, what)) = late.filter(|(due, _)| !is_excused(facts.history, wait, *due)) {
+            let server = wait.server.map(|server| format!(" at server {server}")).unwrap_or_default();
+            let (client, from, until) = (wait.client, time(wait.from), time(wait.until));
+            findings.broken(due, format!("{what}; client {client} waited{server} from {from} to {until}"));
+        }
+    }
+}
+
+/// Returns when the caller should have known of its grant, if it still waited then.
+fn late_grant(
+    facts: &Facts<'_>,
+    weather: &Weather,
+    wait: &Wait,
+    applied: &[&Applied],
+    (lock, session): (&str, u64),
+) -> Option<(Time, String)> {
+    if wait.until - wait.from < MOVE_MAX.min(CLAIM_MAX) {
+        return None;
+    }
+    // An earlier call of the session may have left a claim, which is older.
+    let (first, last) = (facts.newest_at(wait.from)?, facts.newest_at(wait.until)?);
+    let mut made = facts.claims.range(first..=last).filter(|(token, _)| **token > first);
+    let (token, claim) = made.rfind(|(_, claim)| claim.name == lock && claim.session == session)?;
+    let index = claim.granted?;
+    let granted = facts.applied_at(index)?;
+    let due = match wait.server {
+        Some(_) => {
+            let known = applied.iter().find(|applied| applied.index >= index)?.at;
+            (known + NOTICE_MAX).max(wait.from + CLAIM_MAX)
+        }
+        None => granted + MOVE_MAX + weather.idle(granted, wait.until) + weather.delay(granted, wait.until),
+    };
+    let what = || format!("{lock}: token {token} was granted at {}, and its caller wasn't told", time(granted));
+    (due < wait.until).then(|| (due, what()))
+}
+
+/// Returns the first moment at which the observer's last view was outdated for too long.
+fn late_leader(
+    facts: &Facts<'_>,
+    wait: &Wait,
+    applied: &[&Applied],
+    (election, observer): (&str, u64),
+) -> Option<(Time, String)> {
+    let views: Vec<&Observed> = facts.history.observed.iter().filter(|view| view.observer == observer).collect();
+    let ends = views.iter().skip(1).map(|next| next.at).chain([wait.until]);
+    views.iter().zip(ends).find_map(|(view, end)| {
+        let then = end.checked_sub(NOTICE_MAX).filter(|then| *then > view.at)?;
+        let revision = applied.get(applied.partition_point(|applied| applied.at <= then).checked_sub(1)?)?.revision;
+        let leader = facts.elected_at(election, revision).filter(|_| revision > view.revision);
+        let value = leader.and_then(|token| facts.announced_at(token, revision))?;
+        let what = || format!("{election}: the observer wasn't told of {value:?}, which revision {revision} has");
+        (leader != view.leader || value != view.value).then(|| (end, what()))
+    })
+}
+
+/// Whether a fault struck the caller, its links or its only server between its call and `due`.
+fn is_excused(history: &History, wait: &Wait, due: Time) -> bool {
+    let (client, server) = (Machine::Client(wait.client), wait.server.map(Machine::Server));
+    let matters = |ends: [Machine; 2]| match server {
+        Some(server) => ends.iter().all(|end| [client, server].contains(end)),
+        None => ends.contains(&client),
+    };
+    let mut broken = BTreeSet::new();
+    let conditions = history.conditions.iter().map(|Changed { at, now }| {
+        let (ends, is_broken) = match *now {
+            Condition::Up(machine) => ([machine; 2], false),
+            Condition::Down(machine) | Condition::Paused(machine) => ([machine; 2], true),
+            Condition::Cut(from, to) => ([from, to], true),
+            Condition::Mended(from, to) => ([from, to], false),
+        };
+        match is_broken && matters(ends) {
+            true => broken.insert(ends),
+            false => broken.remove(&ends),
+        };
+        (*at, !broken.is_empty())
+    });
+    // Plain calls to one server don't go through the faults of messages and connections.
+    let trouble = history.client_trouble.iter().copied().filter(|_| server.is_none());
+    is_ever_on(conditions, wait.from, due) || is_ever_on(trouble, wait.from, due)
+}
+
+/// Whether a switch with these changes is on at some time between two moments.
+fn is_ever_on(changes: impl Iterator<Item = (Time, bool)>, from: Time, to: Time) -> bool {
+    let mut is_on = false;
+    for (at, next) in changes.take_while(|(at, _)| *at <= to) {
+        if is_on && at >= from {
+            return true;
+        }
+        is_on = next;
+    }
+    is_on
+}

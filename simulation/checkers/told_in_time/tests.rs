@@ -1,0 +1,69 @@
+use super::{super::hand::*, SECOND, check};
+use crate::history::*;
+
+/// Session 2 waits from second 1 until this second. Its claim is granted in second 12, and the
+/// cluster applies an entry each second.
+fn granted(server: Option<Server>, until: u64) -> History {
+    let entry = |second| match second {
+        1 => claims("l", 1, 1, Mode::Exclusive, true),
+        2 => claims("l", 2, 2, Mode::Exclusive, false),
+        12 => leaves("l", 1, 1, 3, &[("l", 2, 2)]),
+        _ => Entry::default(),
+    };
+    let awaited = Awaited::Grant { lock: "l".into(), session: 2 };
+    let wait = Wait { client: 1, server, from: SECOND, until: until * SECOND, awaited };
+    let mut history = History { waits: vec![wait], end: 40 * SECOND, ..calls(Vec::new()) };
+    log(&mut history, (1..40).map(|second| (second * SECOND, entry(second))).collect());
+    history
+}
+
+fn with(conditions: &[(u64, Condition)], history: History) -> History {
+    let conditions = conditions.iter().map(|(second, now)| Changed { at: second * SECOND, now: *now }).collect();
+    History { conditions, ..history }
+}
+
+#[test]
+fn a_grant_that_is_told_late_is_rejected() {
+    accepts(check, &granted(Some(1), 12));
+    rejects(check, &granted(Some(1), 13), "wasn't told");
+    accepts(check, &granted(None, 22));
+    rejects(check, &granted(None, 23), "wasn't told");
+    // This server never applies the grant.
+    accepts(check, &granted(Some(2), 30));
+}
+
+#[test]
+fn only_faults_between_the_caller_and_its_server_are_excuses() {
+    let (client, own, other) = (Machine::Client(1), Machine::Server(1), Machine::Server(2));
+    let late = |conditions: &[(u64, Condition)]| with(conditions, granted(Some(1), 30));
+    accepts(check, &late(&[(5, Condition::Paused(own)), (6, Condition::Up(own))]));
+    accepts(check, &late(&[(0, Condition::Cut(own, client))]));
+    rejects(check, &late(&[(0, Condition::Cut(own, client)), (0, Condition::Mended(own, client))]), "wasn't told");
+    rejects(check, &late(&[(5, Condition::Down(other)), (5, Condition::Cut(own, other))]), "wasn't told");
+    rejects(check, &late(&[(20, Condition::Paused(client))]), "wasn't told");
+}
+
+#[test]
+fn a_client_that_moves_is_not_excused_by_a_dead_server() {
+    rejects(check, &with(&[(5, Condition::Down(Machine::Server(1)))], granted(None, 30)), "wasn't told");
+    accepts(check, &History { client_trouble: vec![(5 * SECOND, true), (6 * SECOND, false)], ..granted(None, 30) });
+}
+
+#[test]
+fn a_new_value_that_is_told_late_is_rejected() {
+    let told_at = |at| {
+        let view = |at, value: &str, revision| {
+            let (election, value) = ("e".into(), value.into());
+            Observed { client: 1, observer: 9, at, election, leader: Some(1), value, revision }
+        };
+        let awaited = Awaited::Leader { election: "e".into(), observer: 9 };
+        let waits = vec![Wait { client: 1, server: Some(1), from: 0, until: 9 * SECOND, awaited }];
+        let observed = vec![view(SECOND, "", 1), view(at, "new", 2)];
+        let mut history = History { waits, observed, ..calls(Vec::new()) };
+        let proclaimed = changes(&[version(2, &key("e", 1), Some("new"))]);
+        log(&mut history, vec![(1, claims("e", 1, 1, Mode::Exclusive, true)), (3 * SECOND, proclaimed)]);
+        history
+    };
+    accepts(check, &told_at(3 * SECOND + SECOND / 4));
+    rejects(check, &told_at(4 * SECOND), "wasn't told of \"new\"");
+}

@@ -1,0 +1,42 @@
+//! The locks and sessions of a backup, beside those of a cluster that was restored from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Recorder, Time};
+
+/// The tokens of all claims in a state.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tokens {
+    /// Those of owners.
+    pub owners: BTreeSet<u64>,
+    /// Those of waiters.
+    pub waiters: BTreeSet<u64>,
+}
+
+/// One restore.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Restore {
+    /// When it was made.
+    pub at: Time,
+    /// The backup's revision.
+    pub revision: u64,
+    /// The number of revisions that the operator asked to skip.
+    pub jump: u64,
+    /// The claims in the backup.
+    pub saved: Tokens,
+    /// The claims in the restored cluster.
+    pub restored: Tokens,
+    /// The token of the first new claim.
+    pub first_token: u64,
+    /// The TTL of each session in the backup that isn't attached to a connection.
+    pub ttls_ms: BTreeMap<u64, u64>,
+    /// How long each session of the restored cluster lives without a renewal.
+    pub lives_ms: BTreeMap<u64, u64>,
+}
+
+impl Recorder {
+    /// Records a restore.
+    pub fn restore(&self, restore: Restore) {
+        self.add(|history| history.restores.push(restore));
+    }
+}

@@ -1,0 +1,116 @@
+//! Faults for rare moments. Faults at random times hardly ever strike there.
+
+use super::{Fault, Happening, Kept, Ms, Of, Profile, Schedule, When, Whom, draw::Chance};
+
+/// A moment, and the faults that hurt at it.
+struct Moment {
+    happening: Happening,
+    /// About how often it happens in a run.
+    occurrences: u64,
+    /// The most strikes in a run. Few, where the faults last long.
+    strikes_max: u64,
+    faults: fn(&mut Chance, &Schedule) -> Vec<Fault>,
+}
+
+const MOMENTS: &[Moment] = &[
+    Moment { happening: Happening::WaitBegun, occurrences: 40, strikes_max: 8, faults: falls_behind },
+    Moment { happening: Happening::WatchHeldUp, occurrences: 20, strikes_max: 4, faults: falls_behind },
+    Moment { happening: Happening::PartSent, occurrences: 200, strikes_max: 8, faults: stream_breaks },
+    Moment { happening: Happening::NumberedWriteSent, occurrences: 12, strikes_max: 2, faults: no_leader_for_long },
+    Moment { happening: Happening::AnswerLost, occurrences: 6, strikes_max: 2, faults: sessions_end },
+    Moment { happening: Happening::SessionNearEnd, occurrences: 400, strikes_max: 4, faults: leader_returns },
+    Moment { happening: Happening::ReadFollowsWrite, occurrences: 15, strikes_max: 4, faults: slow_reads },
+    Moment { happening: Happening::LockAsked, occurrences: 12, strikes_max: 6, faults: request_is_late },
+    Moment { happening: Happening::BurstBegun, occurrences: 15, strikes_max: 3, faults: state_is_full },
+];
+
+pub(super) fn happenings() -> impl Iterator<Item = Happening> {
+    MOMENTS.iter().map(|moment| moment.happening)
+}
+
+impl Schedule {
+    /// Whether workers bring rare moments about in this world. That doesn't depend on the faults,
+    /// so a shrunk schedule has the same workers.
+    #[must_use]
+    pub fn has_moments(&self) -> bool {
+        match self.profile {
+            Profile::Moments => true,
+            Profile::Calm | Profile::ZooKeeper | Profile::Fleet(_) => false,
+            _ => Chance::new(self.seed, "has moments").percent(25),
+        }
+    }
+
+    /// Draws some of the moments, and their faults.
+    pub(super) fn moments(&mut self, faults: &mut Vec<(When, Fault)>) {
+        if !self.has_moments() {
+            return;
+        }
+        let mut chance = Chance::new(self.seed, "moments");
+        if self.profile == Profile::Moments {
+            // A member that is away for a second or two then needs a snapshot.
+            (self.snapshot_entries, self.keep_entries) = (chance.log_uniform(20, 80), chance.log_uniform(1, 4) - 1);
+        }
+        for moment in MOMENTS {
+            if !chance.percent(40) {
+                continue;
+            }
+            if moment.happening == Happening::AnswerLost {
+                let at = chance.between(1, u64::from(self.seconds) * 500);
+                faults.push((When::At(at), Fault::Unanswered { of: Of::Calls, permille: 200, ms: Ms(3000) }));
+            }
+            for _ in 0..chance.between(1, moment.strikes_max) {
+                let nth = chance.between(1, moment.occurrences);
+                // A write needs a moment to reach the leader's log, or its answer can't get lost.
+                let delay_ms = if moment.happening == Happening::NumberedWriteSent { chance.between(4, 16) } else { 0 };
+                let when = When::On { happening: moment.happening, nth, delay_ms };
+                faults.extend((moment.faults)(&mut chance, self).into_iter().map(|fault| (when, fault)));
+            }
+        }
+    }
+}
+
+/// The member misses entries that are purged meanwhile, and returns before its callers leave it.
+fn falls_behind(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
+    vec![Fault::Apart { whom: Whom::There, ms: Ms(chance.between(800, 4000)) }]
+}
+
+fn stream_breaks(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
+    let (whom, permille, ms) = (Whom::There, 1000, Ms(10));
+    vec![match chance.between(0, 4) {
+        0 => Fault::Kill { whom, kept: Kept::All, down_ms: Ms(chance.log_uniform(50, 2000)) },
+        1 | 2 => Fault::Torn { whom, permille, ms },
+        _ => Fault::Broken { whom, permille, ms },
+    }]
+}
+
+/// Longer than a member looks for a leader.
+fn no_leader_for_long(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
+    vec![Fault::Leaderless { ms: Ms(chance.between(5500, 7000)) }]
+}
+
+/// No client reaches a server, so sessions end before their writes can be repeated.
+fn sessions_end(chance: &mut Chance, schedule: &Schedule) -> Vec<Fault> {
+    let side = (1..=u64::from(schedule.servers)).map(Whom::Server).collect();
+    vec![Fault::Split { side, clients: Vec::new(), ms: Ms(chance.between(1500, 5000)) }]
+}
+
+fn leader_returns(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
+    vec![Fault::Leaderless { ms: Ms(chance.between(1000, 4000)) }]
+}
+
+/// The member also applies late, or it would have the write anyway by the time that it answers.
+fn slow_reads(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
+    let (whom, by_ms, ms) = (Whom::There, chance.between(100, 300), Ms(1500));
+    vec![Fault::SlowConfirm { whom, by_ms: Ms(by_ms), ms }, Fault::SlowApply { whom, by_ms: Ms(by_ms * 2), ms }]
+}
+
+/// The client gives its first attempt up after a second, and its cancellation is late, too.
+fn request_is_late(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
+    vec![Fault::Stalled { whom: Whom::There, permille: 1000, by_ms: Ms(chance.between(2000, 6000)), ms: Ms(1100) }]
+}
+
+/// Lost answers make clients repeat writes that the full state may refuse then.
+fn state_is_full(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
+    let (room, ms) = (chance.log_uniform(200, 4000) as u32, Ms(chance.between(1000, 8000)));
+    vec![Fault::FullState { room, ms }, Fault::Hanging { of: Of::Calls, permille: 30, ms }]
+}

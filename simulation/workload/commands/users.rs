@@ -1,0 +1,109 @@
+//! Named users and their sessions: one repeats numbered writes while its right comes and goes, and
+//! another tries to use the first one's session.
+
+use std::sync::atomic::Ordering;
+
+use ringfence_core::{Command, Compare, Op, Put, Relation, Reply, RequestId, SessionId, Target, Txn};
+use ringfence_probes::{hit, marks};
+
+use super::{
+    Asked, Asking,
+    rules::{INTRUDER, KEYS, WRITER},
+    strange,
+};
+use crate::{
+    history::{Action, Answer, Ended, FORBIDDEN, Terms},
+    workload::worker::Worker,
+};
+
+/// Long enough for the pause before a repetition.
+const TTL_MS: u64 = 6_000;
+
+fn asking_as(worker: &mut Worker, principal: &'static str) -> Asking {
+    Asking { principal, ..worker.asking() }
+}
+
+fn written(reply: Asked<Reply>) -> Ended {
+    match reply {
+        Ok(Reply::Txn(reply)) => Ended::Ok(Answer::Wrote { revision: reply.revision }),
+        Ok(other) => strange(other),
+        Err(ended) => ended,
+    }
+}
+
+/// A worker that repeats each of its numbered writes, as if the first answer were lost.
+pub(in crate::workload) async fn repeater(mut worker: Worker) {
+    // Sessions that are opened before have no owner.
+    worker.stop().or(worker.common.enforced.wait()).await;
+    while !worker.stopped() {
+        let asking = asking_as(&mut worker, WRITER);
+        let opened = asking.ask(|service| async move { service.open_session(TTL_MS, WRITER.to_owned(), None).await });
+        if let Ok(session) = opened.await {
+            worker.common.users_session.store(session.0, Ordering::Relaxed);
+            for sequence in 1.. {
+                if worker.stopped() || !write_twice(&mut worker, RequestId { session, sequence }).await {
+                    break;
+                }
+            }
+        }
+        let pause = worker.time(50.0, 500.0);
+        worker.stop().sleep(pause).await;
+    }
+}
+
+/// Returns whether the session still lives.
+async fn write_twice(worker: &mut Worker, id: RequestId) -> bool {
+    let (key, value) = (format!("r/{}", worker.below(KEYS)), worker.value());
+    let command = Command::Txn(Txn { then: vec![Op::Put(Put::new(key.clone(), value.clone()))], ..Txn::default() });
+    let call = worker.recorder().call(worker.me(), Action::PutOn { terms: Terms::Allowed, key, value });
+    let first = written(asking_as(worker, WRITER).write(command.clone(), Some(id)).await);
+    let pause = worker.time(50.0, 1_500.0);
+    worker.stop().sleep(pause).await;
+    let second = written(asking_as(worker, WRITER).write(command, Some(id)).await);
+    let asking = asking_as(worker, WRITER);
+    let renewed = asking.ask(move |service| async move { service.renew(vec![id.session]).await }).await;
+    let lives = renewed.is_ok_and(|ttls| ttls.iter().all(Option::is_some));
+    // A session that lives remembers the first attempt, unless that is still on its way.
+    let is_final = lives && first != Ended::Unknown && second == Ended::Refused(FORBIDDEN.to_owned());
+    call.end(match (first, second) {
+        (_, second) if is_final => second,
+        (_, done @ Ended::Ok(_)) | (done @ Ended::Ok(_), _) => done,
+        _ => Ended::Unknown,
+    });
+    lives
+}
+
+/// A worker that binds keys to the repeater's session, or numbers writes with it.
+pub(in crate::workload) async fn intruder(mut worker: Worker) {
+    while !worker.stopped() {
+        let pause = worker.time(200.0, 3_000.0);
+        worker.stop().sleep(pause).await;
+        let session = SessionId(worker.common.users_session.load(Ordering::Relaxed));
+        if session.0 == 0 {
+            continue;
+        }
+        let (key, value) = ("x/0".to_owned(), worker.value());
+        let id = worker.chance(0.2).then_some(RequestId { session, sequence: 1 << 20 });
+        let put = Put { session: id.is_none().then_some(session), ..Put::new(key.clone(), value.clone()) };
+        let mut txn = choosing(&mut worker, Op::Put(put));
+        for _ in 0..worker.below(3) {
+            txn = choosing(&mut worker, Op::Txn(txn));
+        }
+        let action = Action::PutOn { terms: Terms::Foreign { session: session.0 }, key, value };
+        let call = worker.recorder().call(worker.me(), action);
+        let ended = written(asking_as(&mut worker, INTRUDER).write(Command::Txn(txn), id).await);
+        if matches!(&ended, Ended::Refused(why) if why == "SessionForeign") {
+            hit(marks::FOREIGN_SESSION_REFUSED);
+        }
+        call.end(ended);
+    }
+}
+
+/// A transaction that does `op`, in either of its lists.
+fn choosing(worker: &mut Worker, op: Op) -> Txn {
+    if worker.chance(0.5) {
+        return Txn { then: vec![op], ..Txn::default() };
+    }
+    let never = Compare::new("x/absent".into(), Relation::Equal, Target::CreateRevision(1));
+    Txn { compare: vec![never], then: Vec::new(), otherwise: vec![op] }
+}

@@ -1,0 +1,35 @@
+//! Renews a session at its very deadline, so that the renewal shares an entry with the expiry.
+
+use std::time::Duration;
+
+use ringfence_core::limits::TTL_MS_MIN;
+use ringfence_service::{Service, ServiceError};
+use tokio::time::{Instant, sleep_until};
+
+use crate::{history::Recorder, workload::worker::Worker};
+
+const PATIENCE: Duration = Duration::from_secs(5);
+
+pub(super) async fn run(mut worker: Worker) {
+    while worker.rests(100.0, 1_000.0).await {
+        let world = worker.common.testbed.clone();
+        let Some(leader) = world.leader() else { continue };
+        // The leader's clock may be fast or slow by 2 ms in one TTL.
+        let after = Duration::from_micros(TTL_MS_MIN * 1_000 - 2_000 + worker.below(5_000) as u64);
+        let recorder = worker.recorder().clone();
+        let asked = world.ask(leader, move |service| open_and_renew(service, recorder.clone(), after));
+        drop(tokio::time::timeout(PATIENCE, asked).await);
+    }
+}
+
+/// Runs on the leader's machine, since the network's delays would blur the moment.
+async fn open_and_renew(service: Service, recorder: Recorder, after: Duration) -> Result<(), ServiceError> {
+    let opened = Instant::now();
+    let session = service.open_session(TTL_MS_MIN, "late".to_owned(), None).await?;
+    sleep_until(opened + after).await;
+    let sent = recorder.now();
+    if let [Some(ttl_ms)] = service.renew(vec![session]).await?[..] {
+        recorder.renewed(session.0, ttl_ms, sent);
+    }
+    Ok(())
+}

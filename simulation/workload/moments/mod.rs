@@ -1,0 +1,80 @@
+//! Workers that bring rare moments about. Most announce their moment, so that a fault can strike at
+//! it: `schedule/moments.rs` has those faults. They exist only in the simulated world.
+
+mod brief_locks;
+mod bursts;
+mod last_renewals;
+mod numbered_writes;
+mod oldest_revision;
+mod read_after_write;
+mod slow_watches;
+
+use std::time::Duration;
+
+use futures::{FutureExt as _, future::BoxFuture};
+use ringfence_client::{Session, SessionOptions};
+
+use super::{plain, worker::Worker};
+
+/// The TTL of sessions that must outlive the faults.
+const LONG_TTL: Duration = Duration::from_secs(20);
+
+/// A kind of worker.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Kind {
+    BriefLocks,
+    Bursts,
+    LastRenewals,
+    NumberedWrites,
+    OldestRevision,
+    ReadAfterWrite,
+    SlowWatches,
+    LongWaits,
+}
+
+/// The workers of a world with rare moments. Three contend for one lock.
+pub(super) const WORKERS: [Kind; 10] = [
+    Kind::BriefLocks,
+    Kind::Bursts,
+    Kind::LastRenewals,
+    Kind::NumberedWrites,
+    Kind::OldestRevision,
+    Kind::ReadAfterWrite,
+    Kind::SlowWatches,
+    Kind::LongWaits,
+    Kind::LongWaits,
+    Kind::LongWaits,
+];
+
+pub(super) fn work(kind: Kind, worker: Worker) -> BoxFuture<'static, ()> {
+    match kind {
+        Kind::BriefLocks => brief_locks::run(worker).boxed(),
+        Kind::Bursts => bursts::run(worker).boxed(),
+        Kind::LastRenewals => last_renewals::run(worker).boxed(),
+        Kind::NumberedWrites => numbered_writes::run(worker).boxed(),
+        Kind::OldestRevision => oldest_revision::run(worker).boxed(),
+        Kind::ReadAfterWrite => read_after_write::run(worker).boxed(),
+        Kind::SlowWatches => slow_watches::run(worker).boxed(),
+        Kind::LongWaits => plain::patient_contender(worker).boxed(),
+    }
+}
+
+impl Worker {
+    /// Pauses between two turns. Returns false once the work is over.
+    async fn rests(&mut self, low_ms: f64, high_ms: f64) -> bool {
+        let pause = self.time(low_ms, high_ms);
+        self.stop().sleep(pause).await;
+        !self.stopped()
+    }
+
+    async fn open_long_session(&self) -> Option<Session> {
+        self.desk.client.open_session(SessionOptions::new().ttl(LONG_TTL)).await.ok()
+    }
+
+    /// Any server but the leader.
+    fn any_follower(&mut self) -> Option<u64> {
+        let (mut servers, leader) = (self.common.testbed.servers(), self.common.testbed.leader());
+        servers.retain(|server| Some(*server) != leader);
+        servers.get(self.below(servers.len())).copied()
+    }
+}

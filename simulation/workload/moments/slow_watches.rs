@@ -1,0 +1,59 @@
+//! Follows a watch slowly, so that events pile up on its member. It reads from the service itself,
+//! because the simulated transports buffer too much to exert back-pressure.
+
+use std::time::Duration;
+
+use ringfence_core::{Event, Span};
+use ringfence_probes::hooks::{self, Happening};
+use ringfence_service::{
+    Service,
+    streams::WatchStream,
+    watch::{Begin, End, Filter, Step},
+};
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    history::{ClientId, Recorder, Told, Version},
+    workload::worker::Worker,
+};
+
+const PAUSES: usize = 3;
+const PATIENCE: Duration = Duration::from_secs(20);
+
+pub(super) async fn run(mut worker: Worker) {
+    while worker.rests(100.0, 1_000.0).await {
+        let Some(follower) = worker.any_follower() else { continue };
+        let pauses = [(); PAUSES].map(|()| worker.time(1_000.0, 6_000.0));
+        let (recorder, me) = (worker.recorder().clone(), worker.me());
+        let asked = worker.common.testbed.ask(follower, move |service| follow(service, recorder.clone(), me, pauses));
+        worker.stop().or(tokio::time::timeout(PATIENCE, asked)).await;
+    }
+}
+
+async fn follow(service: Service, recorder: Recorder, me: ClientId, pauses: [Duration; PAUSES]) {
+    let filter = Filter { span: Span::Prefix("".into()), no_put: false, no_delete: false, prev_kv: false };
+    let Ok(mut stream) = WatchStream::open(&service, filter, Begin::Next).await else { return };
+    let watch = recorder.watch(me, "", stream.watching.next_revision(), false);
+    for pause in pauses {
+        // A member that is cut off at once would get no events to pile up.
+        sleep(pause / 8).await;
+        hooks::happened(Happening::WatchHeldUp);
+        sleep(pause).await;
+        match stream.next(Some(Instant::now() + pause)).await {
+            Step::Events(changes) => {
+                watch.told(Told::Events(changes.iter().flat_map(|change| &change.events).map(version).collect()));
+            }
+            Step::Over(End::Compacted { compacted } | End::Slow { compacted }) => {
+                return watch.told(Told::Compacted { oldest: compacted + 1 });
+            }
+            Step::Idle => {}
+            other => return watch.told(Told::Failed(format!("{other:?}"))),
+        }
+    }
+}
+
+fn version(event: &Event) -> Version {
+    let (version, text) = (event.version(), |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned());
+    let value = (!version.deleted).then(|| text(&version.value));
+    Version { revision: version.mod_revision, key: text(&version.key), value }
+}

@@ -1,0 +1,57 @@
+//! Calls a new run every few seconds, as cron does on every machine. Some attempts fail, and some
+//! lose their lock.
+
+use std::time::Duration;
+
+use ringfence_client::{Error, OnceTurn};
+use ringfence_probes::hit;
+
+use super::process::Process;
+use crate::history::patterns::{NAME, Note};
+
+pub(super) const INTERRUPTED: &str = "run was interrupted";
+pub(super) const SKIPPED: &str = "run had succeeded before";
+
+const PERIOD_MS: u64 = 6_000;
+/// Longer than any caller is late.
+const KEEP: Duration = Duration::from_secs(600);
+const WAIT: Duration = Duration::from_secs(5);
+
+pub(super) async fn run(process: Process) {
+    let mut is_done = false;
+    let calls = async {
+        while !process.calm.stopped() {
+            drop(call(&process, format!("{NAME}/{}", process.now_ms() / PERIOD_MS)).await);
+            process.pause(3_000).await;
+        }
+        while !is_done {
+            is_done = call(&process, format!("{NAME}/last")).await.unwrap_or(false);
+            process.pause(500).await;
+        }
+    };
+    if process.live(60_000, calls).await {
+        process.note(Note::FinalOnce { is_done });
+    }
+}
+
+/// Returns whether the run has succeeded.
+async fn call(process: &Process, run: String) -> Result<bool, Error> {
+    let once = process.client.once(&run).keep(KEEP);
+    let guard = process.client.lock(&run).ttl(process.ttl()).wait(WAIT).acquire().await?;
+    let OnceTurn::Ours(turn) = once.begin(&guard).await? else {
+        hit(SKIPPED);
+        process.note(Note::OnceDone { run, is_own: false });
+        return Ok(true);
+    };
+    if process.mishap(8) {
+        process.client.locks().force_release(&run, guard.token()).await?;
+    }
+    // The work doesn't look at its lock, so only the mark's comparison protects the run.
+    process.pause(2_000).await;
+    if process.mishap(5) {
+        return turn.give_up().await.map(|()| false);
+    }
+    turn.finish().await.inspect_err(|_| hit(INTERRUPTED))?;
+    process.note(Note::OnceDone { run, is_own: true });
+    Ok(true)
+}

@@ -1,0 +1,65 @@
+//! Leaders that change their value through etcd's API, and observers that stay with one server.
+
+use rand::RngExt as _;
+use ringfence_etcd_proto::{
+    etcdserverpb::{PutRequest, RequestOp, TxnRequest, kv_client::KvClient, request_op::Request},
+    v3electionpb::{self, LeaderKey, ProclaimRequest},
+};
+use ringfence_proto::v1::{ElectionObserveRequest, election_client::ElectionClient};
+use tonic::Status;
+
+use super::{calls::Asking, queues::created_in};
+use crate::{
+    history::{Action, Answer, Awaited, Ended, Observed},
+    workload::{elections, worker::Worker},
+};
+
+/// Changes a leader's value, by the election service or by a transaction as Go's client does.
+pub(super) async fn proclaim(worker: &mut Worker, leader: LeaderKey) {
+    let (lock, value) = (String::from_utf8_lossy(&leader.name).into_owned(), worker.value());
+    let action = Action::Proclaim { lock, token: leader.rev.unsigned_abs(), value: value.clone() };
+    let (call, asking) = (worker.recorder().call(worker.me(), action), worker.asking_plainly());
+    let is_done = if worker.chance(0.5) {
+        let question = ProclaimRequest { leader: Some(leader), value: value.into() };
+        let done = asking.ask(question, |channel, request| async move {
+            v3electionpb::election_client::ElectionClient::new(channel).proclaim(request).await
+        });
+        done.await.is_ok()
+    } else {
+        let put =
+            PutRequest { key: leader.key.clone(), value: value.into(), lease: leader.lease, ..Default::default() };
+        let success = vec![RequestOp { request: Some(Request::RequestPut(put)) }];
+        let question = TxnRequest { compare: vec![created_in(leader.key, leader.rev)], success, failure: Vec::new() };
+        let done = asking.ask(question, |channel, request| async move { KvClient::new(channel).txn(request).await });
+        done.await.is_ok_and(|done| done.succeeded)
+    };
+    if is_done {
+        call.end(Ended::Ok(Answer::Done));
+    }
+}
+
+/// A worker that observes elections, each time at one server.
+pub(in crate::workload) async fn listener(mut worker: Worker) {
+    while !worker.stopped() {
+        let election = elections::name(worker.below(worker.common.weights.elections as usize));
+        let (asking, life, observer) = (worker.asking_plainly(), worker.time(2_000.0, 30_000.0), worker.rng.random());
+        worker.stop().or(tokio::time::timeout(life, listen(&worker, asking, election, observer))).await;
+        let pause = worker.time(100.0, 1_000.0);
+        worker.stop().sleep(pause).await;
+    }
+}
+
+async fn listen(worker: &Worker, asking: Asking, election: String, observer: u64) -> Result<(), Status> {
+    let (recorder, client) = (worker.recorder(), worker.me());
+    let _waiting = recorder.wait(client, Some(asking.server), Awaited::Leader { election: election.clone(), observer });
+    let question = ElectionObserveRequest { name: election.clone().into() };
+    let mut views = ElectionClient::new(asking.channel()?).observe(question).await?.into_inner();
+    while let Some(view) = views.message().await? {
+        let revision = view.header.unwrap_or_default().revision;
+        let leader = view.leader.as_ref().map(|leader| leader.token);
+        let value = String::from_utf8_lossy(&view.leader.unwrap_or_default().value).into_owned();
+        let (at, election) = (recorder.now(), election.clone());
+        recorder.observed(Observed { client, observer, at, election, leader, value, revision });
+    }
+    Ok(())
+}
