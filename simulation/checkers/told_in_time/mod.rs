@@ -49,7 +49,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns when the caller should have known of its grant, if it still waited then.
+/// Returns when the caller should have known that its claim was granted or gone, if it still waited
+/// then.
 fn late_grant(
     facts: &Facts<'_>,
     weather: &Weather,
@@ -64,16 +65,17 @@ fn late_grant(
     let (first, last) = (facts.newest_at(wait.from)?, facts.newest_at(wait.until)?);
     let mut made = facts.claims.range(first..=last).filter(|(token, _)| **token > first);
     let (token, claim) = made.rfind(|(_, claim)| claim.name == lock && claim.session == session)?;
-    let index = claim.granted?;
-    let granted = facts.applied_at(index)?;
+    let index = claim.granted.or(claim.ended)?;
+    let decided = facts.applied_at(index)?;
     let due = match wait.server {
         Some(_) => {
             let known = applied.iter().find(|applied| applied.index >= index)?.at;
             (known + NOTICE_MAX).max(wait.from + CLAIM_MAX)
         }
-        None => granted + MOVE_MAX + weather.idle(granted, wait.until) + weather.delay(granted, wait.until),
+        None => decided + MOVE_MAX + weather.idle(decided, wait.until) + weather.delay(decided, wait.until),
     };
-    let what = || format!("{lock}: token {token} was granted at {}, and its caller wasn't told", time(granted));
+    let fate = if claim.granted.is_some() { "was granted" } else { "ended" };
+    let what = || format!("{lock}: token {token} {fate} at {}, and its caller wasn't told", time(decided));
     (due < wait.until).then(|| (due, what()))
 }
 

@@ -1,4 +1,5 @@
-//! A session without our client: renewed each third of its TTL by calls of its own, until it is dropped or runs out. What etcd calls a lease is the same.
+//! A session, or etcd's lease, without our client. Plain calls renew it after each third of its
+//! TTL, until it is dropped or runs out.
 
 use std::{
     future,
@@ -20,10 +21,10 @@ use tonic::Status;
 use super::calls::Asking;
 use crate::{testbed::Testbed, workload::worker::Worker};
 
-/// What is taken off for clocks that don't run alike: one part of so many.
+/// The allowance for clocks that run at different rates: one part of so many.
 const ALLOWANCE_SHARE: u32 = 100;
 
-/// Whose calls are made. Each call can be made by either, whichever made the others.
+/// The API of a call. Each call may use either, regardless of earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Api {
     Etcd,
@@ -97,13 +98,16 @@ impl Drop for Lease {
 
 /// Renews it at any of the servers, for as long as it goes on, by either API in turn.
 async fn renew(testbed: Testbed, id: u64, ttl: Duration, until: Arc<AtomicU64>, first: usize) {
+    let mut pause = ttl / 3;
     for turn in first.. {
-        tokio::time::sleep(ttl / 3).await;
+        tokio::time::sleep(pause).await;
         let (servers, sent) = (testbed.servers(), Sent::now(&testbed));
         let Some(server) = servers.get(turn % servers.len().max(1)) else { continue };
-        let asking = Asking { server: *server, patience: ttl / 3 };
+        let asking = Asking { server: *server, patience: ttl / 4 };
         let answer = if turn % 4 < 2 { asking.keep_alive(id).await } else { asking.renew_once(id).await };
-        // Whoever was told that it is over may have acted on it.
+        // After a failure, another server is asked soon.
+        pause = if matches!(answer, Ok(Some(_))) { ttl / 3 } else { ttl / 20 };
+        // The worker may have acted on a lease that had run out.
         if hooks::local_ns() >= until.load(Ordering::Relaxed) {
             return;
         }
