@@ -1,5 +1,5 @@
-//! Who changes the members, as an operator would: from a machine that is never cut off, one change at a time, and again until it is
-//! known what became of it.
+//! Changes the members as an operator would: from a machine that is never cut off, one change at a
+//! time, and again until it is known what became of it.
 
 use std::{
     collections::BTreeSet,
@@ -42,7 +42,7 @@ pub struct Operator {
 }
 
 struct Known {
-    /// Who votes.
+    /// The voters.
     voters: BTreeSet<u64>,
     /// Servers whose disks are lost.
     lost: BTreeSet<u64>,
@@ -93,7 +93,8 @@ impl Operator {
         self.known().replacing == 0
     }
 
-    /// Marks a disk as lost, if the others can bear it. Not during a change, since it isn't known then who the others are.
+    /// Marks a disk as lost, if the others can bear it. Not during a change, since it isn't known
+    /// then who the others are.
     #[must_use]
     pub fn may_lose(&self, id: u64) -> bool {
         let Ok(_turn) = self.turn.try_lock() else { return false };
@@ -105,6 +106,13 @@ impl Operator {
             known.lost = lost;
         }
         may
+    }
+
+    /// As [`Operator::may_lose`], for a server that never returns. That needs a founded cluster:
+    /// founders wait for each other, and this operator doesn't use `--found-without`.
+    #[must_use]
+    pub fn may_retire(&self, id: u64) -> bool {
+        self.world.recorder().read(|history| !history.leaders.is_empty()) && self.may_lose(id)
     }
 
     /// Does something with a client, on the operator's machine.
@@ -162,14 +170,16 @@ impl Operator {
         self.change(format!("promote {id}"), promote).await
     }
 
-    /// With `force` it is removed although others are down, and the cluster may stand still until they are back.
+    /// With `force` it is removed although others are down, and the cluster may stand still until
+    /// they are back.
     async fn remove_this(&self, id: u64, force: bool) -> bool {
         let remove = move |client: Client| async move { client.cluster().remove(id, force).await.map(drop) };
         let what = if force { format!("remove {id} by force") } else { format!("remove {id}") };
         self.change(what, remove).await
     }
 
-    /// Brings the cluster step by step to where `wanted` holds: a new server in it as a voter (or a learner), an old one not.
+    /// Brings the cluster step by step to where `wanted` holds: a new server in it as a voter (or a
+    /// learner), an old one not.
     /// False if it was given up; with `insist` that never happens.
     async fn bring(&self, newcomer: Option<(u64, bool)>, leaver: Option<u64>, insist: bool) -> bool {
         let until = self.world.recorder().now() + u64::try_from(PATIENCE.as_nanos()).unwrap_or(u64::MAX);
@@ -182,7 +192,8 @@ impl Operator {
                     (Some((id, true, Some(false))), _) => drop(self.promote_this(id).await),
                     (_, Some(id)) => {
                         removals += 1;
-                        // Whoever is down while one leaves comes back, unless its disk is lost, which was seen to.
+                        // Servers that are down meanwhile come back, and `may_lose` bounds those
+                        // that don't.
                         self.remove_this(id, removals > 1).await;
                     }
                     (_, None) => return true,
@@ -191,7 +202,7 @@ impl Operator {
                 return false;
             }
             if !insist && self.world.recorder().now() > until {
-                // What became of the last change decides who votes.
+                // The outcome of the last change decides the voters.
                 self.members().await;
                 return false;
             }
@@ -199,7 +210,8 @@ impl Operator {
         }
     }
 
-    /// A new server joins; it learns for a while, and then votes unless `learns` is `None`. True if it came so far.
+    /// A new server joins; it learns for a while, and then votes unless `learns` is `None`. True if
+    /// it came so far.
     pub async fn grow(&self, learns: Option<Duration>) -> bool {
         let _turn = self.turn.lock().await;
         let Some(members) = self.members().await else { return false };

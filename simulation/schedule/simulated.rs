@@ -55,7 +55,7 @@ impl SimulatedTarget {
     /// may refuse, and is eventually replaced.
     async fn rot(injection: &Injection<Self>, id: Server, back: u64, (down, wait): (Ms, Ms), record: Record) {
         let Self { world, operator } = &*injection.target;
-        if !world.is_up(id) || !operator.may_lose(id) {
+        if !world.is_up(id) || !operator.may_retire(id) {
             return record.effective(false);
         }
         world.kill(id, Kept::All);
@@ -254,7 +254,7 @@ impl Target for SimulatedTarget {
                 (Fault::Add {}, _) => record.effective(operator.grow(None).await),
                 (Fault::Promote {}, _) => record.effective(operator.promote().await),
                 (Fault::LostDisk { down_ms, .. }, Some(id)) => {
-                    let lost = operator.may_lose(id);
+                    let lost = operator.may_retire(id);
                     record.effective(lost);
                     if lost {
                         world.retire(id);
