@@ -98,9 +98,13 @@ pub(in crate::workload) async fn patient_contender(mut worker: Worker) {
             let way = if worker.chance(0.5) { Way::Acquire } else { Way::LockService };
             while let Some(place) = take(&mut worker, &lease, way, "m/1".to_owned(), LONG_PATIENCE).await.ok().flatten()
             {
-                let pause = worker.time(300.0, 1_000.0);
+                let pause = worker.time(200.0, 600.0);
                 worker.stop().sleep(pause).await;
-                if worker.stopped() || worker.chance(0.1) || !give_back(&mut worker, way, &place, &lease).await {
+                // The lock must pass on while a waiter's member is cut off.
+                let any = worker.asking_plainly();
+                let asking = Asking { server: worker.common.testbed.leader().unwrap_or(any.server), ..any };
+                if worker.stopped() || worker.chance(0.03) || !give_back(&mut worker, asking, way, &place, &lease).await
+                {
                     break;
                 }
             }
@@ -157,7 +161,8 @@ async fn one_turn(worker: &mut Worker, lease: &Lease) -> bool {
         }
     }
     claims::hold(worker, &place.name, place.token, || lease.is_valid()).await;
-    give_back(worker, way, &place, lease).await
+    let asking = worker.asking_plainly();
+    give_back(worker, asking, way, &place, lease).await
 }
 
 /// Takes a lock or leads, and records it. Returns `None` if a try found the lock taken. After an
@@ -287,10 +292,10 @@ impl Asking {
 }
 
 /// Gives it back. False if that may not have been done.
-async fn give_back(worker: &mut Worker, way: Way, place: &Place, lease: &Lease) -> bool {
+async fn give_back(worker: &mut Worker, asking: Asking, way: Way, place: &Place, lease: &Lease) -> bool {
     let action = Action::Release { lock: place.name.clone(), session: lease.id, token: place.token };
     let open = worker.recorder().call(worker.me(), action);
-    let (asking, key, name) = (worker.asking_plainly(), place.key.clone().into(), place.name.clone().into());
+    let (key, name) = (place.key.clone().into(), place.name.clone().into());
     let by_service = worker.chance(0.5);
     let released = |done: Result<(), Status>| match done {
         Ok(()) => Some(Ended::Ok(Answer::Done)),
