@@ -442,6 +442,10 @@ impl<T: Target> Injection<T> {
             self.target.fail_syncs(*server, false).await;
             self.target.fill_disk(*server, false).await;
             self.target.pause(Machine::Server(*server), false).await;
+        }
+        // A stop takes time, and an ending fault may start any server meanwhile. So all disks are
+        // mended first.
+        for server in servers {
             // A server that isn't a member yet couldn't join otherwise: the others may use features
             // that its version lacks.
             if let Some(version) = self.target.version_missed(*server) {
