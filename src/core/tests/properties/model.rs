@@ -1,11 +1,14 @@
-//! A model that is too simple to be wrong: it learns the keyspace from the changes alone, keeps a whole copy of the map
-//! for each revision, and finds owners by walking a queue from its beginning.
+//! A simple model of the state. It learns the keyspace from the changes alone, keeps a whole copy
+//! of the map for each revision, and finds owners by walking a queue from its beginning.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ringfence_core::query::{Owner, Queue, Queues, Range, Select};
-use ringfence_core::{ClaimView, EventKind, KeyVersion, Mode, Outcome, Reply, Span, State};
+use ringfence_core::{
+    ClaimView, Command, Entry, EventKind, KeyVersion, Mode, Op, OpenSession, Outcome, Put, PutClaim, Reply, Request,
+    SessionId, Span, State, Txn,
+};
 
 use crate::{all, changes, stats};
 
@@ -19,7 +22,7 @@ pub struct Model {
     changes: Vec<std::sync::Arc<ringfence_core::Change>>,
     clock_ms: u64,
     sequential: BTreeSet<Bytes>,
-    /// Who owned each queue before, by tokens.
+    /// The tokens of each queue's owners after the previous entry.
     owners: BTreeMap<Bytes, Vec<u64>>,
 }
 
@@ -82,7 +85,7 @@ impl Model {
             for event in change.events.iter().filter(|event| event.kind() == EventKind::Put) {
                 let key = event.version().key;
                 let number = key.slice(key.len().saturating_sub(20)..);
-                // The one that is written by hand is as long, but is among the keys of the universe.
+                // The generator also writes one key that only looks sequential.
                 if number.len() == 20 && number.iter().all(u8::is_ascii_digit) && key != "q/00000000000000000002" {
                     assert!(self.sequential.last().is_none_or(|last| *last < number), "sequential numbers only grow");
                     self.sequential.insert(number);
@@ -128,9 +131,9 @@ impl Model {
         }
     }
 
-    /// Who owns now is who owned before, without those whose claims ended and with those who were granted.
+    /// The owners are the previous ones, plus the granted claims, minus the ended ones.
     fn compare_grants(&self, owners: &BTreeMap<Bytes, Vec<u64>>, outcome: &Outcome) {
-        let ended: BTreeSet<_> = outcome.ended.iter().map(|ended| ended.token).collect();
+        let ended: BTreeSet<_> = outcome.ended.iter().map(|ended| (&ended.name, ended.token)).collect();
         let names: BTreeSet<_> = self.owners.keys().chain(owners.keys()).collect();
         let mut granted_before = BTreeMap::new();
         for grant in &outcome.granted {
@@ -140,7 +143,7 @@ impl Model {
         for name in names {
             let before = self.owners.get(name).into_iter().flatten().copied();
             let granted = outcome.granted.iter().filter(|grant| grant.name == *name).map(|grant| grant.token);
-            let expected: Vec<_> = before.chain(granted).filter(|token| !ended.contains(token)).collect();
+            let expected: Vec<_> = before.chain(granted).filter(|token| !ended.contains(&(name, *token))).collect();
             assert_eq!(owners.get(name).cloned().unwrap_or_default(), expected);
             let changed = owners.get(name) != self.owners.get(name);
             assert!(!changed || outcome.queues.contains(name), "a change of owners is told");
@@ -189,6 +192,27 @@ impl Model {
             assert_eq!(answer.keys, expected);
         }
     }
+}
+
+/// The claims of one transaction share a token, so only name and token together identify a claim.
+#[test]
+fn a_release_leaves_another_claim_of_the_same_transaction() {
+    let session = SessionId(1);
+    let join = |key: &'static str| {
+        Op::Put(Put { session: Some(session), claim: PutClaim::Join, ..Put::new(key, Bytes::new()) })
+    };
+    let (mut state, mut model) = (State::default(), Model::default());
+    let mut apply = |command| {
+        let outcome = state.apply(&Entry { requests: vec![Request::from(command)], ..Entry::default() });
+        assert!(outcome.replies[0].is_ok(), "{outcome:?}");
+        model.follow(&state, &outcome);
+        outcome
+    };
+    apply(Command::RaiseLevel { level: 2 });
+    apply(Command::OpenSession(OpenSession::new(session, 60_000, "a program")));
+    let token = apply(Command::Txn(Txn { then: vec![join("a/1"), join("b/1")], ..Txn::default() })).revision;
+    apply(Command::ForceRelease { name: "a".into(), token, reason: Default::default() });
+    assert_eq!(model.owners, BTreeMap::from([("b".into(), vec![token])]));
 }
 
 /// How many claims from the beginning on can own together.
