@@ -14,6 +14,7 @@ pub mod recorder;
 mod restores;
 mod servers;
 mod waits;
+mod watches;
 pub mod zookeeper;
 
 pub use clients::*;
@@ -23,6 +24,7 @@ pub use recorder::{OpenCall, OpenWatch, Recorder};
 pub use restores::{Restore, Tokens};
 pub use servers::*;
 pub use waits::{Awaited, LostAnswer, OpenWait, Wait};
+pub use watches::{Observed, Told, Version, Wants, Watch};
 
 /// Nanoseconds of true time since the world began.
 pub type Time = u64;

@@ -2,6 +2,8 @@
 
 use super::{Fault, Happening, Kept, Ms, Of, Profile, Schedule, When, Whom, draw::Chance};
 
+type Draw<T> = fn(&mut Chance, &Schedule) -> T;
+
 /// A moment, and the faults that hurt at it.
 struct Moment {
     happening: Happening,
@@ -9,19 +11,28 @@ struct Moment {
     occurrences: u64,
     /// The most strikes in a run. Few, where the faults last long.
     strikes_max: u64,
-    faults: fn(&mut Chance, &Schedule) -> Vec<Fault>,
+    faults: Draw<Vec<Fault>>,
+    /// Draws the time from the happening to its faults.
+    delay_ms: fn(&mut Chance) -> u64,
+    /// Draws a fault that brings the moment about, if no worker can.
+    cause: Option<Draw<(When, Fault)>>,
+}
+
+const fn at(happening: Happening, occurrences: u64, strikes_max: u64, faults: Draw<Vec<Fault>>) -> Moment {
+    Moment { happening, occurrences, strikes_max, faults, delay_ms: |_| 0, cause: None }
 }
 
 const MOMENTS: &[Moment] = &[
-    Moment { happening: Happening::WaitBegun, occurrences: 40, strikes_max: 8, faults: falls_behind },
-    Moment { happening: Happening::WatchHeldUp, occurrences: 20, strikes_max: 4, faults: falls_behind },
-    Moment { happening: Happening::PartSent, occurrences: 200, strikes_max: 8, faults: stream_breaks },
-    Moment { happening: Happening::NumberedWriteSent, occurrences: 12, strikes_max: 2, faults: no_leader_for_long },
-    Moment { happening: Happening::AnswerLost, occurrences: 6, strikes_max: 2, faults: sessions_end },
-    Moment { happening: Happening::SessionNearEnd, occurrences: 400, strikes_max: 4, faults: leader_returns },
-    Moment { happening: Happening::ReadFollowsWrite, occurrences: 15, strikes_max: 4, faults: slow_reads },
-    Moment { happening: Happening::LockAsked, occurrences: 12, strikes_max: 6, faults: request_is_late },
-    Moment { happening: Happening::BurstBegun, occurrences: 15, strikes_max: 3, faults: state_is_full },
+    at(Happening::WaitBegun, 40, 8, falls_behind),
+    at(Happening::WatchHeldUp, 20, 4, falls_behind),
+    at(Happening::PartSent, 200, 8, stream_breaks),
+    // A write needs a moment to reach the leader's log, or its answer can't get lost.
+    Moment { delay_ms: |chance| chance.between(4, 16), ..at(Happening::NumberedWriteSent, 12, 2, no_leader_for_long) },
+    Moment { cause: Some(answers_get_lost), ..at(Happening::AnswerLost, 6, 2, sessions_end) },
+    at(Happening::SessionNearEnd, 400, 4, leader_returns),
+    at(Happening::ReadFollowsWrite, 15, 4, slow_reads),
+    at(Happening::LockAsked, 12, 6, request_is_late),
+    at(Happening::BurstBegun, 15, 3, state_is_full),
 ];
 
 pub(super) fn happenings() -> impl Iterator<Item = Happening> {
@@ -54,15 +65,10 @@ impl Schedule {
             if !chance.percent(40) {
                 continue;
             }
-            if moment.happening == Happening::AnswerLost {
-                let at = chance.between(1, u64::from(self.seconds) * 500);
-                faults.push((When::At(at), Fault::Unanswered { of: Of::Calls, permille: 200, ms: Ms(3000) }));
-            }
+            faults.extend(moment.cause.map(|cause| cause(&mut chance, self)));
             for _ in 0..chance.between(1, moment.strikes_max) {
                 let nth = chance.between(1, moment.occurrences);
-                // A write needs a moment to reach the leader's log, or its answer can't get lost.
-                let delay_ms = if moment.happening == Happening::NumberedWriteSent { chance.between(4, 16) } else { 0 };
-                let when = When::On { happening: moment.happening, nth, delay_ms };
+                let when = When::On { happening: moment.happening, nth, delay_ms: (moment.delay_ms)(&mut chance) };
                 faults.extend((moment.faults)(&mut chance, self).into_iter().map(|fault| (when, fault)));
             }
         }
@@ -86,6 +92,11 @@ fn stream_breaks(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
 /// Longer than a member looks for a leader.
 fn no_leader_for_long(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     vec![Fault::Leaderless { ms: Ms(chance.between(5500, 7000)) }]
+}
+
+fn answers_get_lost(chance: &mut Chance, schedule: &Schedule) -> (When, Fault) {
+    let at = chance.between(1, u64::from(schedule.seconds) * 500);
+    (When::At(at), Fault::Unanswered { of: Of::Calls, permille: 200, ms: Ms(3000) })
 }
 
 /// No client reaches a server, so sessions end before their writes can be repeated.

@@ -134,11 +134,6 @@ impl Observer for Follower {
 fn entry(outcome: &Outcome, effects: Effects) -> Entry {
     let events = outcome.changes.iter().flat_map(|change| &change.events);
     let versions: Vec<KeyVersion> = events.map(ringfence_core::Event::version).collect();
-    let change = |version: &KeyVersion| Version {
-        revision: version.mod_revision,
-        key: text(&version.key),
-        value: (!version.deleted).then(|| text(&version.value)),
-    };
     let grants =
         |grants: &[Grant]| grants.iter().map(|grant| (text(&grant.name), grant.session.0, grant.token)).collect();
     let replies = || outcome.replies.iter().filter_map(|reply| reply.as_ref().ok());
@@ -164,7 +159,7 @@ fn entry(outcome: &Outcome, effects: Effects) -> Entry {
         }
     }
     Entry {
-        changes: versions.iter().map(change).collect(),
+        changes: versions.iter().map(Version::from).collect(),
         advanced: advanced.collect(),
         expired: outcome.expired.iter().map(|id| id.0).collect(),
         opened: opened.collect(),

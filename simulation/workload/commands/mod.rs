@@ -23,7 +23,7 @@ use ringfence_service::{Freshness, InOrder, Service, ServiceError, gate::Guarded
 
 use super::worker::Worker;
 use crate::{
-    history::{Ended, FORBIDDEN, Server},
+    history::{Answer, Ended, FORBIDDEN, Server},
     world::{Unanswered, World},
 };
 
@@ -111,6 +111,15 @@ fn name(refusal: &Refusal) -> String {
 /// Treats an answer of an unexpected kind as an unknown outcome.
 fn strange<T>(_: T) -> Ended {
     Ended::Unknown
+}
+
+/// The end of a call whose transaction only writes.
+fn written(reply: Asked<Reply>) -> Ended {
+    match reply {
+        Ok(Reply::Txn(reply)) => Ended::Ok(Answer::Wrote { revision: reply.revision }),
+        Ok(other) => strange(other),
+        Err(ended) => ended,
+    }
 }
 
 impl Worker {

@@ -6,7 +6,7 @@ use ringfence_core::{
     access::{AccessChange, Rights, Role, Rule, User},
 };
 
-use super::{Asking, strange};
+use super::{Asking, strange, written};
 use crate::{
     history::{Action, Answer, Ended, Terms},
     workload::worker::Worker,
@@ -104,11 +104,7 @@ pub(in crate::workload) async fn ruled(mut worker: Worker) {
             None => Action::PutOn { terms: Terms::Allowed, key, value },
         };
         let call = worker.recorder().call(worker.me(), action);
-        call.end(match asking.write(command, id).await {
-            Ok(Reply::Txn(reply)) => Ended::Ok(Answer::Wrote { revision: reply.revision }),
-            Ok(other) => strange(other),
-            Err(ended) => ended,
-        });
+        call.end(written(asking.write(command, id).await));
         // Some are on their way whenever the rules change.
         if worker.chance(0.3) {
             worker.pause().await;

@@ -3,16 +3,16 @@
 
 use std::sync::atomic::Ordering;
 
-use ringfence_core::{Command, Compare, Op, Put, Relation, Reply, RequestId, SessionId, Target, Txn};
+use ringfence_core::{Command, Compare, Op, Put, Relation, RequestId, SessionId, Target, Txn};
 use ringfence_probes::{hit, marks};
 
 use super::{
-    Asked, Asking,
+    Asking,
     rules::{INTRUDER, KEYS, WRITER},
-    strange,
+    written,
 };
 use crate::{
-    history::{Action, Answer, Ended, FORBIDDEN, Terms},
+    history::{Action, Ended, FORBIDDEN, Terms},
     workload::worker::Worker,
 };
 
@@ -21,14 +21,6 @@ const TTL_MS: u64 = 6_000;
 
 fn asking_as(worker: &mut Worker, principal: &'static str) -> Asking {
     Asking { principal, ..worker.asking() }
-}
-
-fn written(reply: Asked<Reply>) -> Ended {
-    match reply {
-        Ok(Reply::Txn(reply)) => Ended::Ok(Answer::Wrote { revision: reply.revision }),
-        Ok(other) => strange(other),
-        Err(ended) => ended,
-    }
 }
 
 /// A worker that repeats each of its numbered writes, as if the first answer were lost.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ringfence_core::{Event, Span};
+use ringfence_core::Span;
 use ringfence_probes::hooks::{self, Happening};
 use ringfence_service::{
     Service,
@@ -41,7 +41,8 @@ async fn follow(service: Service, recorder: Recorder, me: ClientId, pauses: [Dur
         sleep(pause).await;
         match stream.next(Some(Instant::now() + pause)).await {
             Step::Events(changes) => {
-                watch.told(Told::Events(changes.iter().flat_map(|change| &change.events).map(version).collect()));
+                let events = changes.iter().flat_map(|change| &change.events);
+                watch.told(Told::Events(events.map(|event| Version::from(&event.version())).collect()));
             }
             Step::Over(End::Compacted { compacted } | End::Slow { compacted }) => {
                 return watch.told(Told::Compacted { oldest: compacted + 1 });
@@ -50,10 +51,4 @@ async fn follow(service: Service, recorder: Recorder, me: ClientId, pauses: [Dur
             other => return watch.told(Told::Failed(format!("{other:?}"))),
         }
     }
-}
-
-fn version(event: &Event) -> Version {
-    let (version, text) = (event.version(), |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned());
-    let value = (!version.deleted).then(|| text(&version.value));
-    Version { revision: version.mod_revision, key: text(&version.key), value }
 }
