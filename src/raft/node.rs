@@ -130,9 +130,10 @@ impl Node {
             None => (listener, pool),
         };
         let patience = (settings.silence_max() * 2).max(Duration::from_secs(1));
-        let network = Network { pool: pool.clone(), snapshots: disk.snapshots.clone(), reply_timeout: patience };
         let standing = Standing::open(&disk, settings.joins).await;
         let standing = standing.map_err(|error| StartError::Raft(error.to_string()))?;
+        let snapshots = disk.snapshots.clone();
+        let network = Network { pool: pool.clone(), snapshots, standing: standing.clone(), reply_timeout: patience };
         let machine = StateMachine::new(replica, &disk, settings.level);
         let raft = Raft::new(settings.id, Arc::new(config), network.clone(), disk.log.clone(), machine).await;
         let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;

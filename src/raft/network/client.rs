@@ -34,30 +34,34 @@ use crate::{
     codec,
     runtime::Runtime,
     snapshots::{SnapshotFile, Snapshots},
+    standing::{Stage, Standing},
     types::{Addresses, TypeConfig, Vote},
 };
 
-/// First pause before a request goes out again on a stream that opens and then fails. Streams that don't open are the gate's matter.
+/// The first pause before a request is repeated on a stream that opens and then fails. The gate
+/// paces streams that don't open.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Longest such pause.
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
 
-/// The longest that the transfer of a snapshot may stand still: no piece taken by the other side, or all taken and no answer. The
-/// receiver syncs and installs after the last piece, so this must be longer than that takes.
+/// How long a snapshot's transfer may make no progress. It must exceed the time that the receiver
+/// needs to sync and install the snapshot after the last piece.
 const SNAPSHOT_STALL: Duration = Duration::from_secs(30);
 
-/// Makes the ways to members.
+/// Creates the links to other members.
 #[derive(Clone)]
 pub struct Network {
     /// The connections.
     pub pool: Pool,
     /// Where snapshots that are sent are read.
     pub snapshots: Snapshots,
+    /// Whether this member may ask for votes.
+    pub standing: Standing,
     /// The longest that an answer on the log's stream may be owed.
     pub reply_timeout: Duration,
 }
 
-/// The way to one member.
+/// The link to one member.
 pub struct Link {
     network: Network,
     target: u64,
@@ -123,7 +127,7 @@ impl Link {
     /// Waits for this link's turn to try, if the member was not reached at the last try.
     ///
     /// # Errors
-    /// Another one was quicker. Come again.
+    /// Another link took the turn first.
     async fn turn(&self) -> Result<(), RPCError<TypeConfig>> {
         let gate = self.network.pool.gate();
         let Err(left) = gate.enter(&self.address, Instant::now()) else { return Ok(()) };
@@ -131,7 +135,7 @@ impl Link {
         gate.enter(&self.address, Instant::now()).map_err(|_| rpc_error(&not_now()))
     }
 
-    /// Tells what came of a try, to those that come after it.
+    /// Records an attempt's result, which paces later attempts.
     fn told<T>(&self, result: Result<T, Status>) -> Result<T, RPCError<TypeConfig>> {
         let (pool, now) = (&self.network.pool, Instant::now());
         match &result {
@@ -157,6 +161,11 @@ impl Link {
         option: RPCOption,
         pre: bool,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        // Other founders take this member's stage as proof that it has never led, and has
+        // acknowledged nothing.
+        if self.network.standing.stage() != Stage::TakesPart {
+            return Err(rpc_error(&Status::unavailable("this member asks for no votes until it takes part")));
+        }
         let request = pb::VoteRequest {
             sender: self.sender(),
             vote: Some(codec::vote_to(&rpc.vote)),
@@ -298,7 +307,7 @@ async fn send_snapshot(
         let (input, data) = read_chunk(input?).await?;
         Some((pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Data(data)) }, Some(input)))
     });
-    // A file that can't be read to its end makes a stream that is too short, which the other side refuses.
+    // A read error shortens the stream, so the receiver refuses it.
     let moved = Arc::new(Notify::new());
     let taken = moved.clone();
     let stream = futures::stream::once(async { start }).chain(chunks).inspect(move |_| taken.notify_one());
@@ -308,7 +317,7 @@ async fn send_snapshot(
     codec::vote_from(answer.vote.as_ref()).map_err(|error| Status::internal(error.to_string()))
 }
 
-/// A transfer, given up when it stands still for too long. What is lost on the way never fails by itself.
+/// Abandons a transfer that makes no progress, since a lost message causes no error by itself.
 async fn while_it_moves<T>(
     moved: &Notify,
     transfer: impl Future<Output = Result<T, Status>> + Send,
@@ -358,7 +367,7 @@ fn not_now() -> Status {
     Status::unavailable("the member was not reached a moment ago")
 }
 
-/// Everything that isn't an answer waits before the next try; retrying at once would only heat a member that is down.
+/// Makes openraft pause after every failure: immediate retries would only burden a failing member.
 fn rpc_error(status: &Status) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(&AnyError::error(describe(status))))
 }

@@ -24,7 +24,11 @@ use ringfence_proto::v1;
 use ringfence_replica::Replica;
 use tempfile::TempDir;
 
-use crate::{DataPlace, MemoryDisk, Node, NodeSettings, StartError};
+use crate::{
+    DataPlace, MemoryDisk, Node, NodeSettings, StartError, disk,
+    network::{client::Network, pool::Pool},
+    standing::Standing,
+};
 
 pub const CLUSTER: u64 = 0xc1;
 /// Far beyond what anything here takes; a test that waits so long has failed.
@@ -299,4 +303,13 @@ pub async fn once_ready<F: Future<Output = Result<AdminDone, AdminError>>>(
         }
     };
     tokio::time::timeout(PATIENCE, asking).await.expect("it never takes a change")
+}
+
+/// The network of a member 1 whose disk is empty, for tests that speak in its place.
+pub async fn network(pause: Duration) -> Network {
+    let address = SocketAddr::from(([127, 0, 0, 1], 0));
+    let settings = NodeSettings::new(CLUSTER, 1, address, DataPlace::Memory(MemoryDisk::new()));
+    let disk = disk::open(&settings, Arc::default()).unwrap();
+    let standing = Standing::open(&disk, false).await.unwrap();
+    Network { pool: Pool::new(CLUSTER, 1, pause), snapshots: disk.snapshots, standing, reply_timeout: PATIENCE }
 }

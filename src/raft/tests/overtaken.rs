@@ -1,7 +1,7 @@
 //! A snapshot that reaches a follower whose log goes beyond it: openraft 0.10.0-alpha.37 would take the log for one that ends with the snapshot.
 //! A debug build of it ends there, a release build applies nothing until another entry comes.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use openraft::{
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
@@ -10,14 +10,9 @@ use openraft::{
 use ringfence_consensus::Membership as _;
 use ringfence_replica::Replica;
 
-use super::harness::{CLUSTER, Disks, PATIENCE, Plan, Running, applied, until};
+use super::harness::{Disks, PATIENCE, Plan, Running, applied, network, until};
 use crate::{
-    MemoryDisk,
-    network::{
-        client::{Link, Network},
-        pool::Pool,
-    },
-    snapshots::Snapshots,
+    network::client::{Link, Network},
     types::{Addresses, LeaderId, LogEntry, LogId, Payload, SnapshotMeta, TypeConfig, Vote},
 };
 
@@ -34,9 +29,7 @@ struct Leader {
 
 impl Leader {
     async fn of(plan: &Plan) -> Self {
-        let (snapshots, _) = Snapshots::open(Arc::new(MemoryDisk::new().open()), CLUSTER).unwrap();
-        let pool = Pool::new(CLUSTER, 1, Duration::from_millis(10));
-        let mut network = Network { pool, snapshots, reply_timeout: PATIENCE };
+        let mut network = network(Duration::from_millis(10)).await;
         let member = Addresses { client: String::new(), peer: plan.member(2).peer_address };
         let log = network.new_client(2, &member).await;
         Self { network, member, log }

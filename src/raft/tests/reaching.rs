@@ -1,4 +1,4 @@
-//! A member that can't be reached: how often it is tried.
+//! When, and how often, a member tries to reach another.
 
 use std::{
     net::{SocketAddr, TcpListener, TcpStream},
@@ -11,14 +11,12 @@ use std::{
 
 use openraft::{
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
-    raft::AppendEntriesRequest,
+    raft::{AppendEntriesRequest, VoteRequest},
 };
 
-use super::harness::{CLUSTER, Disks, Plan, stop_all};
+use super::harness::{CLUSTER, Disks, Plan, network, stop_all};
 use crate::{
-    MemoryDisk,
-    network::{append::Way, client::Network, pool::Pool},
-    snapshots::Snapshots,
+    network::{append::Way, pool::Pool},
     types::{Addresses, LeaderId, TypeConfig, Vote},
 };
 
@@ -65,9 +63,7 @@ fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
 async fn a_member_that_was_not_reached_is_left_alone_for_a_pause() {
     let port = Port::open();
     // Longer than any test takes.
-    let pool = Pool::new(CLUSTER, 1, Duration::from_secs(3600));
-    let (snapshots, _) = Snapshots::open(Arc::new(MemoryDisk::new().open()), CLUSTER).unwrap();
-    let mut network = Network { pool, snapshots, reply_timeout: Duration::from_secs(60) };
+    let mut network = network(Duration::from_secs(3600)).await;
     let member = Addresses { client: String::new(), peer: port.address.to_string() };
     let mut beats = network.new_heartbeat_client(2, &member).await;
     let option = || RPCOption::new(Duration::from_secs(60));
@@ -85,6 +81,25 @@ async fn a_member_that_was_not_reached_is_left_alone_for_a_pause() {
     let mut opening = std::pin::pin!(opening);
     assert!(futures::poll!(&mut opening).is_pending());
     assert_eq!(port.connections().await, tried);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_founder_asks_for_no_vote_until_it_takes_part() {
+    let port = Port::open();
+    let mut network = network(Duration::ZERO).await;
+    let member = Addresses { client: String::new(), peer: port.address.to_string() };
+    let mut link = network.new_client(2, &member).await;
+    let request = || VoteRequest::<TypeConfig>::new(Vote::new(1, 1), None);
+    let option = || RPCOption::new(Duration::from_secs(60));
+
+    network.standing.founds();
+    assert!(link.pre_vote(request(), option()).await.is_err());
+    assert!(link.vote(request(), option()).await.is_err());
+    assert_eq!(port.connections().await, 0);
+
+    network.standing.take_part().await.unwrap();
+    assert!(link.vote(request(), option()).await.is_err());
+    assert!(port.connections().await > 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
