@@ -123,13 +123,11 @@ async fn a_cluster_is_founded_when_all_founders_have_run() {
         })
         .await;
     }
-    let refused = cli.run(&["--timeout", "1s", "kv", "put", "a", "b"]).await;
-    assert_eq!(refused.status.code(), Some(69));
-    until("a watch to name the missing founder", async || {
-        let refused = cli.fails(69, &["--timeout", "1s", "watch", "a"]).await;
-        if refused["message"].as_str().unwrap().contains("member 3 ") { Ok(()) } else { Err(refused) }
-    })
-    .await;
+    for command in [&["kv", "put", "a", "b"][..], &["watch", "a"]] {
+        let refused = cli.fails(69, &[&["--timeout", "3s"], command].concat()).await;
+        let message = refused["message"].as_str().unwrap();
+        assert!(message.contains("member 3 ") && !message.contains("no majority"), "{refused}");
+    }
     let renewal = crate::web::send(world.node(1).client_address(), "POST /v3/lease/keepalive", r#"{"ID":1}"#).await;
     assert!(renewal.body.contains("member 3 "), "{renewal:?}");
     for call in ["cluster/member/list", "auth/status", "auth/authenticate", "auth/role/add"] {

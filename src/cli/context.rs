@@ -104,17 +104,24 @@ impl Context {
         self.client.with_freshness(freshness(read))
     }
 
-    /// Adds what this program knows: to a failure for want of an answer what the cluster lacks, or
-    /// else who was asked, and to one for want of a right that nobody is logged in.
+    /// Adds the likely cause to a failure: a missing login, or the state of a cluster that gave no
+    /// answer. If no member answers at all, it names the endpoints.
     pub async fn explain(&self, mut failure: Failure) -> Failure {
         if matches!(failure.reason.as_str(), "FORBIDDEN" | "UNIDENTIFIED") {
             return self.login.explain(failure, &self.endpoints.0, self.tls.cert.is_some());
         }
-        // Who doesn't trust the members, or isn't trusted, learns no more by asking again.
+        // Without mutual trust, another request would fail in the same way.
         if !matches!(failure.code, exit::UNAVAILABLE | exit::UNKNOWN) || failure.reason == "UNTRUSTED" {
             return failure;
         }
         match self.soon().cluster().status(false).await {
+            // A member that takes no part yet knows no voters, so it can't count a majority.
+            Ok(status) if !status.members.iter().any(|member| member.member.voter) => {
+                let waits_for = status.members.iter().find_map(|member| member.waits_for.as_ref());
+                if let Some(why) = waits_for.filter(|why| !failure.message.contains(*why)) {
+                    failure.message += &format!(" ({why})");
+                }
+            }
             Ok(status) if status.leader.is_none() || !has_majority(&status) => {
                 // One that was cut off may still take itself for the leader.
                 let lacks = if has_majority(&status) { "leader" } else { "majority" };

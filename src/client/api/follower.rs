@@ -23,7 +23,7 @@ use super::{
     types::WatchItem,
 };
 use crate::{
-    call::{Backoff, Dispatcher, Distrust, Error, Result, Revision, Subject, Toward, Trouble, Verdict, judge},
+    call::{Backoff, Cause, Dispatcher, Distrust, Error, Result, Revision, Subject, Toward, Trouble, Verdict, judge},
     wire::{Address, Answers, millis},
 };
 
@@ -58,8 +58,8 @@ enum Position {
 #[derive(Debug, Default)]
 pub(crate) struct Signals {
     pub(crate) wants_progress: Notify,
-    /// Why the last stream broke or was refused.
-    pub(crate) trouble: Mutex<Option<String>>,
+    /// Why the streams broke or were refused.
+    pub(crate) cause: Mutex<Cause>,
 }
 
 pub(crate) struct Follower {
@@ -156,8 +156,8 @@ impl Follower {
                     tracing::debug!(%address, message = %trouble.message, "watch goes on elsewhere");
                     self.dispatcher.failed(&address, &trouble);
                     self.distrust.note(&address, &trouble);
+                    self.signals.cause.lock().note(&address, &trouble);
                     self.tried.push(address);
-                    *self.signals.trouble.lock() = Some(trouble.message);
                     #[cfg(madsim)]
                     self.misplace();
                 }
@@ -179,7 +179,7 @@ impl Follower {
         let (requests, mut answers) = match opened {
             Ok(Ok(stream)) => stream,
             Ok(Err(status)) => return stream_end(&status),
-            Err(_) => return StreamEnd::Broken(Trouble::member("no stream for a watch in time")),
+            Err(_) => return StreamEnd::Broken(Trouble::unreached("no stream for a watch in time")),
         };
         let dispatcher = Arc::clone(&self.dispatcher);
         let out_of_touch = dispatcher.out_of_touch(address);

@@ -66,7 +66,7 @@ impl Client {
             Ok(Ok(started)) => started?,
             Ok(Err(_)) => return Err(Error::Closed),
             Err(_) => {
-                let cause = signals.trouble.lock().take().map(|cause| format!(": {cause}")).unwrap_or_default();
+                let cause = signals.cause.lock().get().map(|(_, cause)| format!(": {cause}")).unwrap_or_default();
                 return Err(Error::Unavailable { message: format!("watch: not in place within {deadline:?}{cause}") });
             }
         };

@@ -8,6 +8,7 @@ use tonic::Status;
 
 use super::{
     backoff::Backoff,
+    cause::Cause,
     clock::Moment,
     dispatcher::Dispatcher,
     error::Error,
@@ -121,7 +122,7 @@ impl Dispatcher {
             self.learn(answer);
             Ok(())
         };
-        let silent = |_| Err(Verdict::NotDone(Trouble::member(NO_ANSWER)));
+        let silent = |_| Err(Verdict::NotDone(Trouble::unreached(NO_ANSWER)));
         timeout(patience, asked).await.unwrap_or_else(silent)
     }
 }
@@ -129,6 +130,7 @@ impl Dispatcher {
 struct Attempts<'a> {
     dispatcher: &'a Arc<Dispatcher>,
     plan: Plan,
+    begun: Instant,
     backoff: Backoff,
     made: u32,
     /// Members asked in this round.
@@ -137,8 +139,7 @@ struct Attempts<'a> {
     pause: Option<Duration>,
     /// One attempt may have been done.
     unknown: bool,
-    /// The outcome of the last attempt, if there was one.
-    last: Option<String>,
+    cause: Cause,
     last_unknown: bool,
     distrust: Distrust,
     /// Certificates alone keep this client from all members.
@@ -150,12 +151,13 @@ impl<'a> Attempts<'a> {
         Self {
             dispatcher,
             plan,
+            begun: Instant::now(),
             backoff: Backoff::new(&dispatcher.retry),
             made: 0,
             tried: Vec::new(),
             pause: None,
             unknown: false,
-            last: None,
+            cause: Cause::default(),
             last_unknown: false,
             distrust: Distrust::default(),
             untrusted: None,
@@ -182,7 +184,9 @@ impl<'a> Attempts<'a> {
             self.tried.clear();
             next = self.dispatcher.pick(self.plan.toward, &self.tried);
         }
-        if Instant::now() >= self.plan.deadline {
+        // The deadline would cut a late attempt short, and turn "surely not done" into "unknown".
+        let reserve = if self.unknown { Duration::ZERO } else { self.plan.reserve(self.begun) };
+        if Instant::now() + reserve >= self.plan.deadline {
             return None;
         }
         let next = next?;
@@ -202,7 +206,7 @@ impl<'a> Attempts<'a> {
         self.dispatcher.failed(address, &trouble);
         self.distrust.note(address, &trouble);
         self.last_unknown = unknown;
-        self.last = Some(format!("{} at {address}: {}", self.plan.what, trouble.message));
+        self.cause.note(address, &trouble);
         self.pause = self.pause.max(trouble.retry_after);
         if unknown {
             #[cfg(madsim)]
@@ -230,8 +234,10 @@ impl<'a> Attempts<'a> {
     }
 
     fn give_up(&self) -> Failure {
-        let unasked = || format!("{}: no member was asked before the deadline", self.plan.what);
-        let message = self.last.clone().unwrap_or_else(unasked);
+        let message = match self.cause.get() {
+            Some((address, message)) => format!("{} at {address}: {message}", self.plan.what),
+            None => format!("{}: no member was asked before the deadline", self.plan.what),
+        };
         let error = if let Some(untrusted) = &self.untrusted {
             untrusted.clone()
         } else if self.unknown {
@@ -242,5 +248,37 @@ impl<'a> Attempts<'a> {
             Error::Unavailable { message }
         };
         self.failure(error)
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use ringfence_proto::v1;
+    use tonic::Code;
+    use tonic_types::{ErrorDetails, StatusExt as _};
+
+    use super::*;
+    use crate::{
+        call::RetryPolicy,
+        wire::{Dialer, Traces},
+    };
+
+    /// The one member takes 40 ms to refuse, so some deadlines fall into an attempt.
+    #[tokio::test(start_paused = true)]
+    async fn a_write_that_is_always_refused_never_ends_as_unknown() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let dialer = Dialer::new(Duration::from_secs(1), None, None, Traces::default()).unwrap();
+        let endpoints = [silent.local_addr().unwrap().to_string()];
+        let dispatcher = Arc::new(Dispatcher::new(&endpoints, dialer, RetryPolicy::default()).unwrap());
+        let refuse = async |_| {
+            sleep(Duration::from_millis(40)).await;
+            let details = ErrorDetails::with_error_info("NO_LEADER", ringfence_proto::ERROR_DOMAIN, []);
+            Err::<v1::PutResponse, _>(Status::with_error_details(Code::Unavailable, "no leader", details))
+        };
+        for ms in 500..700 {
+            let plan = Plan::write("put", Safety::Idempotent, Instant::now() + Duration::from_millis(ms));
+            let error = dispatcher.attempt(plan, refuse).await.unwrap_err().error;
+            assert!(matches!(error, Error::Unavailable { .. }), "{ms} ms: {error:?}");
+        }
     }
 }

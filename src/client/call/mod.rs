@@ -1,12 +1,13 @@
 //! One call, from the choice of a member to the answer or the error that its caller gets.
 //!
 //! The `router` knows the members and picks one. [`Dispatcher`] shares what is known of them
-//! among all calls. `attempts` asks one member after the other where that is safe; what a failed
-//! attempt means is judged in `verdict` alone. `health` looks after members on which a call stays
-//! open.
+//! among all calls. `attempts` asks one member after the other where that is safe. `verdict` judges
+//! each failed attempt, and `cause` picks the one that the error names. `health` looks after
+//! members on which a call stays open.
 
 mod attempts;
 mod backoff;
+mod cause;
 mod clock;
 mod dispatcher;
 mod error;
@@ -21,6 +22,7 @@ mod verdict;
 pub(crate) use attempts::{Answer, Attempt, Failure};
 pub(crate) use backoff::Backoff;
 pub use backoff::RetryPolicy;
+pub(crate) use cause::Cause;
 pub(crate) use clock::Moment;
 #[cfg(madsim)]
 pub(crate) use clock::tell_renewed;

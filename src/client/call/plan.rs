@@ -11,6 +11,8 @@ use super::{router::Toward, verdict::Subject};
 /// is left soon, one that is slow isn't given up.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 const ATTEMPT_MAX: Duration = Duration::from_secs(4);
+/// Upper bound of [`Plan::reserve`].
+const RESERVE_MAX: Duration = Duration::from_millis(250);
 
 /// Whether it may be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +58,11 @@ impl Plan {
             Safety::Once => self.deadline.saturating_duration_since(now),
             Safety::Read | Safety::Idempotent => self.patience(number, now),
         }
+    }
+
+    /// The last part of the call's time, which is too short to expect an answer in.
+    pub(super) fn reserve(&self, begun: Instant) -> Duration {
+        (self.deadline.saturating_duration_since(begun) / 10).min(RESERVE_MAX)
     }
 
     /// The time for an attempt that may be made again.

@@ -45,6 +45,8 @@ pub(crate) struct Trouble {
     pub(crate) message: String,
     /// The member itself failed, so another one should be asked.
     pub(crate) member_failed: bool,
+    /// The request didn't reach the member, so the message says nothing about the cluster.
+    pub(crate) unreached: bool,
     /// The member is well and knows no leader.
     pub(crate) no_leader: bool,
     /// The leader's client address, where it was named.
@@ -60,6 +62,11 @@ impl Trouble {
     /// The member failed.
     pub(crate) fn member(message: impl Into<String>) -> Self {
         Self { message: message.into(), member_failed: true, ..Self::default() }
+    }
+
+    /// The member is down, or out of reach.
+    pub(crate) fn unreached(message: impl Into<String>) -> Self {
+        Self { unreached: true, ..Self::member(message) }
     }
 }
 
@@ -81,7 +88,7 @@ fn judge_reason(status: &Status, reason: String, metadata: BTreeMap<String, Stri
         no_leader,
         leader: metadata.get("leader").cloned(),
         retry_after: number("retry_after_ms").map(Duration::from_millis),
-        untrusted: false,
+        ..Trouble::default()
     };
     match reason.as_str() {
         "NO_LEADER" | "NOT_LEADER" => Verdict::NotDone(trouble(true, false)),
@@ -109,7 +116,8 @@ fn judge_code(status: &Status) -> Verdict {
         return Verdict::NotDone(Trouble { untrusted: true, ..Trouble::member(message) });
     }
     let message = describe(status, sent);
-    let trouble = Trouble { untrusted: is_untrusted(status), ..Trouble::member(message.clone()) };
+    let untrusted = is_untrusted(status);
+    let trouble = Trouble { untrusted, unreached: !sent && !untrusted, ..Trouble::member(message.clone()) };
     if !sent {
         return Verdict::NotDone(trouble);
     }

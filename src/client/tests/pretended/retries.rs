@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringfence_client::{Error, RetryPolicy};
+use ringfence_client::{Error, RetryPolicy, WatchOptions};
 use ringfence_client_fake::{Fault, builder, client, cluster, no_leader, status};
 use tonic::{Code, Status};
 
@@ -193,6 +193,27 @@ async fn what_cannot_be_done_is_unavailable_and_what_may_be_done_unknown() {
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     let error = client.kv().get("a").await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
+}
+
+#[tokio::test]
+async fn a_member_that_is_down_does_not_hide_the_answers_of_the_others() {
+    let (_world, mut nodes) = cluster();
+    nodes[2].kill();
+    for node in &nodes[..2] {
+        for call in ["range", "watch"] {
+            node.faults(call, std::iter::repeat_n(no_leader(), 1000));
+        }
+    }
+    // The second round asks the member that is down last, since it rests.
+    let pause = Duration::from_millis(1);
+    let policy = RetryPolicy { attempts_max: 6, pause_min: pause, pause_max: pause };
+    let client = builder(&nodes).retry(policy).build().unwrap();
+    let error = client.kv().get("a").await.unwrap_err();
+    assert!(error.to_string().ends_with("NO_LEADER"), "{error}");
+
+    let client = builder(&nodes).deadline(Duration::from_secs(3)).build().unwrap();
+    let error = client.watch(WatchOptions::key("a")).await.unwrap_err();
+    assert!(error.to_string().ends_with("NO_LEADER"), "{error}");
 }
 
 #[tokio::test]

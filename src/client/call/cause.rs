@@ -1,0 +1,46 @@
+//! The cause that an error names after several attempts have failed.
+
+use super::verdict::Trouble;
+use crate::wire::Address;
+
+/// The newest trouble that explains the failure.
+///
+/// Each round asks a member that is down last. Its "no connection" must not hide the answer of a
+/// member that is up, such as the name of a missing founder.
+#[derive(Debug, Default)]
+pub(crate) struct Cause(Option<(Address, Trouble)>);
+
+impl Cause {
+    pub(crate) fn note(&mut self, address: &Address, trouble: &Trouble) {
+        let says_more = |(other, kept): &(Address, Trouble)| other != address && !kept.unreached;
+        if !(trouble.unreached && self.0.as_ref().is_some_and(says_more)) {
+            self.0 = Some((address.clone(), trouble.clone()));
+        }
+    }
+
+    /// The member and the message; `None` until an attempt has failed.
+    pub(crate) fn get(&self) -> Option<(&Address, &str)> {
+        self.0.as_ref().map(|(address, trouble)| (address, trouble.message.as_str()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_stands_until_another_one_comes_or_its_member_is_gone() {
+        let [a, b] = ["a:1", "b:1"].map(|name| Address::parse(name, "http").unwrap());
+        let mut cause = Cause::default();
+        let mut after = |address, trouble| {
+            cause.note(address, &trouble);
+            cause.get().unwrap().1.to_owned()
+        };
+        assert_eq!(after(&a, Trouble::unreached("a is down")), "a is down");
+        assert_eq!(after(&b, Trouble::unreached("b is down")), "b is down");
+        assert_eq!(after(&a, Trouble::member("a waits")), "a waits");
+        assert_eq!(after(&b, Trouble::unreached("b is down")), "a waits");
+        assert_eq!(after(&b, Trouble::member("b waits")), "b waits");
+        assert_eq!(after(&b, Trouble::unreached("b is down")), "b is down");
+    }
+}
