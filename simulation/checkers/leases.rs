@@ -1,9 +1,11 @@
-//! A session never ends before its TTL has passed since its last acknowledged renewal was sent, and it ends no later than the stated bound.
+//! A session never ends before its TTL has passed since its last acknowledged renewal was sent, and
+//! it ends no later than the stated bound.
 //!
-//! The bound is TTL + time without a leader + one renewal window + one tick, and up to a second for each change of leader. Time without a leader is
-//! here the time in which nobody was seen to lead, or, if that is more, in which nothing was applied for longer than a second: while there are sessions, a
-//! leader that is one writes a stamp each second. The entry that ends a session has its way to a quorum, behind the one before it: where links or disks
-//! were made slow, or messages lost, that is allowed for.
+//! The bound is TTL + time without a leader + one renewal window + one tick, and up to a second for
+//! each change of leader. Time without a leader is the longer of two: the time in which no server
+//! was seen to lead, and the gaps of more than a second between applied entries. A working leader
+//! writes a stamp each second while there are sessions. The bound also allows for slow links, slow
+//! disks and lost messages, which delay the entry that ends a session.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +24,8 @@ const SLACK: Time = 1_000 * MS;
 /// The state's clock counts whole milliseconds.
 const ROUNDING: Time = 2 * MS;
 
-/// The earliest end of each session's lease: its TTL after the last acknowledged renewal was sent, less what the fastest clock makes of it.
+/// The earliest end of each session's lease: one TTL, by the fastest clock, after the last
+/// acknowledged renewal was sent.
 pub(super) fn lease_ends(history: &History) -> BTreeMap<u64, Time> {
     let mut ends: BTreeMap<u64, Time> = BTreeMap::new();
     for renewed in &history.renewals {
@@ -53,13 +56,14 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let weather = Weather::of(facts);
     let mut ttls: BTreeMap<u64, u64> =
         facts.history.renewals.iter().map(|renewed| (renewed.session, renewed.ttl_ms)).collect();
-    // By the log: when a session was last renewed or opened. It may not tell of renewals; then nobody can say what is late.
+    // Each session's last renewal or opening in the log. A log without renewals can't show that an
+    // expiry is late.
     let mut renewed: BTreeMap<u64, Time> = BTreeMap::new();
     let exact = facts.history.entries.values().any(|entry| !entry.renewed.is_empty());
     for (&index, entry) in &facts.history.entries {
         let Some(at) = facts.applied_at(index) else { continue };
         for session in &entry.expired {
-            if let Some(end) = ends.get(session).filter(|end| at < **end) {
+            if let Some(end) = ends.get(session).filter(|end| at < **end && !is_known_later(facts, *session, index)) {
                 findings.broken(
                     at,
                     format!("session {session} expired at {}, and its lease went until {}", time(at), time(*end)),
@@ -85,7 +89,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     if !exact {
         return;
     }
-    // Sessions whose claims or renewals show that they were not closed are over the bound, too, if they are still there.
+    // A session that still holds claims at the end may be over the bound, too.
     let closed = closed(facts.history);
     for (session, from) in renewed.into_iter().filter(|(session, _)| !closed.contains_key(session)) {
         let Some(ttl_ms) = ttls.get(&session) else { continue };
@@ -98,7 +102,16 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// A session lives too long. If the state's clock stood still meanwhile, that is what went wrong, and when.
+/// Whether a repeated request opened the session again after it had expired in this entry, and its
+/// client learnt only of that second life. The client's lease then says nothing about the first.
+fn is_known_later(facts: &Facts<'_>, session: u64, expired_in: u64) -> bool {
+    let mut later = facts.history.entries.range(expired_in..);
+    let again = later.find(|(_, entry)| entry.alive.iter().any(|(id, _)| *id == session));
+    let mut told = facts.history.renewals.iter().filter(|renewed| renewed.session == session);
+    again.and_then(|(index, _)| facts.applied_at(*index)).is_some_and(|at| told.all(|told| told.acknowledged >= at))
+}
+
+/// Reports a session that lived too long, and names a clock that stood still as the cause.
 fn late(facts: &Facts<'_>, (from, to): (Time, Time), at: Time, what: String, findings: &mut Findings) {
     let Some(stop) = facts.clock_stood(from, to) else {
         let went = facts.clock_at(from).zip(facts.clock_at(to)).map(|(before, after)| after.saturating_sub(before));
@@ -123,7 +136,7 @@ fn closed(history: &History) -> BTreeMap<u64, Time> {
     closing.collect()
 }
 
-/// The latest moment at which a session that was last renewed at `from` may expire, where it did at `at`.
+/// The latest allowed expiry of a session that was last renewed at `from`, and expired at `at`.
 fn latest(facts: &Facts<'_>, weather: &Weather, from: Time, at: Time, ttl_ms: u64) -> Time {
     let history = facts.history;
     let ttl = at_slowest(ttl_ms, history.drift_ppm_max);
@@ -150,12 +163,13 @@ fn nobody_led(leaders: &[Led], from: Time, to: Time) -> Time {
 #[cfg(test)]
 mod tests {
     use super::super::hand::*;
-    use super::check;
+    use super::{MS, check};
     use crate::history::*;
 
     const SECOND: Time = 1_000_000_000;
 
-    /// A session with a TTL of 10 s, opened at 0, renewed at 3 s, that expires at this second; somebody writes all the time.
+    /// A session with a TTL of 10 s, opened at 0, renewed at 3 s, that expires at this second.
+    /// The log gets an entry every half second.
     fn session(expired: Option<u64>) -> History {
         let mut history = calls(vec![]);
         history.end = 60 * SECOND;
@@ -200,6 +214,21 @@ mod tests {
         let mut history = session(Some(14));
         history.renewals.push(Renewed { session: 7, ttl_ms: 10_000, sent: 15 * SECOND, acknowledged: 16 * SECOND });
         rejects(check, &history, "went until");
+    }
+
+    #[test]
+    fn a_lease_counts_only_for_the_life_that_its_client_knows() {
+        let opened = || Entry { opened: vec![(7, 1_000)], ..Entry::default() };
+        let expired = || Entry { expired: vec![7], ..Entry::default() };
+        let reopened = || Entry { alive: vec![(7, 1_000)], ..Entry::default() };
+        let told_at = |acknowledged| {
+            let mut history = calls(vec![]);
+            log(&mut history, vec![(0, opened()), (1_000 * MS, expired()), (1_100 * MS, reopened())]);
+            history.renewals = vec![Renewed { session: 7, ttl_ms: 1_000, sent: 900 * MS, acknowledged }];
+            history
+        };
+        accepts(check, &told_at(1_200 * MS));
+        rejects(check, &told_at(950 * MS), "went until");
     }
 
     #[test]
