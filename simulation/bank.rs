@@ -12,6 +12,7 @@ use ringfence_probes::Bug;
 use crate::{
     schedule::{Pattern, Profile},
     several::several,
+    techniques::Technique,
 };
 
 /// The expected result for one mistake.
@@ -119,18 +120,20 @@ pub const EXPECTED: &[Expected] = expected! {
     SnapshotDropsEvents, Moments, false, ["watches"], "A snapshot drops the events that a watch hasn't delivered yet.";
     SnapshotWakesNobody, Moments, false, ["told_in_time"], "A snapshot that contains a grant doesn't wake the waiter.";
     PartsKeptAfterBreak, Moments, false, ["watches"], "The client keeps the first parts of a revision when their stream breaks.";
+    PartCountsAsWhole, Moments, false, ["watches"], "A member that stops between two parts tells the client to resume after their revision.";
     LostAnswerForgotten, Moments, false, ["one_effect"], "A member forgets a lost answer when its later attempts find no leader.";
-    ClockSetBack, Moments, false, ["deadlines", "leases"], "A leader that regains its majority ignores the stamps of its pending entries.";
-    ReadJoinsRound, Moments, false, ["revision_order", "linearizable_keys"], "A read shares a confirmation that began before the read.";
+    ClockSetBack, Moments, false, ["stamps", "leases"], "A leader that regains its majority ignores the stamps of its pending entries.";
+    ReadJoinsRound, Moments, false, ["revision_order", "linearizable_keys"], "A read shares a confirmation that the leader gave before the read began.";
     LateClaimStays, Moments, false, ["queue_order"], "The client doesn't withdraw a lock request that arrives after the release.";
     OldestRevisionRefused, Moments, false, ["reads"], "A read at the oldest revision that is kept is refused as compacted.";
-    OldestVersionMissing, Moments, false, ["reads", "progress"], "A snapshot omits replaced versions of the oldest revision that is kept.";
+    OldestVersionMissing, Moments, false, ["reads", "revision_order"], "A state from a snapshot answers for its oldest revision with the next one.";
     ExpiredSessionRenewed, Moments, false, ["deadlines", "leases"], "A renewal is acknowledged in the entry that ends its session.";
     ExpiryWakesNobody, Moments, false, ["told_in_time"], "A grant that follows from an expiry doesn't wake the waiter.";
     RestoreKeepsWaiters, Moments, false, ["restores"], "A restore keeps waiting claims, with their old tokens.";
     RestoreWithoutJump, Moments, false, ["restores"], "A restore continues with the backup's revision.";
     RestoreKeepsDeadlines, Moments, false, ["restores"], "A restore doesn't give sessions their whole TTL.";
-    LastRefusalCounts, Moments, false, ["certainty", "one_effect"], "The client reports the last attempt's refusal, although an earlier one may be done.";
+    LastRefusalCounts, Moments, false, ["certainty"], "The client reports the last attempt's refusal, although an earlier one may be done.";
+    LostSessionCounts, Moments, false, ["certainty", "one_effect"], "The client reports a lost session, although an earlier attempt may be done.";
 };
 
 /// Returns the expected result for a mistake.
@@ -166,6 +169,13 @@ impl Effort {
     pub fn quick_half(from: u64, jobs: usize) -> Self {
         let quick = EXPECTED.iter().filter(|expected| expected.quick);
         Self { bugs: quick.map(|expected| expected.bug).collect(), from, starts: 1, seeds_max: 40, jobs }
+    }
+
+    /// The mistakes that need a technique, from one first seed.
+    #[must_use]
+    pub fn of_techniques(from: u64, jobs: usize) -> Self {
+        let bugs = Bug::ALL.iter().copied().filter(|bug| Technique::needed_for(*bug).is_some());
+        Self { bugs: bugs.collect(), from, starts: 1, seeds_max: 100, jobs }
     }
 }
 
@@ -290,11 +300,12 @@ pub fn run_bank(
 /// doesn't count.
 #[cfg(madsim)]
 #[must_use]
-pub fn broken(expected: &Expected, seed: u64, seconds: u32) -> Option<String> {
+pub fn broken(expected: &Expected, seed: u64, seconds: u32, without: Option<Technique>) -> Option<String> {
     use crate::run::{Options, run};
     let verdict = |bug| {
-        let mut broken =
-            run(seed, &Options { profile: expected.profile, seconds, bug, ..Options::default() }).verdict.broken;
+        let mut broken = run(seed, &Options { profile: expected.profile, seconds, bug, without, ..Options::default() })
+            .verdict
+            .broken;
         broken.sort_by_key(|broken| broken.at);
         broken.into_iter().map(|broken| broken.checker.to_owned()).collect::<Vec<_>>()
     };

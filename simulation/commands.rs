@@ -1,4 +1,4 @@
-//! What the program does with its arguments.
+//! Runs the command that the arguments name.
 
 use std::{
     fs,
@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use clap::ValueEnum as _;
 use indicatif::{ProgressBar, ProgressStyle};
 use ringfence_probes::marks;
 use ringfence_simulation::{
@@ -22,6 +23,7 @@ use ringfence_simulation::{
     scenarios,
     schedule::{Profile, Schedule, draw::SECONDS, shrink::Shrink},
     several::several,
+    techniques::Technique,
     workload::patterns,
 };
 
@@ -73,11 +75,15 @@ fn scenario(arguments: &Arguments) -> bool {
     true
 }
 
-/// Looks for each mistake. Each row is said as soon as it is known.
+/// Looks for each mistake, and prints each row as soon as it is known.
 fn bug_bank(arguments: &Arguments) -> bool {
     let jobs = jobs(arguments);
-    let quick = arguments.bug_bank.as_deref() == Some("quick");
-    let mut effort = if quick { Effort::quick_half(arguments.from, jobs) } else { Effort::whole(arguments.from, jobs) };
+    let is_blind = arguments.bug_bank.as_deref() == Some("blind");
+    let mut effort = match arguments.bug_bank.as_deref() {
+        Some("quick") => Effort::quick_half(arguments.from, jobs),
+        _ if is_blind => Effort::of_techniques(arguments.from, jobs),
+        _ => Effort::whole(arguments.from, jobs),
+    };
     effort.starts = arguments.starts.unwrap_or(effort.starts).max(1);
     if arguments.seeds > 1 {
         effort.seeds_max = arguments.seeds;
@@ -86,11 +92,14 @@ fn bug_bank(arguments: &Arguments) -> bool {
         effort.bugs = vec![bug];
     }
     println!("{}", bank::HEAD);
-    let broken = |expected: &Expected, seed| bank::broken(expected, seed, arguments.seconds);
+    let broken = |expected: &Expected, seed| {
+        let without = if is_blind { Technique::needed_for(expected.bug) } else { arguments.without };
+        bank::broken(expected, seed, arguments.seconds, without)
+    };
     let found = bank::run_bank(&effort, broken, |row| println!("{row}"));
     let count = found.rows.iter().filter(|row| row.found()).count();
     println!("{count} of {} found", found.rows.len());
-    found.all_found()
+    if is_blind { found.rows.iter().all(|row| row.checker().is_none()) } else { found.all_found() }
 }
 
 /// Worlds at a time.
@@ -104,6 +113,7 @@ fn options(arguments: &Arguments) -> Result<Options, String> {
         profile: arguments.profile,
         seconds: arguments.seconds,
         bug: arguments.bug,
+        without: arguments.without,
         schedule,
         print: arguments.trace,
         trace_to: arguments.trace_to.clone(),
@@ -127,6 +137,9 @@ fn depends_on(arguments: &Arguments) -> Vec<String> {
     }
     if let Some(bug) = arguments.bug {
         words.extend(["--bug".to_owned(), bug.name().to_owned()]);
+    }
+    if let Some(technique) = arguments.without.and_then(|technique| technique.to_possible_value()) {
+        words.extend(["--without".to_owned(), technique.get_name().to_owned()]);
     }
     words
 }

@@ -7,6 +7,7 @@
 //! - [`history`]: what happened, as the checkers read it.
 //! - [`checkers`]: what is promised, one promise a file.
 //! - [`bank`]: mistakes that the checkers must find.
+//! - [`techniques`]: the parts of the simulation that some of those mistakes need.
 //! - [`schedule`]: the faults of a run, made up front from the seed.
 //! - [`report`]: what a run tells whoever started it.
 //! - [`world`]: three servers with their disks, clients, and links that can be cut and healed.
@@ -29,6 +30,7 @@ pub mod history;
 pub mod report;
 pub mod schedule;
 pub mod several;
+pub mod techniques;
 pub mod testbed;
 pub mod watched_log;
 pub mod workload;

@@ -7,6 +7,7 @@ use ringfence_probes::Bug;
 use ringfence_simulation::{
     bank::EXPECTED,
     schedule::{Fault, Profile, Schedule, draw::SECONDS},
+    techniques::Technique,
 };
 
 #[cfg(madsim)]
@@ -61,10 +62,15 @@ struct Arguments {
     /// Make a mistake on purpose: see --list.
     #[arg(long, value_name = "NAME", value_parser = bug)]
     bug: Option<Bug>,
-    /// Make each mistake, and count the seeds until it is found: whole, or quick for those that show soon. With --bug that one alone; --seeds bounds each search.
-    #[arg(long, value_name = "HALF", num_args = 0..=1, default_missing_value = "whole", value_parser = ["whole", "quick"])]
+    /// Leave out one technique, to see which mistakes need it.
+    #[arg(long, value_name = "TECHNIQUE", conflicts_with_all = ["print_schedule", "scenario"])]
+    without: Option<Technique>,
+    /// Make each mistake, and count the seeds until it is found: whole, or quick for those that
+    /// show soon. blind leaves out the technique that a mistake needs, and passes if none is found.
+    /// With --bug that one alone; --seeds bounds each search.
+    #[arg(long, value_name = "PART", num_args = 0..=1, default_missing_value = "whole", value_parser = ["whole", "quick", "blind"])]
     bug_bank: Option<String>,
-    /// From so many first seeds; 5, or 1 with --bug-bank quick.
+    /// From so many first seeds; 5 for the whole bank, else 1.
     #[arg(long, value_name = "STARTS", requires = "bug_bank")]
     starts: Option<u32>,
     /// Report in lines of JSON: one object a seed, and the totals in the last where there are many.

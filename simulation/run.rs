@@ -26,6 +26,7 @@ use crate::{
     history::{Fault, History, Liveness, Recorder, Time},
     report::{Figures, Run},
     schedule::{Injector, Profile, Schedule, draw::SECONDS, operator::Operator, simulated::SimulatedTarget},
+    techniques::Technique,
     trace::{To, Trace},
     workload::{self, Stop, Weights, Workers, patterns::Fleet},
     world::{Plan, World},
@@ -53,6 +54,8 @@ pub struct Options {
     pub seconds: u32,
     /// A mistake to be made.
     pub bug: Option<Bug>,
+    /// A technique to leave out.
+    pub without: Option<Technique>,
     /// The faults, if they aren't to be drawn from the seed.
     pub schedule: Option<Schedule>,
     /// Everything that happens goes to standard error.
@@ -69,6 +72,7 @@ impl Default for Options {
             profile: Profile::Default,
             seconds: SECONDS,
             bug: None,
+            without: None,
             schedule: None,
             print: false,
             trace_to: None,
@@ -118,7 +122,10 @@ impl Outcome {
 pub fn run(seed: u64, options: &Options) -> Outcome {
     hear_panics();
     let drawn = || Schedule::draw(seed, options.profile, options.seconds);
-    let schedule = options.schedule.clone().unwrap_or_else(drawn);
+    let mut schedule = options.schedule.clone().unwrap_or_else(drawn);
+    if let Some(technique) = options.without {
+        technique.remove_from(&mut schedule);
+    }
     let (options, copy, begun) = (options.clone(), schedule.clone(), Instant::now());
     let (trace, recorder) = (trace(&options), Recorder::simulated());
     let there = (trace.clone(), recorder.clone());
@@ -219,7 +226,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
             runtime.set_time_limit(limit);
             // sled has threads of its own.
             runtime.set_allow_system_thread(schedule.profile.has_real_disks());
-            runtime.block_on(async { tell(schedule, story).await })
+            runtime.block_on(async { tell(schedule, options.without, story).await })
         }))
     });
     // A world that fell apart has not finished its history.
@@ -243,6 +250,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
     let history = History { complaints: trace.complaints(), ..history };
     history_lines(&trace, &history);
     let mut verdict = checkers::check(&history);
+    verdict.broken.retain(|broken| Some(broken.checker) != options.without.and_then(Technique::checker));
     verdict.broken.extend(wrong);
     verdict.broken.sort_by_key(|broken| broken.at);
     Outcome {
@@ -268,7 +276,7 @@ fn history_lines(trace: &Trace, history: &History) {
     history.faults.iter().for_each(|fault: &Fault| trace.add(&format!("{fault:?}")));
 }
 
-fn plan(schedule: &Schedule) -> Plan {
+fn plan(schedule: &Schedule, without: Option<Technique>) -> Plan {
     Plan {
         servers: schedule.servers,
         level: schedule.level,
@@ -283,6 +291,7 @@ fn plan(schedule: &Schedule) -> Plan {
         real_disks: schedule.profile.has_real_disks(),
         zookeeper: schedule.profile == Profile::ZooKeeper,
         moments: schedule.has_moments(),
+        without,
     }
 }
 
@@ -293,8 +302,8 @@ enum Clients {
 }
 
 /// Runs a world to its end. Returns its history, and the violations that the history can't show.
-async fn tell(schedule: &Schedule, recorder: Recorder) -> (History, Vec<Broken>) {
-    let world = World::start(&plan(schedule), recorder);
+async fn tell(schedule: &Schedule, without: Option<Technique>, recorder: Recorder) -> (History, Vec<Broken>) {
+    let world = World::start(&plan(schedule, without), recorder);
     let weights = Weights::draw(&mut SmallRng::seed_from_u64(schedule.seed));
     let weights = if schedule.profile == Profile::Moments { weights.with_every_kind() } else { weights };
     let faults = Injector::start(Arc::new(SimulatedTarget::new(&world)), schedule);

@@ -1,5 +1,5 @@
 //! By the state's clock, a session ends in the first entry at or after its deadline, one TTL after
-//! its last renewal. An acknowledged renewal happened, and no leader sets the clock back.
+//! its last renewal. An acknowledged renewal happened.
 //!
 //! Neither the rates of clocks nor the delays of messages play a part here.
 
@@ -13,9 +13,6 @@ use crate::history::{Renewed, Time};
 
 /// As many an entry ends at most.
 const EXPIRIES_MAX: usize = 256;
-
-/// Tasks of one leader may propose their entries in another order than they stamped them.
-const STAMP_BEHIND_MS_MAX: u64 = 50;
 
 struct Session {
     ttl_ms: u64,
@@ -31,10 +28,6 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         // Where the log isn't told whole, or without its clock, nobody knows.
         let (Some(clock_ms), true) = (entry.clock_ms, before.is_none_or(|before| before + 1 == index)) else { return };
         before = Some(index);
-        if entry.stamp_ms > 0 && entry.stamp_ms + STAMP_BEHIND_MS_MAX < clock_ms {
-            let what = format!("entry {index} is stamped {} ms, behind the state's clock", entry.stamp_ms);
-            findings.broken(at, format!("{what} of {clock_ms} ms: sessions live longer by the difference"));
-        }
         for session in &entry.expired {
             if let Some(Session { deadline_ms, .. }) = sessions.remove(session).filter(|old| old.deadline_ms > clock_ms)
             {
@@ -103,17 +96,6 @@ mod tests {
         rejects(check, &late, "is there after entry 3");
         late.entries.get_mut(&2).expect("the second entry").closed.push(7);
         accepts(check, &late);
-    }
-
-    #[test]
-    fn a_clock_that_was_set_back_is_rejected() {
-        let stamped = |stamp_ms| {
-            let mut history = session(1_500);
-            history.entries.get_mut(&2).expect("the second entry").stamp_ms = stamp_ms;
-            history
-        };
-        accepts(check, &stamped(499));
-        rejects(check, &stamped(300), "behind the state's clock");
     }
 
     #[test]

@@ -31,6 +31,7 @@ mod replicas;
 mod restores;
 mod revision_order;
 mod search;
+mod stamps;
 mod terms;
 mod tokens;
 mod told_in_time;
@@ -135,6 +136,7 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("linearizable_locks", "some order of the calls about a lock explains all answers", linearizable_locks::check),
     ("leases", "a session lives as long as its lease, and little longer", leases::check),
     ("deadlines", "by the state's clock sessions end at their deadlines, and renewals move them", deadlines::check),
+    ("stamps", "no leader sets the state's clock back", stamps::check),
     ("watches", "a watcher is told each change once, in order, and nothing else", watches::check),
     ("restores", "a restore keeps owners and leases, drops waiters, and gives higher tokens", restores::check),
     ("levels", "the feature level is never above what a voter understands", levels::check),

@@ -85,7 +85,8 @@ fn stream_breaks(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     vec![match chance.between(0, 4) {
         0 => Fault::Kill { whom, kept: Kept::All, down_ms: Ms(chance.log_uniform(50, 2000)) },
         1 | 2 => Fault::Torn { whom, permille, ms },
-        _ => Fault::Broken { whom, permille, ms },
+        3 => Fault::Broken { whom, permille, ms },
+        _ => Fault::Stop { whom, down_ms: Ms(chance.log_uniform(50, 2000)) },
     }]
 }
 

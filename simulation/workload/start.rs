@@ -13,6 +13,8 @@ use super::{
     Stop, Weights, elections, keys, locks, reads, sessions, watches,
     worker::{Common, Counted, Desk, Worker},
 };
+#[cfg(madsim)]
+use crate::techniques::Technique;
 use crate::{
     history::ClientId,
     testbed::{JoinHandle, Testbed},
@@ -87,6 +89,9 @@ pub fn start(testbed: &Testbed, weights: &Weights, seed: u64, stop: Stop) -> Wor
     let all = if testbed.plan().zookeeper { with_zookeeper(all) } else { all };
     #[cfg(madsim)]
     let all = if testbed.plan().moments { with_moments(all) } else { all };
+    #[cfg(madsim)]
+    let all: Vec<Kind> =
+        all.into_iter().filter(|kind| technique(*kind).is_none_or(|its| testbed.plan().allows(its))).collect();
     let mut machines = Vec::new();
     for (place, client) in clients.iter().enumerate() {
         // All clients in turn, so that each has about as many workers and as many kinds as the
@@ -136,6 +141,18 @@ fn with_moments(mut kinds: Vec<Kind>) -> Vec<Kind> {
     kinds.retain(|kind| *kind != Kind::Command(Commanding::Connected));
     kinds.extend(super::moments::WORKERS.map(|kind| Kind::Command(Commanding::Moment(kind))));
     kinds
+}
+
+/// The technique that a kind of worker belongs to.
+#[cfg(madsim)]
+fn technique(kind: Kind) -> Option<Technique> {
+    match kind {
+        Kind::Command(Commanding::Repeater) => Some(Technique::Repeater),
+        Kind::Command(Commanding::Intruder) => Some(Technique::Intruder),
+        Kind::Command(Commanding::Listener) => Some(Technique::Proclaims),
+        Kind::Command(Commanding::Moment(kind)) => Some(kind.technique()),
+        _ => None,
+    }
 }
 
 #[cfg(madsim)]

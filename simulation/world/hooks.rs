@@ -6,10 +6,12 @@ use madsim::task::NodeId;
 use ringfence_probes::hooks::{self, Fate, Happening, Message, Transit};
 
 use super::{Machine, Shared, World, here};
-use crate::history;
+use crate::{history, techniques::Technique};
 
 /// Room for one or two events.
 const PART_BYTES: usize = 220;
+/// Long enough for a fault to strike between two parts.
+const PART_GAP: Duration = Duration::from_millis(2);
 
 /// Holds the world weakly, so that the hooks don't keep it alive.
 struct Ear(Weak<Shared>);
@@ -62,7 +64,13 @@ impl hooks::World for Ear {
     }
 
     fn part_bytes(&self) -> Option<usize> {
-        self.world()?.plan().moments.then_some(PART_BYTES)
+        let world = self.world()?;
+        (world.plan().moments && world.plan().allows(Technique::SmallParts)).then_some(PART_BYTES)
+    }
+
+    fn part_gap(&self) -> Duration {
+        let has_gaps = self.world().is_some_and(|world| world.plan().allows(Technique::SmallParts));
+        if has_gaps { PART_GAP } else { Duration::ZERO }
     }
 
     fn state_bytes_max(&self) -> Option<u64> {

@@ -26,7 +26,10 @@ use ringfence_raft::MemoryDisk;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-use crate::history::{Recorder, Time};
+use crate::{
+    history::{Recorder, Time},
+    techniques::Technique,
+};
 
 pub mod connections;
 mod difference;
@@ -87,6 +90,16 @@ pub struct Plan {
     pub zookeeper: bool,
     /// Workers bring rare moments about, and watches get each revision in small parts.
     pub moments: bool,
+    /// A technique to leave out.
+    pub without: Option<Technique>,
+}
+
+impl Plan {
+    /// Whether the world may use this technique.
+    #[must_use]
+    pub fn allows(&self, technique: Technique) -> bool {
+        self.without != Some(technique)
+    }
 }
 
 impl Default for Plan {
@@ -105,6 +118,7 @@ impl Default for Plan {
             real_disks: false,
             zookeeper: false,
             moments: false,
+            without: None,
         }
     }
 }

@@ -49,6 +49,9 @@ pub(crate) struct Keyspace {
     pub live_memory: u64,
     live: OrdSet<PackedVersion>,
     history: History,
+    /// The oldest revision of the snapshot that this state came from. Only a mistake reads it.
+    #[cfg(madsim)]
+    pub restored_oldest: Option<Revision>,
 }
 
 /// The next revision while it is made.
@@ -297,11 +300,6 @@ impl Keyspace {
         // A key has one at most, as the oldest of its versions.
         let mut living = self.live.iter().filter(|version| version.mod_revision() <= self.compacted).peekable();
         let oldest = self.history.keys().filter_map(|versions| versions.get(0));
-        #[cfg(madsim)]
-        let oldest = oldest.filter(|version| {
-            version.mod_revision() != self.compacted
-                || !ringfence_probes::on(ringfence_probes::Bug::OldestVersionMissing)
-        });
         let mut older = oldest.filter(|version| version.mod_revision() <= self.compacted).peekable();
         let mut next_older = move |alive: Option<&&PackedVersion>| {
             older.next_if(|old| alive.is_none_or(|alive| old.key() < alive.key()))

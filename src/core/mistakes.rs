@@ -6,6 +6,7 @@ use imbl::OrdSet;
 use ringfence_probes::{Bug, hit, marks, on};
 
 use crate::command::{SessionId, Token, Which};
+use crate::ids::Revision;
 use crate::keyspace::Keyspace;
 use crate::limits::TTL_MS_MIN;
 use crate::query::Range;
@@ -34,6 +35,11 @@ pub(crate) fn is_missed(range: &Range, queue: &Queue, token: Token) -> bool {
 /// Whether the oldest revision counts as compacted. The newest is always readable.
 pub(crate) fn refuses_oldest(keyspace: &Keyspace) -> bool {
     on(Bug::OldestRevisionRefused) && keyspace.compacted < keyspace.revision
+}
+
+/// Whether a snapshot left out the versions that only this revision needs.
+pub(crate) fn lacks_versions(keyspace: &Keyspace, revision: Revision) -> bool {
+    on(Bug::OldestVersionMissing) && keyspace.restored_oldest == Some(revision)
 }
 
 impl Step<'_> {

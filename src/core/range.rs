@@ -99,6 +99,8 @@ fn revision(keyspace: &Keyspace, requested: Revision) -> Result<Option<Revision>
             Err(Refusal::RevisionCompacted { requested, compacted: keyspace.compacted })
         }
         requested if requested == keyspace.revision => Ok(None),
+        #[cfg(madsim)]
+        requested if crate::mistakes::lacks_versions(keyspace, requested) => revision(keyspace, requested + 1),
         requested => Ok(Some(requested)),
     }
 }

@@ -271,7 +271,10 @@ impl Restoring {
         state.nodes = state.nodes.recounted(&state.keyspace)?;
         state.verify_invariants()?;
         #[cfg(madsim)]
-        state.keyspace.forget_revision_by_mistake();
+        {
+            state.keyspace.forget_revision_by_mistake();
+            state.keyspace.restored_oldest = Some(state.keyspace.compacted);
+        }
         Ok(self.state)
     }
 }

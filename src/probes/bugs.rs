@@ -174,17 +174,19 @@ bank! {
     SnapshotWakesNobody = "snapshot-wakes-nobody",
     /// The client keeps the first parts of a revision when their stream breaks.
     PartsKeptAfterBreak = "parts-kept-after-break",
+    /// A member that stops between two parts tells the client to resume after their revision.
+    PartCountsAsWhole = "part-counts-as-whole",
     /// A member forgets a lost answer when its later attempts find no leader.
     LostAnswerForgotten = "lost-answer-forgotten",
     /// A leader that regains its majority ignores the stamps of its pending entries.
     ClockSetBack = "clock-set-back",
-    /// A read shares a confirmation that began before the read.
+    /// A read shares a confirmation that the leader gave before the read began.
     ReadJoinsRound = "read-joins-round",
     /// The client doesn't withdraw a lock request that arrives after the release.
     LateClaimStays = "late-claim-stays",
     /// A read at the oldest revision that is kept is refused as compacted.
     OldestRevisionRefused = "oldest-revision-refused",
-    /// A snapshot omits replaced versions of the oldest revision that is kept.
+    /// A state from a snapshot answers for its oldest revision with the next one.
     OldestVersionMissing = "oldest-version-missing",
     /// A renewal is acknowledged in the entry that ends its session.
     ExpiredSessionRenewed = "expired-session-renewed",
@@ -198,6 +200,8 @@ bank! {
     RestoreKeepsDeadlines = "restore-keeps-deadlines",
     /// The client reports the last attempt's refusal, although an earlier one may be done.
     LastRefusalCounts = "last-refusal-counts",
+    /// The client reports a lost session, although an earlier attempt may be done.
+    LostSessionCounts = "lost-session-counts",
 }
 
 thread_local! {

@@ -120,6 +120,8 @@ pub trait World {
     fn confirm_time(&self) -> Duration;
     /// The size of a part of a revision, if it is smaller than the protocol's.
     fn part_bytes(&self) -> Option<usize>;
+    /// How long a server pauses between two parts of a revision.
+    fn part_gap(&self) -> Duration;
     /// The bound of the state's memory, if there is one now.
     fn state_bytes_max(&self) -> Option<u64>;
     /// An attempt of a numbered put in this session ended without an answer.
@@ -174,6 +176,12 @@ pub fn confirm_time() -> Duration {
 #[must_use]
 pub fn part_bytes() -> Option<usize> {
     ask(|world| world.part_bytes())
+}
+
+/// See [`World::part_gap`].
+#[must_use]
+pub fn part_gap() -> Duration {
+    ask(|world| world.part_gap())
 }
 
 /// See [`World::state_bytes_max`].

@@ -1,10 +1,10 @@
 //! Applies simulated network faults to messages.
 
-use std::{future::Future, time::Duration};
+use std::future::Future;
 
 use madsim::{task::spawn, time::sleep};
 
-use crate::hooks::{Fate, Happening, Message, apply_time, confirm_time, fate, happened};
+use crate::hooks::{Fate, Happening, Message, apply_time, confirm_time, fate, happened, part_gap};
 
 /// Sends a message (see [`Message`]) through `call`, and returns the result that the sender sees.
 /// The message may leave after the sender stops waiting, and continue after the sender is gone. The
@@ -77,7 +77,10 @@ pub async fn wait_for_confirmation() {
 /// Waits between two parts of a revision, as a real connection's window makes a server do.
 pub async fn wait_between_parts() {
     happened(Happening::PartSent);
-    sleep(Duration::from_millis(2)).await;
+    let gap = part_gap();
+    if !gap.is_zero() {
+        sleep(gap).await;
+    }
 }
 
 /// Whether a message to this address arrives, and its answer comes back.

@@ -223,12 +223,14 @@ async fn run(inner: Arc<Inner>) {
             () = inner.stopping.wait() => Err(ReadError::Stopping),
         };
         #[cfg(madsim)]
-        ringfence_probes::messages::wait_for_confirmation().await;
-        inner.rounds.lock().ended(waiting.len());
-        #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::ReadJoinsRound) {
-            inner.rounds.lock().waiting.drain(..).for_each(|late| drop(late.send(index.clone())));
+        {
+            let earlier = inner.rounds.lock().waiting.len();
+            ringfence_probes::messages::wait_for_confirmation().await;
+            if ringfence_probes::on(ringfence_probes::Bug::ReadJoinsRound) {
+                inner.rounds.lock().waiting.drain(earlier..).for_each(|late| drop(late.send(index.clone())));
+            }
         }
+        inner.rounds.lock().ended(waiting.len());
         for answer in waiting {
             let _ = answer.send(index.clone());
         }

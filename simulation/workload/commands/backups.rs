@@ -14,6 +14,7 @@ use ringfence_probes::effects;
 
 use crate::{
     history::{Action, Answer, Ended, Liveness, Restore, Seen, Tokens},
+    techniques::Technique,
     workload::worker::Worker,
 };
 
@@ -59,7 +60,7 @@ async fn take(client: &Client) -> Result<Vec<u8>, Error> {
 fn examine(worker: &Worker, file: &[u8]) -> Result<Answer, Failure> {
     let (header, saved) = ringfence_codec::backup::read(file)?;
     let oldest = saved.read(&Stats)?.compacted;
-    if oldest > 0 {
+    if oldest > 0 && worker.common.testbed.plan().allows(Technique::OldestRevision) {
         let call = worker.recorder().call(worker.me(), Action::ListAt { prefix: "k/".to_owned(), revision: oldest });
         call.end(Ended::Ok(Answer::Read { found: keys(&saved, "k/", oldest)?, revision: oldest }));
     }

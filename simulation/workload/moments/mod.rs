@@ -15,6 +15,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use ringfence_client::{Session, SessionOptions};
 
 use super::{plain, worker::Worker};
+use crate::techniques::Technique;
 
 /// The TTL of sessions that must outlive the faults.
 const LONG_TTL: Duration = Duration::from_secs(20);
@@ -30,6 +31,20 @@ pub(super) enum Kind {
     ReadAfterWrite,
     SlowWatches,
     LongWaits,
+}
+
+impl Kind {
+    pub(super) fn technique(self) -> Technique {
+        match self {
+            Self::BriefLocks => Technique::LateRequests,
+            Self::Bursts => Technique::FullState,
+            Self::LastRenewals => Technique::LastRenewals,
+            Self::NumberedWrites => Technique::NoLeader,
+            Self::OldestRevision => Technique::OldestRevision,
+            Self::ReadAfterWrite => Technique::SlowConfirmations,
+            Self::SlowWatches | Self::LongWaits => Technique::FallingBehind,
+        }
+    }
 }
 
 /// The workers of a world with rare moments. Three contend for one lock.

@@ -27,6 +27,7 @@ use super::{
 };
 use crate::{
     history::{Action, Answer, Awaited, Ended, Mode},
+    techniques::Technique,
     workload::{commands::claims, elections, locks, weights::TTL_MS_MIN, worker::Worker},
 };
 
@@ -145,7 +146,10 @@ async fn revoke(worker: &mut Worker, lease: Lease) {
 
 /// Takes a lock or leads, and gives it back. False if its claim may still be there.
 async fn one_turn(worker: &mut Worker, lease: &Lease) -> bool {
-    let way = WAYS[worker.below(WAYS.len())];
+    let way = match WAYS[worker.below(WAYS.len())] {
+        Way::Predecessor if !worker.common.testbed.plan().allows(Technique::Predecessors) => Way::Transactions,
+        way => way,
+    };
     let name = match way {
         Way::ElectionService | Way::Campaign => elections::name(worker.below(worker.common.weights.elections as usize)),
         _ => locks::name(worker.below(worker.common.weights.locks.len())),
@@ -155,7 +159,7 @@ async fn one_turn(worker: &mut Worker, lease: &Lease) -> bool {
         Ok(Some(place)) => place,
         refused => return refused.is_ok(),
     };
-    if way == Way::ElectionService {
+    if way == Way::ElectionService && worker.common.testbed.plan().allows(Technique::Proclaims) {
         for _ in 0..worker.below(3) {
             proclaim(worker, place.leader_key(lease)).await;
         }

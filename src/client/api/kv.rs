@@ -222,7 +222,11 @@ fn written(failure: Failure) -> Error {
         _ => false,
     };
     #[cfg(madsim)]
-    let is_passing = is_passing && !ringfence_probes::on(ringfence_probes::Bug::LastRefusalCounts);
+    let is_passing = is_passing
+        && !ringfence_probes::on(match failure.error {
+            Error::SessionLost { .. } => ringfence_probes::Bug::LostSessionCounts,
+            _ => ringfence_probes::Bug::LastRefusalCounts,
+        });
     match failure.repeated && is_passing {
         true => Error::Unknown {
             message: format!("an earlier attempt may have been done; the last one says: {}", failure.error),

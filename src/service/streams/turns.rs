@@ -22,6 +22,10 @@ pub struct Open<T> {
 impl<T> Open<T> {
     /// All below was sent.
     pub fn next_revision(&self) -> Revision {
+        #[cfg(madsim)]
+        if let Some(revision) = self.backlog.skipped_by_mistake() {
+            return revision;
+        }
         self.backlog.next_revision().unwrap_or_else(|| self.watching.next_revision())
     }
 

@@ -80,6 +80,13 @@ impl Backlog {
         self.changes.front().map(|change| change.revision)
     }
 
+    /// By mistake, the revision after one that was sent in part.
+    #[cfg(madsim)]
+    pub fn skipped_by_mistake(&self) -> Option<Revision> {
+        let is_skipped = self.sent > 0 && ringfence_probes::on(ringfence_probes::Bug::PartCountsAsWhole);
+        self.next_revision().filter(|_| is_skipped).map(|revision| revision + 1)
+    }
+
     /// The next message, without events if there are no changes.
     ///
     /// # Errors
