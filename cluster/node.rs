@@ -19,19 +19,19 @@ use crate::{
     settings::{CLIENT_TLS_CERT, HTTP_LISTEN, MemberSettings, NodeSettings, ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN},
 };
 
-/// How long a node that was asked to stop is given before it is killed: the server's own bound is 5 s.
+/// The time that a node gets to stop. The server's own bound is 5 s.
 pub const STOP_LIMIT: Duration = Duration::from_secs(10);
 /// How long the system may take until a signal has its effect.
 const SYSTEM_LIMIT: Duration = Duration::from_secs(10);
-/// How much of a log's end is worth reading.
+/// The most that is read from the end of a log.
 const TAIL_BYTES: u64 = 16 * 1024;
 
-/// Whose the processes are.
+/// The owner of the processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Keeping {
-    /// This value's: they end with it.
+    /// This value owns them: they end with it.
     WithUs,
-    /// Their own: they run on, and another process of ours finds them again by their pid files.
+    /// Nobody owns them: they run on, and a later command finds them by their pid files.
     OnTheirOwn,
 }
 
@@ -80,7 +80,7 @@ impl Node {
         self
     }
 
-    /// A node of the same cluster with this one's program and settings, that waits to be added; writes its files.
+    /// Writes the files of a node with this one's program and settings, which waits to be added.
     pub(crate) fn joining(&self, member: &MemberSettings, directory: &Path) -> Result<Self, ClusterError> {
         let own = directory.join(format!("node{}", member.id));
         let mut other = self.settings.other.clone();
@@ -135,7 +135,7 @@ impl Node {
         [ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN].iter().find_map(|key| self.settings.other.get(*key)?.as_str())
     }
 
-    /// What stands in its configuration.
+    /// The settings in its configuration file.
     pub fn settings(&self) -> &NodeSettings {
         &self.settings
     }
@@ -145,7 +145,7 @@ impl Node {
         &self.config
     }
 
-    /// Where its output goes. Appended to by every start.
+    /// The file with its output. Every start appends to it.
     pub fn log(&self) -> &Path {
         &self.log
     }
@@ -160,12 +160,12 @@ impl Node {
         Process::load(&self.pid_file).filter(|process| process.condition() != Condition::Gone)
     }
 
-    /// What its process does.
+    /// The state of its process.
     pub fn condition(&self) -> Condition {
         self.process().map_or(Condition::Gone, |process| process.condition())
     }
 
-    /// Its process ended, and not because it was told to through this crate.
+    /// Its process ended, although this crate didn't end it.
     pub fn has_died(&self) -> bool {
         self.pid_file.exists() && self.condition() == Condition::Gone
     }
@@ -200,7 +200,7 @@ impl Node {
         let mut words = self.through.iter().map(AsRef::<OsStr>::as_ref).chain([self.binary.as_os_str()]);
         let mut command = Command::new(words.next().unwrap_or(self.binary.as_os_str()));
         command.args(words).arg("--config").arg(&self.config).stdin(Stdio::null()).stdout(log).stderr(errors);
-        // What stands in the files is what runs, whatever the caller's environment sets for other servers.
+        // The caller's environment may be meant for other servers: only the files count here.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("RINGFENCE") {
                 command.env_remove(name);
@@ -236,7 +236,8 @@ impl Node {
         self.end(Signal::KILL, SYSTEM_LIMIT).await
     }
 
-    /// Asks the process to stop (TERM), and waits until it is gone, for [`STOP_LIMIT`] at most. Not for a paused one.
+    /// Asks the process to stop (TERM), and waits until it is gone, for [`STOP_LIMIT`] at most. A
+    /// paused process doesn't react.
     ///
     /// # Errors
     /// If it doesn't run, or is still there afterwards.
@@ -244,13 +245,13 @@ impl Node {
         self.end(Signal::TERM, STOP_LIMIT).await
     }
 
-    /// Halts the process (STOP) until it is resumed, and waits until all of it stands still: it keeps its connections
-    /// and says nothing.
+    /// Halts the process (STOP), and waits until it stands still. It keeps its connections and
+    /// says nothing until it is resumed.
     ///
     /// # Errors
     /// If it doesn't run.
     pub async fn pause(&self) -> Result<(), ClusterError> {
-        self.bring_to(Signal::STOP, Condition::Paused).await
+        self.bring_to(Signal::STOP, |now| now == Condition::Paused).await
     }
 
     /// Lets a paused process go on (CONT).
@@ -258,7 +259,8 @@ impl Node {
     /// # Errors
     /// If it doesn't run.
     pub async fn resume(&self) -> Result<(), ClusterError> {
-        self.bring_to(Signal::CONT, Condition::Running).await
+        // A process with a pending signal may end before a poll sees it run.
+        self.bring_to(Signal::CONT, |now| now != Condition::Paused).await
     }
 
     /// Waits until its process ends by itself, for `limit` at most. Cancel safe.
@@ -272,8 +274,8 @@ impl Node {
         self.gone(&process, limit).await
     }
 
-    /// The exit code with which its last process ended, if [`Node::stop`], [`Node::kill`] or [`Node::ended`] saw the end of
-    /// one that this value had started, and no signal ended it.
+    /// The exit code of the last process that this value started, once [`Node::stop`],
+    /// [`Node::kill`] or [`Node::ended`] has seen its end. `None` if a signal ended it.
     pub fn exit_code(&self) -> Option<i32> {
         let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         ended.and_then(|status| status.code())
@@ -294,7 +296,7 @@ impl Node {
         all.split_at(all.len().saturating_sub(lines)).1.join("\n")
     }
 
-    /// Ends what is still running, without a word and without waiting for others. For destructors.
+    /// Kills the process and ignores errors. For destructors.
     pub(crate) fn destroy(&self) {
         if let Some(process) = self.process() {
             let _ = process.signal(Signal::KILL);
@@ -310,7 +312,7 @@ impl Node {
     }
 
     async fn gone(&self, process: &Process, limit: Duration) -> Result<(), ClusterError> {
-        if !process.is_within(Condition::Gone, limit).await {
+        if !process.reaches(|now| now == Condition::Gone, limit).await {
             return Err(ClusterError::TimedOut {
                 what: format!("end of node {} (process {})", self.id(), process.pid()),
                 waited: limit,
@@ -325,10 +327,10 @@ impl Node {
         Ok(())
     }
 
-    /// Sends a signal, and waits until it has had its effect, which comes a moment after the signal.
-    async fn bring_to(&self, signal: Signal, condition: Condition) -> Result<(), ClusterError> {
+    /// Sends a signal, and waits for its effect, which comes a moment later.
+    async fn bring_to(&self, signal: Signal, is_done: fn(Condition) -> bool) -> Result<(), ClusterError> {
         let process = self.signal(signal)?;
-        if process.is_within(condition, SYSTEM_LIMIT).await {
+        if process.reaches(is_done, SYSTEM_LIMIT).await {
             return Ok(());
         }
         Err(ClusterError::TimedOut {

@@ -1,9 +1,9 @@
-//! One process, known for certain.
+//! Identifies one process for certain.
 //!
-//! A process id alone is no name: it is given out again once its process is gone. Together with the moment that the
-//! process was started, and the boot that this moment counts from, it is one. A signal goes through a handle that was
-//! opened first and checked afterwards, so that no other process can be hit, however long the file with the id lay about.
-//! Linux alone has what this needs (`/proc`, `pidfd_open`).
+//! The system reuses process ids, so a process is named by its id, its start time and the boot that
+//! this time counts from. A signal goes through a handle that is opened first and checked
+//! afterwards, so even a stale pid file hits no other process. This needs Linux (`/proc`,
+//! `pidfd_open`).
 
 use std::{fmt, fs, io, path::Path, str::FromStr, time::Duration};
 
@@ -11,7 +11,7 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use crate::error::ClusterError;
 
-/// How often a wait for a process looks again.
+/// The time between two looks at a process.
 const POLL: Duration = Duration::from_millis(5);
 
 /// A process that was started once, whether it still runs or not.
@@ -23,7 +23,7 @@ pub struct Process {
     boot: String,
 }
 
-/// What a process is doing.
+/// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
     /// It runs, or could.
@@ -47,7 +47,7 @@ impl Process {
         self.pid
     }
 
-    /// What it is doing now.
+    /// Reads its state from the kernel.
     pub fn condition(&self) -> Condition {
         match stat(self.pid) {
             Some((_, started)) if started != self.started || boot() != self.boot => Condition::Gone,
@@ -57,10 +57,10 @@ impl Process {
         }
     }
 
-    /// Sends a signal. Answers whether the process was there to receive it.
+    /// Sends a signal. Returns whether the process was there to receive it.
     ///
     /// # Errors
-    /// Where the system refuses, for example because the process is somebody else's.
+    /// If the system refuses, for example because another user owns the process.
     pub fn signal(&self, signal: Signal) -> io::Result<bool> {
         let Some(pid) = Pid::from_raw(self.pid) else {
             return Ok(false);
@@ -70,7 +70,7 @@ impl Process {
             Err(rustix::io::Errno::SRCH) => return Ok(false),
             Err(error) => return Err(error.into()),
         };
-        // The handle is fixed on a process from here on: if that is ours, no other can take its place.
+        // The handle now refers to one process: if that is ours, no other can take its place.
         if self.condition() == Condition::Gone {
             return Ok(false);
         }
@@ -81,25 +81,25 @@ impl Process {
         }
     }
 
-    /// Waits until this is its condition; answers whether it is. Cancel safe.
-    pub async fn is_within(&self, condition: Condition, limit: Duration) -> bool {
+    /// Waits until its condition is a wanted one. Returns false after `limit`. Cancel safe.
+    pub async fn reaches(&self, is_wanted: impl Fn(Condition) -> bool, limit: Duration) -> bool {
         let reached = async {
-            while self.condition() != condition {
+            while !is_wanted(self.condition()) {
                 tokio::time::sleep(POLL).await;
             }
         };
         tokio::time::timeout(limit, reached).await.is_ok()
     }
 
-    /// Writes the process down.
+    /// Writes a pid file.
     ///
     /// # Errors
-    /// Where the file can't be written.
+    /// If the file can't be written.
     pub fn save(&self, file: &Path) -> Result<(), ClusterError> {
         fs::write(file, format!("{self}\n")).map_err(|error| ClusterError::io("write", file, error))
     }
 
-    /// The process written down in a file; `None` if there is no such file, or it isn't one of ours.
+    /// Reads a pid file. Returns `None` if it is missing or has another format.
     pub fn load(file: &Path) -> Option<Self> {
         fs::read_to_string(file).ok()?.parse().ok()
     }
@@ -126,7 +126,7 @@ impl FromStr for Process {
 /// State letter and start of a process, from the kernel's own table.
 fn stat(pid: i32) -> Option<(char, u64)> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The second field is the program's name in parentheses, and may itself hold blanks and parentheses.
+    // The second field is the program's name in parentheses. It may hold blanks and parentheses.
     let (_, rest) = text.rsplit_once(')')?;
     let mut fields = rest.split_whitespace();
     let state = fields.next()?.chars().next()?;
@@ -134,7 +134,7 @@ fn stat(pid: i32) -> Option<(char, u64)> {
     Some((state, started))
 }
 
-/// Names the time since the machine was last started. Empty where the kernel doesn't say.
+/// The id of the machine's current boot, or "unknown" if the kernel has none.
 fn boot() -> String {
     let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     match id.trim() {

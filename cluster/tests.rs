@@ -1,4 +1,4 @@
-//! Processes are tested with stand-ins for the server: what counts here is who is started, halted, ended and found again.
+//! These tests start, halt, end and find processes. Stand-ins take the server's place.
 
 use std::{
     fs,
@@ -34,7 +34,7 @@ fn sleepers(directory: &TempDir) -> Cluster {
 fn a_signal_never_hits_a_process_that_took_over_the_number() {
     let mut child = Command::new("sleep").arg("1000").stdin(Stdio::null()).spawn().unwrap();
     let real = Process::of(child.id()).unwrap();
-    // As a pid file would name it that was written before a reboot, or before the number was given out again.
+    // A pid file from before a reboot, or from before the id was reused, looks like this.
     for stale in [
         format!("{} {} {}", child.id(), 1, real.to_string().rsplit(' ').next().unwrap()),
         real.to_string().rsplit_once(' ').unwrap().0.to_owned() + " another-boot",
@@ -96,6 +96,21 @@ async fn nodes_are_halted_resumed_and_ended_one_by_one() {
     one.spawn().unwrap();
     cluster.kill_all().await.unwrap();
     assert!(cluster.nodes().iter().all(|node| node.condition() == Condition::Gone));
+}
+
+#[tokio::test]
+async fn a_node_that_ends_as_soon_as_it_goes_on_counts_as_resumed() {
+    let directory = TempDir::new().unwrap();
+    let cluster = sleepers(&directory);
+    let node = &cluster.nodes()[0];
+    // The end races with the first poll, and usually wins.
+    for _ in 0..20 {
+        node.spawn().unwrap();
+        node.pause().await.unwrap();
+        assert!(node.process().unwrap().signal(rustix::process::Signal::TERM).unwrap());
+        node.resume().await.unwrap();
+        node.ended(crate::STOP_LIMIT).await.unwrap();
+    }
 }
 
 #[tokio::test]
@@ -220,7 +235,7 @@ fn free_ports_go_before_those_of_the_files() {
     }
 }
 
-/// What the server makes of a configuration file.
+/// Reads a configuration file as the server does.
 fn as_the_server_reads(file: &Path) -> ringfence_server::config::Settings {
     let mut values = ringfence_server::config::Values::default();
     values.add_file(file, &fs::read_to_string(file).unwrap()).unwrap();
