@@ -36,7 +36,7 @@ async fn each_turn_of_a_lock_has_its_lines_whoever_leads() {
     let place = tempfile::tempdir().unwrap();
     // Members on machines of their own have a file each.
     let log = place.path().join("audit.log");
-    let world = World::of(Cluster::builder().nodes(3).setting("audit_log", log.display().to_string())).await;
+    let world = World::of(World::steady(3).setting("audit_log", log.display().to_string())).await;
     let cli = Cli::of(&world);
     let hold = async |lock: &str| assert_eq!(cli.text(&["lock", "run", lock, "--", "echo", "held"]).await, "held\n");
     for _ in 0..TURNS {
@@ -52,7 +52,12 @@ async fn each_turn_of_a_lock_has_its_lines_whoever_leads() {
         .await
     };
     assert!(told("handed over").await.values().all(|turn| *turn == [1, 1]));
-    let transfers = lines(&log).iter().filter(|line| line["event"] == "leader.transferred").count();
+    // A member answers before its line is written.
+    let transfers = until("all transfers in the trail", async || {
+        let transfers = lines(&log).iter().filter(|line| line["event"] == "leader.transferred").count();
+        if transfers >= TURNS { Ok(transfers) } else { Err(transfers) }
+    })
+    .await;
     assert_eq!(transfers, TURNS);
 
     // What a member that dies had no time to tell, it tells when it is back.

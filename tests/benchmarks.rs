@@ -1,4 +1,5 @@
-//! `ringfence bench`: each workload does what it says on a real cluster, and leaves nothing behind. How fast is no test's business.
+//! `ringfence bench`: each workload runs on a real cluster and leaves nothing behind. No test here
+//! checks speed.
 
 use ringfence_tests::{World, cli::Cli};
 use serde_json::Value;
@@ -7,7 +8,9 @@ const WORKLOADS: &[&str] =
     &["put", "get", "stale-get", "mixed", "lock", "handoff", "semaphore", "elect", "watch", "renew", "hold"];
 
 fn arguments<'a>(workload: &'a str, more: &[&'a str]) -> Vec<&'a str> {
-    let usual = ["bench", workload, "--clients", "3", "--keys", "20", "--duration", "1s", "--warmup", "100ms"];
+    // `hold` counts only once a second.
+    let duration = if workload == "hold" { "3s" } else { "1s" };
+    let usual = ["bench", workload, "--clients", "3", "--keys", "20", "--duration", duration, "--warmup", "100ms"];
     [&usual[..], more].concat()
 }
 
@@ -44,7 +47,7 @@ async fn what_several_write_is_seen_once_by_each_who_watches() {
     let world = World::start(1).await;
     let cli = Cli::of(&world);
     let last = cli.objects(&arguments("watch", &["--writers", "4", "--rate", "50"])).await.pop().unwrap();
-    // What is on its way at the end isn't waited for.
+    // The run doesn't wait for events that are on their way at its end.
     let seen = last["ops"].as_u64().unwrap();
     assert!((1..=150).contains(&seen) && last["errors"] == 0 && last["clients"] == 3, "{last}");
 }

@@ -1,4 +1,5 @@
-//! Moving in while the other system runs. Both sides are spoken to in etcd's API, so that a cluster of our own stands for etcd.
+//! Imports from a system that keeps running. The import speaks etcd's API to both sides, so one of
+//! our clusters can stand in for etcd.
 
 use std::collections::BTreeMap;
 
@@ -197,15 +198,20 @@ fn by<T>(token: &str, request: T) -> Request<T> {
     request
 }
 
-/// Adds an admin to an etcd, has clients log in from now on, and returns the admin's token.
-async fn enforce(channel: &Channel) -> String {
+/// Adds an admin to an etcd, and has clients log in from now on.
+async fn enforce(channel: &Channel) {
     let mut auth = AuthClient::new(channel.clone());
-    let (name, password) = ("root".to_owned(), "secret".to_owned());
-    let user = AuthUserAddRequest { name: name.clone(), password: password.clone(), ..Default::default() };
+    let name = "root".to_owned();
+    let user = AuthUserAddRequest { name: name.clone(), password: "secret".to_owned(), ..Default::default() };
     auth.user_add(user).await.unwrap();
-    auth.user_grant_role(AuthUserGrantRoleRequest { user: name.clone(), role: name.clone() }).await.unwrap();
+    auth.user_grant_role(AuthUserGrantRoleRequest { user: name.clone(), role: name }).await.unwrap();
     auth.auth_enable(AuthEnableRequest {}).await.unwrap();
-    auth.authenticate(AuthenticateRequest { name, password }).await.unwrap().into_inner().token
+}
+
+/// Returns a new token of that admin.
+async fn log_in(channel: &Channel) -> String {
+    let login = AuthenticateRequest { name: "root".to_owned(), password: "secret".to_owned() };
+    AuthClient::new(channel.clone()).authenticate(login).await.unwrap().into_inner().token
 }
 
 #[tokio::test]
@@ -215,14 +221,15 @@ async fn an_import_outlives_the_tokens_of_etcd_and_counts_what_is_here() {
     let file = |name: &str| place.path().join(name).display().to_string();
     std::fs::write(file("password"), "secret").unwrap();
     std::fs::write(file("key"), "what signs the tokens").unwrap();
-    let tokens = format!("--auth-token=jwt,sign-method=HS256,priv-key={},ttl=1s", file("key"));
+    // etcd rounds a token's end down to a whole second, so a TTL of 1 s may leave no time at all.
+    let tokens = format!("--auth-token=jwt,sign-method=HS256,priv-key={},ttl=4s", file("key"));
     let etcd = etcd.start(&place.path().join("data"), &[&tokens]).await;
     let channel = etcd.connect().await;
     let kv = || KvClient::new(channel.clone());
     for key in ["a".to_owned(), "b".to_owned(), "long".repeat(2000)] {
         kv().put(PutRequest { key: key.into(), ..Default::default() }).await.unwrap();
     }
-    let token = enforce(&channel).await;
+    enforce(&channel).await;
     let new = World::start(1).await;
     let here = Cli::of(&new);
     let login = ["--from-user", "root", "--from-password-file", &file("password")];
@@ -235,11 +242,11 @@ async fn an_import_outlives_the_tokens_of_etcd_and_counts_what_is_here() {
     }
     let copied = &told[told.len() - 1];
     assert_eq!((&copied["keys"], &copied["written"], &copied["refused"]), (&2.into(), &2.into(), &1.into()));
-    // The first token has ended, and so has the one with which the import began.
+    // When this token has ended, so has the one with which the import began.
+    let token = log_in(&channel).await;
     let read = || RangeRequest { key: "a".into(), ..Default::default() };
     until("the token to end", async || kv().range(by(&token, read())).await.map_or(Ok(()), Err)).await;
-    let login = AuthenticateRequest { name: "root".to_owned(), password: "secret".to_owned() };
-    let token = AuthClient::new(channel.clone()).authenticate(login).await.unwrap().into_inner().token;
+    let token = log_in(&channel).await;
     kv().put(by(&token, PutRequest { key: "after".into(), ..Default::default() })).await.unwrap();
     let followed = next(&mut lines).await;
     assert!(followed["event"] == "followed", "it doesn't begin again: {followed}");
@@ -249,7 +256,8 @@ async fn an_import_outlives_the_tokens_of_etcd_and_counts_what_is_here() {
     })
     .await;
     import.kill().await.unwrap();
-    // Nothing changes any more, and etcd tells nothing of a watch that begins behind its newest revision.
+    // Nothing changes any more, and etcd sends nothing to a watch that begins after its newest
+    // revision.
     let ended = here.objects(&switch).await;
     assert_eq!(ended.last().unwrap()["event"], "switched");
 }

@@ -14,7 +14,7 @@ use tokio::{
     process::Command,
 };
 
-/// What Windows PowerShell writes.
+/// Encodes a text as Windows PowerShell does.
 fn utf16(text: &str) -> Vec<u8> {
     format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
@@ -23,7 +23,8 @@ fn path(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-/// Runs a command of a shell with the command line as `ringfence`, to its end; gives its exit code and both outputs.
+/// Runs a shell command in which `ringfence` is the command line. Returns its exit code and both
+/// outputs.
 async fn shell(cli: &Cli, directory: &Path, line: &str) -> (Option<i32>, String, String) {
     let own = cli.command(&[]);
     let mut command = Command::new("bash");
@@ -139,20 +140,21 @@ async fn a_backup_goes_wherever_bytes_can_go() {
         assert_eq!(code, Some(0), "{line}: {said}");
         assert_eq!(whole(file).await["keys"], 1, "{line}");
     }
-    // What was asked for goes beside the bytes.
+    // The JSON report goes to standard error, since the backup takes standard output.
     let (_, _, said) = shell(&cli, directory.path(), "ringfence --json backup - >eight").await;
     assert_eq!(serde_json::from_str::<Value>(&said).unwrap()["checksum"], whole("eight").await["checksum"]);
 
     for (line, code, words) in [
         ("ringfence backup link", 2, "there already"),
         ("ringfence backup .", 2, "is a directory"),
-        ("ringfence backup - | true; exit ${PIPESTATUS[0]}", 71, "Broken pipe"),
+        // The pipe's only reader is closed before the program starts.
+        ("mkfifo unread; exec 3<>unread 4>unread 3<&-; rm unread; ringfence backup - >&4", 71, "Broken pipe"),
         ("ringfence backup /dev/full", 71, "No space left"),
     ] {
         let (ended, _, said) = shell(&cli, directory.path(), line).await;
         assert!(ended == Some(code) && said.contains(words), "{line}: {ended:?}, {said}");
     }
-    // Who may not read the old one may not read the new one.
+    // The new file keeps the old one's permissions.
     let private = directory.path().join("seven");
     fs::set_permissions(&private, fs::Permissions::from_mode(0o600)).unwrap();
     symlink("seven", directory.path().join("to-seven")).unwrap();
@@ -180,7 +182,8 @@ async fn deleting_a_prefix_leaves_the_locks_under_it() {
     }
     assert_eq!(cli.text(&["kv", "get", "apple"]).await.trim(), "v");
     assert_eq!(cli.object(&["lock", "validate", "app", &token]).await["owner"], true);
-    // One claim by its name is still refused, and so is a transaction, which is done as it is written or not at all.
+    // The server still refuses a single claim by its name. It also refuses a transaction, which is
+    // done as written or not at all.
     let key = held["key"].as_str().unwrap();
     assert_eq!(cli.fails(1, &["kv", "delete", key]).await["error"], "KEY_IS_CLAIM");
     assert_eq!(cli.fails(1, &["kv", "txn", "--then", "delete app/ prefix"]).await["error"], "KEY_IS_CLAIM");

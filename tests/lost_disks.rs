@@ -36,8 +36,7 @@ async fn each_member_loses_its_disk_while_clients_work() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_lone_founder_of_a_grown_cluster_founds_no_second_one() {
-    let builder = Cluster::builder().nodes(1).setting("election_timeout_ms_min", 1500);
-    let mut world = World::of(builder.setting("election_timeout_ms_max", 2000)).await;
+    let mut world = World::of(World::steady(1)).await;
     let cli = Cli::of(&world);
     world.raw(1).put("k", "acknowledged").await.unwrap();
     for _ in 0..2 {

@@ -29,7 +29,7 @@ async fn without_a_leader(world: &World, id: u64) {
 
 /// Three nodes, of which each says that it is ready, and their leader.
 async fn ready() -> (World, u64) {
-    let world = World::of(Cluster::builder().nodes(3).http()).await;
+    let world = World::of(World::steady(3).http()).await;
     for id in world.ids() {
         says(&world, id, 200).await;
     }
@@ -162,7 +162,7 @@ fn documented() -> BTreeSet<String> {
 
 /// A cluster in which something of everything was measured: what its leader tells.
 async fn busy() -> (World, String) {
-    let world = World::of(Cluster::builder().nodes(3).http().tls()).await;
+    let world = World::of(World::steady(3).http().tls()).await;
     let leader = world.leader().await;
     let mut raw = world.raw(leader);
     let (session, other) = (raw.open(10_000).await.unwrap(), raw.open(10_000).await.unwrap());
@@ -367,7 +367,8 @@ async fn alerts_for_etcd_find_their_series_with_true_values() {
 
 #[tokio::test]
 async fn slow_writes_are_logged_with_where_their_time_went() {
-    let world = World::of(Cluster::builder().nodes(3).setting("slow_request_ms", 20)).await;
+    // Two followers could commit the write before the leader's own sync has a time.
+    let world = World::of(World::steady(2).setting("slow_request_ms", 20)).await;
     let leader = world.leader().await;
     let others: Vec<_> = world.ids().into_iter().filter(|id| *id != leader).map(|id| world.node(id)).collect();
     until("a write to be slow", async || {

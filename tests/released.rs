@@ -67,7 +67,7 @@ async fn answers_with_the_same(world: &World, revision: u64) {
         assert!(node.owns(name, token).await.unwrap(), "{name}");
     }
     assert_eq!(cli.object(&["elect", "leader", "chief"]).await["leader"]["value"], "anna");
-    let session = node.open(1000).await.unwrap();
+    let session = node.open(60_000).await.unwrap();
     assert!(node.try_lock("fresh", session).await.unwrap().token > revision);
 }
 

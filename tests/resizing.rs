@@ -1,5 +1,5 @@
-//! A cluster grows, shrinks and has members replaced while clients work: nothing that was acknowledged is lost, and nobody
-//! is told that a change was made which wasn't.
+//! A cluster grows, shrinks and has members replaced while clients work. No acknowledged write is
+//! lost, and every change that is reported was made.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ async fn caught_up(world: &World, id: u64, with: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fourth_joins_and_two_of_the_founders_leave() {
-    let mut world = World::start(3).await;
+    let mut world = World::of(World::steady(3)).await;
     let load = Load::start(&world, CLIENTS).await;
     load.progress(TURNS).await;
 
@@ -105,7 +105,7 @@ fn gone(status: tonic::Status) -> Result<(), tonic::Status> {
     if unknown { Ok(()) } else { Err(status) }
 }
 
-/// What docs/operations.md tells an operator to do, with the log gone that the new one would need.
+/// Follows docs/operations.md, after the log that the new member would need is purged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_whose_disk_is_lost_is_replaced() {
     let builder = Cluster::builder().nodes(3).setting("snapshot_entries", 100).setting("keep_entries", 20);
@@ -144,7 +144,7 @@ async fn a_member_whose_disk_is_lost_is_replaced() {
     .await;
     load.progress(TURNS).await;
 
-    // It comes back from its own disk, as the member that it has become; and it is needed for a majority.
+    // It restarts from its own disk as a voter, and the majority needs it.
     world.node(new).kill().await.unwrap();
     world.revive(new).await;
     let founder = world.ids()[0];
@@ -206,7 +206,7 @@ fn others(world: &World, these: &[u64]) -> Vec<u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_grows_to_five_and_shrinks_while_a_lock_is_held() {
-    let mut world = World::start(1).await;
+    let mut world = World::of(World::steady(1)).await;
     let cli = Cli::of(&world);
     let load = Load::start(&world, CLIENTS).await;
     let client = world.client().await;
@@ -235,7 +235,8 @@ async fn one_grows_to_five_and_shrinks_while_a_lock_is_held() {
     cli.text(&["cluster", "remove", &learner.to_string()]).await;
     world.retire(learner).await.unwrap();
 
-    // The first one stays, since the clients were told of no other; whoever leads goes, and one that follows.
+    // The first member stays, since the clients know no other. The leader goes, and then a
+    // follower.
     for _ in 0..2 {
         let leader = others(&world, &[1])[0];
         lead(&world, &cli, leader).await;
@@ -299,7 +300,8 @@ async fn changes_that_are_refused() {
     let after = node.cluster.members(ClusterMembersRequest::default()).await.unwrap().into_inner();
     assert_eq!(after.members, before.members, "nothing was changed");
 
-    // A voter may be promoted again. One that was added but never seen may not: its vote could put the majority out of reach.
+    // A voter may be promoted again. A member that was never seen may not: its vote could put the
+    // majority out of reach.
     node.cluster.promote(promote(2)).await.unwrap();
     let new = world.make_joining().unwrap();
     node.cluster.add_learner(learner(&world, new)).await.unwrap();

@@ -10,7 +10,7 @@ const TURNS: u64 = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_node_is_restarted_once_and_the_leader_last() {
-    let world = World::start(3).await;
+    let world = World::of(World::steady(3)).await;
     let load = Load::start(&world, CLIENTS).await;
     load.progress(TURNS).await;
     let mut steps = Vec::new();

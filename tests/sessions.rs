@@ -13,8 +13,9 @@ async fn sessions_live_by_renewal_and_take_their_keys_along() {
     let world = World::start(1).await;
     let mut node = world.raw(1);
     let id = node.open(60_000).await.unwrap();
-    let short = node.open(500).await.unwrap();
-    for session_id in [id, short] {
+    // It must outlive the syncs of its own opening and of the first put.
+    let short = node.open(3000).await.unwrap();
+    for session_id in [short, id] {
         let key = format!("bound/{session_id}");
         node.kv.put(PutRequest { session_id, ..put(&key, "") }).await.unwrap();
     }

@@ -1,4 +1,5 @@
-//! Traces, as a collector gets them: OTLP's own service, generated from its protocol files, takes what real members send.
+//! Traces as a collector gets them: real members send to a service that is generated from OTLP's
+//! protocol files.
 
 use std::{
     collections::BTreeMap,
@@ -106,14 +107,14 @@ fn below<'a>(spans: &'a [Told], parent: &[u8], name: &str) -> &'a Told {
 
 const CALLER: &str = "00f067aa0ba902b7";
 
-/// What stands in the header of a request of this trace.
+/// The header's value for a request of this trace.
 fn header(trace: &str, sampled: bool) -> String {
     format!("00-{trace}-{CALLER}-0{}", u8::from(sampled))
 }
 
 async fn world(collector: &Collector) -> World {
     let endpoint = collector.start().await;
-    World::of(Cluster::builder().nodes(3).http().environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint)).await
+    World::of(World::steady(3).http().environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint)).await
 }
 
 async fn put(address: &str, trace: &str) {

@@ -1,4 +1,5 @@
-//! Members that can't be reached, or aren't who they should be: the operator hears why, and what would be in vain isn't begun.
+//! Members that are unreachable or have the wrong identity: the operator learns why, and the
+//! cluster begins no change that would fail.
 
 use std::path::Path;
 
@@ -163,7 +164,7 @@ async fn a_learner_that_was_added_with_wrong_addresses_is_added_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_is_not_handed_to_a_voter_that_is_down() {
-    let world = World::start(3).await;
+    let world = World::of(World::steady(3)).await;
     let cli = Cli::of(&world);
     let leader = world.leader().await;
     let dead = world.follower().await;

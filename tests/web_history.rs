@@ -83,7 +83,7 @@ fn fields(row: &Value, names: &[&str]) -> Value {
 }
 
 async fn start(nodes: usize) -> (World, Api) {
-    let world = World::start(nodes).await;
+    let world = World::of(World::steady(nodes)).await;
     world.level().await;
     let api = Api::of(&world, world.leader().await);
     (world, api)

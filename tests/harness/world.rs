@@ -33,12 +33,20 @@ impl DerefMut for World {
 }
 
 impl World {
-    /// Starts this many nodes with the settings that a user gets, and waits until they have a leader.
+    /// Starts this many nodes with the default settings, and waits until they have a leader.
     ///
     /// # Panics
     /// If they can't be started.
     pub async fn start(nodes: usize) -> Self {
         Self::of(Cluster::builder().nodes(nodes)).await
+    }
+
+    /// Describes nodes for a test that relies on one member staying leader or being fit to lead.
+    /// With the default timeouts, a busy machine or one slow sync rightly changes either.
+    #[must_use]
+    pub fn steady(nodes: usize) -> Builder {
+        let builder = Cluster::builder().nodes(nodes).setting("election_timeout_ms_min", 1500);
+        builder.setting("election_timeout_ms_max", 2000)
     }
 
     /// Starts the cluster described.
@@ -59,8 +67,8 @@ impl World {
         Self { cluster: cluster.unwrap_or_else(|error| panic!("{error}")) }
     }
 
-    /// Starts the cluster described, of this program, which must become the server. It has made its first revision then,
-    /// and what clients write begins with the second.
+    /// Starts the cluster described with this program, which must become the server. The cluster
+    /// has then made its first revision, so clients' writes begin with the second.
     ///
     /// # Panics
     /// If it can't be started.
@@ -140,8 +148,8 @@ impl World {
         client
     }
 
-    /// Waits until all members have applied the same entries, and checks that they came to the same state. Nobody may
-    /// be writing, and no session may be open.
+    /// Waits until all members have applied the same entries, and checks that their states are
+    /// equal. No client may be writing, and no session may be open.
     ///
     /// # Panics
     /// If they never get there, or their states differ.
@@ -153,19 +161,19 @@ impl World {
             for server in self.ids() {
                 let status = self.raw(server).status().await.map_err(|status| format!("{status:?}"))?;
                 let (index, hash, revision) = (status.applied_index, status.state_hash, status.revision);
-                // What lies between two answers isn't known: it comes to an index at once, as with a snapshot.
+                // The entries between two answers aren't seen, as if a snapshot had come.
                 recorder.applied(Applied { server, life: 1, at: 0, index, hash, revision, installed: true });
                 indexes.insert(index);
             }
-            // Whatever was seen along the way must agree, too.
+            // The states seen along the way must agree, too.
             recorder.read(judge);
             if indexes.len() == 1 { Ok(()) } else { Err(format!("they are at {indexes:?}")) }
         })
         .await;
     }
 
-    /// Waits until the cluster uses all that its members understand: after that nothing comes into the log by itself, where no session
-    /// is open.
+    /// Waits until the cluster has raised its feature level. After that, the log grows by itself
+    /// only while a session is open.
     ///
     /// # Panics
     /// If it never does.

@@ -114,7 +114,10 @@ class Program:
         begun = time.monotonic()
         while time.monotonic() - begun < PATIENCE_S:
             ended = self.process.poll() is not None
-            for line in self.said():
+            text = self.output.read_text(encoding="utf-8", errors="replace")
+            # A program may write a line in pieces.
+            whole = text if ended else text[: text.rfind("\n") + 1]
+            for line in whole.splitlines():
                 if line.startswith(words):
                     return line.removeprefix(words).strip()
             if ended:
