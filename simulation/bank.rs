@@ -121,18 +121,18 @@ pub const EXPECTED: &[Expected] = expected! {
     SnapshotWakesNobody, Moments, false, ["told_in_time"], "A snapshot that contains a grant doesn't wake the waiter.";
     PartsKeptAfterBreak, Moments, false, ["watches"], "The client keeps the first parts of a revision when their stream breaks.";
     PartCountsAsWhole, Moments, false, ["watches"], "A member that stops between two parts tells the client to resume after their revision.";
-    LostAnswerForgotten, Moments, false, ["one_effect"], "A member forgets a lost answer when its later attempts find no leader.";
+    LostAnswerForgotten, Moments, false, ["one_effect"], "A member forgets a lost answer when it has waited for a leader in vain.";
     ClockSetBack, Moments, false, ["stamps", "leases"], "A leader that regains its majority ignores the stamps of its pending entries.";
     ReadJoinsRound, Moments, false, ["revision_order", "linearizable_keys"], "A read shares a confirmation that the leader gave before the read began.";
     LateClaimStays, Moments, false, ["queue_order"], "The client doesn't withdraw a lock request that arrives after the release.";
     OldestRevisionRefused, Moments, false, ["reads"], "A read at the oldest revision that is kept is refused as compacted.";
     OldestVersionMissing, Moments, false, ["reads", "revision_order"], "A state from a snapshot answers for its oldest revision with the next one.";
-    ExpiredSessionRenewed, Moments, false, ["deadlines", "leases"], "A renewal is acknowledged in the entry that ends its session.";
+    ExpiredSessionRenewed, Moments, false, ["deadlines", "leases"], "Of two sessions that are renewed at exactly their deadline, the second counts as alive.";
     ExpiryWakesNobody, Moments, false, ["told_in_time"], "A grant that follows from an expiry doesn't wake the waiter.";
     RestoreKeepsWaiters, Moments, false, ["restores"], "A restore keeps waiting claims, with their old tokens.";
     RestoreWithoutJump, Moments, false, ["restores"], "A restore continues with the backup's revision.";
     RestoreKeepsDeadlines, Moments, false, ["restores"], "A restore doesn't give sessions their whole TTL.";
-    LastRefusalCounts, Moments, false, ["certainty"], "The client reports the last attempt's refusal, although an earlier one may be done.";
+    LastRefusalCounts, Moments, false, ["certainty"], "The client reports the last refusal of a plain put, although an earlier attempt may be done.";
     LostSessionCounts, Moments, false, ["certainty", "one_effect"], "The client reports a lost session, although an earlier attempt may be done.";
 };
 

@@ -93,7 +93,7 @@ fn bug_bank(arguments: &Arguments) -> bool {
     }
     println!("{}", bank::HEAD);
     let broken = |expected: &Expected, seed| {
-        let without = if is_blind { Technique::needed_for(expected.bug) } else { arguments.without };
+        let without = arguments.without.or(Technique::needed_for(expected.bug).filter(|_| is_blind));
         bank::broken(expected, seed, arguments.seconds, without)
     };
     let found = bank::run_bank(&effort, broken, |row| println!("{row}"));

@@ -50,7 +50,8 @@ impl Step<'_> {
             return None;
         }
         hit(marks::RENEWAL_IN_LAST_ENTRY);
-        on(Bug::ExpiredSessionRenewed).then_some(TTL_MS_MIN)
+        let is_overlooked = self.due_exactly.iter().skip(1).any(|due| *due == id);
+        (on(Bug::ExpiredSessionRenewed) && is_overlooked).then_some(TTL_MS_MIN)
     }
 
     /// The name's owner, if the claim to release is gone: by mistake, releases go by the name.

@@ -28,6 +28,9 @@ pub(crate) struct Step<'a> {
     /// The first number that each attached session used in this entry.
     first_numbers: BTreeMap<SessionId, u64>,
     pub digest: Digest,
+    /// Sessions whose deadline is exactly this entry's time.
+    #[cfg(madsim)]
+    pub due_exactly: Vec<SessionId>,
 }
 
 /// Tags in the digest.
@@ -50,6 +53,8 @@ impl<'a> Step<'a> {
             queues: BTreeSet::new(),
             first_numbers: BTreeMap::new(),
             digest: Digest::default(),
+            #[cfg(madsim)]
+            due_exactly: Vec::new(),
         }
     }
 
@@ -74,6 +79,8 @@ impl<'a> Step<'a> {
             let granted = self.outcome.granted.len();
             keys += self.end_session(id);
             self.outcome.expired.push(id);
+            #[cfg(madsim)]
+            self.due_exactly.extend((deadline_ms == self.state.clock_ms).then_some(id));
             #[cfg(madsim)]
             if self.outcome.granted.len() > granted {
                 ringfence_probes::hit(ringfence_probes::marks::WAITER_GRANTED_AFTER_EXPIRY);

@@ -176,7 +176,7 @@ bank! {
     PartsKeptAfterBreak = "parts-kept-after-break",
     /// A member that stops between two parts tells the client to resume after their revision.
     PartCountsAsWhole = "part-counts-as-whole",
-    /// A member forgets a lost answer when its later attempts find no leader.
+    /// A member forgets a lost answer when it has waited for a leader in vain.
     LostAnswerForgotten = "lost-answer-forgotten",
     /// A leader that regains its majority ignores the stamps of its pending entries.
     ClockSetBack = "clock-set-back",
@@ -188,7 +188,7 @@ bank! {
     OldestRevisionRefused = "oldest-revision-refused",
     /// A state from a snapshot answers for its oldest revision with the next one.
     OldestVersionMissing = "oldest-version-missing",
-    /// A renewal is acknowledged in the entry that ends its session.
+    /// Of two sessions that are renewed at exactly their deadline, the second counts as alive.
     ExpiredSessionRenewed = "expired-session-renewed",
     /// A grant that follows from an expiry doesn't wake the waiter.
     ExpiryWakesNobody = "expiry-wakes-nobody",
@@ -198,7 +198,7 @@ bank! {
     RestoreWithoutJump = "restore-without-jump",
     /// A restore doesn't give sessions their whole TTL.
     RestoreKeepsDeadlines = "restore-keeps-deadlines",
-    /// The client reports the last attempt's refusal, although an earlier one may be done.
+    /// The client reports the last refusal of a plain put, although an earlier attempt may be done.
     LastRefusalCounts = "last-refusal-counts",
     /// The client reports a lost session, although an earlier attempt may be done.
     LostSessionCounts = "lost-session-counts",

@@ -1,4 +1,5 @@
-//! Renews a session at its very deadline, so that the renewal shares an entry with the expiry.
+//! Renews two sessions at their common deadline, so that the renewal shares an entry with both
+//! expiries.
 
 use std::time::Duration;
 
@@ -25,11 +26,14 @@ pub(super) async fn run(mut worker: Worker) {
 /// Runs on the leader's machine, since the network's delays would blur the moment.
 async fn open_and_renew(service: Service, recorder: Recorder, after: Duration) -> Result<(), ServiceError> {
     let opened = Instant::now();
-    let session = service.open_session(TTL_MS_MIN, "late".to_owned(), None).await?;
+    let open = || service.open_session(TTL_MS_MIN, "late".to_owned(), None);
+    let sessions: [_; 2] = futures::future::try_join(open(), open()).await?.into();
     sleep_until(opened + after).await;
     let sent = recorder.now();
-    if let [Some(ttl_ms)] = service.renew(vec![session]).await?[..] {
-        recorder.renewed(session.0, ttl_ms, sent);
+    for (session, renewed) in sessions.iter().zip(service.renew(sessions.into()).await?) {
+        if let Some(ttl_ms) = renewed {
+            recorder.renewed(session.0, ttl_ms, sent);
+        }
     }
     Ok(())
 }

@@ -87,7 +87,13 @@ impl Kv {
         let number = self.number().await?;
         let request = v1::PutRequest { request_id: number.as_ref().map(|number| number.id), ..request };
         let plan = self.plan("put", bound);
+        #[cfg(madsim)]
+        let forgets_attempts = !request.sequential && ringfence_probes::on(ringfence_probes::Bug::LastRefusalCounts);
         let answer = self.client.call(plan, request).await;
+        #[cfg(madsim)]
+        if forgets_attempts && let Err(Failure { error: error @ Error::Refused { .. }, .. }) = answer {
+            return Err(error);
+        }
         Ok(put_result(answer.map_err(written)?.body))
     }
 
@@ -217,16 +223,12 @@ const PASSING_REFUSALS: &[&str] = &[
 /// The error of a write. A passing refusal says nothing about an earlier attempt without an answer.
 fn written(failure: Failure) -> Error {
     let is_passing = match &failure.error {
+        #[cfg(madsim)]
+        Error::SessionLost { .. } if ringfence_probes::on(ringfence_probes::Bug::LostSessionCounts) => false,
         Error::SessionLost { .. } => true,
         Error::Refused { reason, .. } => PASSING_REFUSALS.contains(&reason.as_str()),
         _ => false,
     };
-    #[cfg(madsim)]
-    let is_passing = is_passing
-        && !ringfence_probes::on(match failure.error {
-            Error::SessionLost { .. } => ringfence_probes::Bug::LostSessionCounts,
-            _ => ringfence_probes::Bug::LastRefusalCounts,
-        });
     match failure.repeated && is_passing {
         true => Error::Unknown {
             message: format!("an earlier attempt may have been done; the last one says: {}", failure.error),

@@ -146,8 +146,6 @@ impl Group {
             answer => answer,
         };
         let last_alone = match &answer {
-            #[cfg(madsim)]
-            Err(WriteError::NoLeader) if ringfence_probes::on(ringfence_probes::Bug::LostAnswerForgotten) => false,
             Ok(replies) => replies.iter().any(|reply| reply.as_ref().is_err_and(forgotten)),
             Err(
                 WriteError::NoLeader
@@ -158,6 +156,12 @@ impl Group {
             Err(WriteError::Unknown) => false,
         };
         let answer = if self.maybe_done && last_alone { Err(WriteError::Unknown) } else { answer };
+        // By mistake, a member that has tried until the deadline says that nothing was done.
+        #[cfg(madsim)]
+        let answer = match ringfence_probes::on(ringfence_probes::Bug::LostAnswerForgotten) {
+            true if self.repeatable && self.deadline <= Instant::now() => answer.or(Err(WriteError::NoLeader)),
+            _ => answer,
+        };
         for span in self.spans {
             span.record_write(answer.as_ref().err().map(|error| error as &dyn Display));
         }
