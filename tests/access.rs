@@ -1,4 +1,4 @@
-//! Who may do what, with real programs: roles are switched on, hold, and are switched off again.
+//! Access with real programs: roles are switched on, hold, and are switched off again.
 
 use std::{path::Path, time::Duration};
 
@@ -89,7 +89,7 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
     assert_eq!(bob.fails(1, &["kv", "put", "app/b", "1", "--session", session]).await["error"], "SESSION_FOREIGN");
     holder.kill().await.unwrap();
 
-    // Nothing secret stands in the replicated log, of which backups are made, nor in what servers say.
+    // No secret is in the replicated log, which backups are made of, or in the servers' output.
     let token = bob.text(&["login", "bob", "--password-file", &of_bob, "--out", "-"]).await;
     let mut written = Vec::new();
     for node in world.nodes() {
@@ -203,6 +203,26 @@ async fn at_the_bound_on_keys_each_door_refuses_more_and_takes_the_rest() {
     bob.kv().delete("app/1").await.unwrap();
     bob.kv().put("app/3", "v").await.unwrap();
     alice.kv().put("app/4", "v").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_token_of_a_former_cluster_locks_nobody_out_of_a_new_one() {
+    let (former, new) = (World::start(1).await, World::start(1).await);
+    let place = tempfile::tempdir().unwrap();
+    let password = place.path().join("password").display().to_string();
+    std::fs::write(&password, "wonderland").unwrap();
+    let switch_on = ["access", "on", "--admin", "alice", "--password-file", &password];
+    person(&former, place.path(), "alice").text(&switch_on).await;
+    // As if the new cluster had taken over the address.
+    let kept = |world: &World| place.path().join("alice/.config/ringfence/tokens").join(world.node(1).client_address());
+    std::fs::rename(kept(&former), kept(&new)).unwrap();
+
+    let alice = person(&new, place.path(), "alice");
+    assert_eq!(alice.fails(1, &["whoami"]).await["error"], "UNIDENTIFIED");
+    alice.text(&switch_on).await;
+    let me = alice.object(&["whoami"]).await;
+    assert_eq!((&me["principal"], &me["admin"], &me["enforced"]), (&"alice".into(), &true.into(), &true.into()));
+    alice.text(&["login", "alice", "--password-file", &password]).await;
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Who may do what: whether rules are enforced, users, roles, tokens.
+//! Commands for access: the enforcement of rules, users, roles and tokens.
 
 use std::ffi::{OsStr, OsString};
 use std::io::IsTerminal;
@@ -42,19 +42,25 @@ pub async fn run(context: &Context, command: AccessCommand) -> Done {
     Ok(exit::DONE)
 }
 
-/// Makes an admin of whoever asks, and enforces the rules as that one: the cluster refuses it if that would lock it out.
+/// Makes the caller an admin, and enforces the rules as that admin. The cluster refuses this if it
+/// would lock the caller out.
 async fn switch_on(context: &Context, admin: Option<String>, password: &PasswordArgs) -> Result<(), Failure> {
     let access = context.client.access();
-    let me = access.who_am_i().await?;
-    if me.enforced {
-        return Ok(());
-    }
+    let (principal, is_admin) = match access.who_am_i().await {
+        Ok(me) if me.enforced => return Ok(()),
+        Ok(me) => (me.principal, me.admin),
+        // The kept token may be from a former cluster at this address. The login below replaces it.
+        Err(ringfence_client::Error::Refused { reason, .. }) if reason == "UNIDENTIFIED" && admin.is_some() => {
+            (String::new(), false)
+        }
+        Err(error) => return Err(error.into()),
+    };
     let everything = Rule { keys: Keys::Prefix("".into()), rights: Rights::ALL };
-    let named = !me.principal.is_empty();
-    let name = match admin.filter(|name| !named || *name != me.principal) {
+    let named = !principal.is_empty();
+    let name = match admin.filter(|name| !named || *name != principal) {
         Some(name) => name,
-        None if named && me.admin => return Ok(access.enforce(true).await?),
-        None if named => me.principal.clone(),
+        None if named && is_admin => return Ok(access.enforce(true).await?),
+        None if named => principal.clone(),
         None => {
             return Err(Failure::usage("nobody has said who you are, and you would lock out yourself")
                 .next("name the admin that you want to be: `ringfence access on --admin NAME`"));
@@ -66,7 +72,7 @@ async fn switch_on(context: &Context, admin: Option<String>, password: &Password
     }
     let roles = [ADMIN.to_owned()];
     let user = known.users.iter().find(|user| user.name == name);
-    if name == me.principal {
+    if name == principal {
         match user {
             Some(_) => access.change_roles(&name, &roles, &[]).await?,
             None => access.add_user(&name, None, &roles).await?,
@@ -129,7 +135,7 @@ pub async fn user(context: &Context, command: UserCommand) -> Done {
     Ok(exit::DONE)
 }
 
-/// Admins need not know the present one. Whoever does goes on logged in.
+/// Admins need not know the present password. A user who gives it stays logged in.
 async fn change_password(
     context: &Context,
     name: &str,

@@ -9,7 +9,7 @@ const VAGUE_STARTS: &[&str] = &["Who", "Whoever", "Whatever"];
 /// Files that still break the rules, one on each line. Remove a file when you rewrite its comments.
 pub const NOT_YET_PLAIN: &str = include_str!("not-yet-plain.txt");
 /// The length of that list. Lower it with the list, and never raise it.
-const NOT_YET_PLAIN_FILES: usize = 368;
+const NOT_YET_PLAIN_FILES: usize = 366;
 
 /// Comments that break a rule in files that aren't `excused`, and excuses that no file needs.
 pub fn violations(sources: &[Source], excused: &str) -> Vec<String> {

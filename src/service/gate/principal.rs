@@ -157,7 +157,8 @@ impl Principal {
     fn standing(&self, replica: &Replica) -> Arc<Standing> {
         let rules = replica.rules().rules;
         let known = self.known.standing.read().clone();
-        if known.grants.rules == rules {
+        // The initial standing fits a cluster without rules, but it hasn't checked any proof.
+        if known.grants.rules == rules && (rules != 0 || self.known.proof.is_none()) {
             return known;
         }
         let grants = replica.read(&GrantsOf(self.name())).unwrap_or_default();
