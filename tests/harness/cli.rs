@@ -12,7 +12,7 @@ use tokio::{
     process::{Child, ChildStdout, Command},
 };
 
-use super::{World, binaries, raw::text, wait::within};
+use super::{TestCluster, binaries, raw::text, wait::within};
 
 /// What a program prints, line by line.
 pub type Printed = Lines<BufReader<ChildStdout>>;
@@ -27,7 +27,7 @@ pub struct Cli {
 impl Cli {
     /// For all nodes of a cluster, with its client's certificate if it has TLS.
     #[must_use]
-    pub fn of(world: &World) -> Self {
+    pub fn of(world: &TestCluster) -> Self {
         let mut environment = Vec::new();
         if world.has_tls() {
             let own = certs::of_name(&world.certs(), "client");

@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 
 use super::judge::judge;
 use crate::{
-    World,
+    TestCluster,
     raw::text,
     wait::{until, within},
 };
@@ -69,7 +69,7 @@ impl Shared {
 
 impl Load {
     /// Puts this many clients to work on a cluster that runs, and starts watching it from its first revision on.
-    pub async fn start(world: &World, clients: ClientId) -> Self {
+    pub async fn start(world: &TestCluster, clients: ClientId) -> Self {
         // Moments are counted: unlike a clock's readings they never tie, and on a busy machine no promise is judged by how long it took.
         let moments = AtomicU64::new(0);
         let recorder = Recorder::new(move || moments.fetch_add(1, Ordering::SeqCst));
@@ -101,7 +101,7 @@ impl Load {
     ///
     /// # Panics
     /// If a promise was broken.
-    pub async fn check(self, world: &World) {
+    pub async fn check(self, world: &TestCluster) {
         self.shared.stopping.store(true, Ordering::SeqCst);
         for client in self.clients {
             within("a client to finish its turn", client).await.expect("a client's task");

@@ -19,7 +19,7 @@ use tokio_rustls::{
 };
 
 use super::{
-    World,
+    TestCluster,
     raw::{bytes, text},
     wait::{until, within},
 };
@@ -29,7 +29,7 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Connects to a node's ZooKeeper port, with the client's certificate if the cluster has TLS.
-pub async fn dial(world: &World, node: u64) -> Box<dyn Stream> {
+pub async fn dial(world: &TestCluster, node: u64) -> Box<dyn Stream> {
     let stream = TcpStream::connect(world.node(node).zookeeper_address().unwrap()).await.unwrap();
     stream.set_nodelay(true).unwrap();
     if !world.has_tls() {
@@ -44,7 +44,7 @@ pub async fn dial(world: &World, node: u64) -> Box<dyn Stream> {
 }
 
 /// Returns a node's answer to a four-letter word.
-pub async fn word(world: &World, node: u64, word: &str) -> String {
+pub async fn word(world: &TestCluster, node: u64, word: &str) -> String {
     let (mut stream, mut answer) = (dial(world, node).await, String::new());
     stream.write_all(word.as_bytes()).await.unwrap();
     within("the answer", stream.read_to_string(&mut answer)).await.unwrap();
@@ -94,17 +94,17 @@ pub struct Zk {
 
 impl Zk {
     /// Opens a session.
-    pub async fn open(world: &World, node: u64) -> Self {
+    pub async fn open(world: &TestCluster, node: u64) -> Self {
         Self::connect(world, node, &new_session()).await
     }
 
     /// Repeats a handshake until the node answers it, as clients do.
-    pub async fn connect(world: &World, node: u64, request: &ConnectRequest) -> Self {
+    pub async fn connect(world: &TestCluster, node: u64, request: &ConnectRequest) -> Self {
         until("a handshake", async || Self::try_connect(world, node, request).await.ok_or("closed")).await
     }
 
     /// Returns `None` if the node closes the connection without an answer.
-    pub async fn try_connect(world: &World, node: u64, request: &ConnectRequest) -> Option<Self> {
+    pub async fn try_connect(world: &TestCluster, node: u64, request: &ConnectRequest) -> Option<Self> {
         let (session, events, input, unanswered, mut output) = Default::default();
         let mut zk = Self { stream: dial(world, node).await, session, zxid: 0, events, input, unanswered, xid: 0 };
         request.encode(&mut output);

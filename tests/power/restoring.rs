@@ -30,7 +30,7 @@ use crate::{
     work::{CLUSTER, DATA, NODE},
 };
 
-const BACKUP: &[u8] = include_bytes!("../released/628441e/cluster.backup");
+const BACKUP: &[u8] = include_bytes!("../data/released/628441e/cluster.backup");
 const REVISION_JUMP: u64 = 1_000_000;
 
 /// What the data directory was like when the restore began.

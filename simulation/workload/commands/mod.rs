@@ -19,7 +19,7 @@ pub(super) mod users;
 use std::{future::Future, time::Duration};
 
 use ringfence_core::{Command, Refusal, Reply, RequestId, query::Query};
-use ringfence_service::{Freshness, InOrder, Service, ServiceError, gate::Guarded};
+use ringfence_service::{Freshness, InOrder, Service, ServiceError, authorization::Guarded};
 
 use super::worker::Worker;
 use crate::{

@@ -1,0 +1,87 @@
+//! Ports in the simulated world: without TLS, and without HTTP, since gRPC has messages there for connections. Doors that speak bytes are served
+//! as on real ports.
+
+use std::{
+    io,
+    net::SocketAddr,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use futures::{StreamExt, stream::FuturesUnordered};
+use ringfence_probes::tcp::{TcpListener, TcpStream};
+use ringfence_stopping::Stopping;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// The connections of a port.
+pub struct Incoming(TcpListener);
+
+impl Incoming {
+    /// Opens a port.
+    ///
+    /// # Errors
+    /// None.
+    pub async fn bind(address: SocketAddr) -> io::Result<Self> {
+        TcpListener::bind(address).await.map(Self)
+    }
+
+    /// Takes connections and serves them until `closing`; then takes no more, and returns when those that are open have ended. Dropping the
+    /// future cuts them off.
+    pub async fn serve<F: Future<Output = ()>>(self, serve: impl Fn(Connection, Stopping) -> F, closing: Stopping) {
+        let mut connections = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                biased;
+                () = closing.wait() => break,
+                Some(()) = connections.next() => {}
+                Ok(stream) = self.0.accept() => connections.push(serve(Connection(stream), closing.clone())),
+            }
+        }
+        drop(self);
+        while connections.next().await.is_some() {}
+    }
+}
+
+/// The name in the certificate of a connection: there is no TLS, and none has any.
+#[derive(Clone, Debug)]
+pub struct CertificateName(pub Arc<str>);
+
+/// A connection.
+pub struct Connection(TcpStream);
+
+impl Connection {
+    /// None: there is no TLS.
+    pub fn certificate_name(&self) -> Option<CertificateName> {
+        None
+    }
+
+    /// What carries it.
+    pub fn tcp(&self) -> &TcpStream {
+        &self.0
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(context)
+    }
+}

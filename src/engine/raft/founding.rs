@@ -1,0 +1,267 @@
+//! Tells a new cluster from an existing one in which this member lost its disk.
+//!
+//! A founder with an empty disk can't tell by itself. If it founded the cluster again, two members
+//! with empty disks, or one with a member that missed the last writes, would be a majority that
+//! knows nothing of what was acknowledged. So it asks all other founders. Only if none of them
+//! takes part in a cluster is this a new one.
+//!
+//! Founding has two steps, since a member that saw another one take part would otherwise wait for a
+//! leader that nobody can elect: each founder writes the first entry, and takes part only when all
+//! of them have.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use futures::future::join_all;
+use openraft::errors::{InitializeError, RaftError};
+use openraft_rt::{AsyncRuntime, WatchReceiver};
+use ringfence_replica::Stopping;
+
+use super::{
+    handle::Raft,
+    network::{forward::Forwarder, pool::Pool},
+    participation::{Participation, Stage},
+    runtime::Runtime,
+    types::Addresses,
+};
+
+/// The pause between two rounds of status requests during founding.
+const PAUSE: Duration = Duration::from_millis(50);
+/// The pause once the member is known to wait for an operator or the leader.
+const LONG_PAUSE: Duration = Duration::from_millis(500);
+/// Number of rounds after which missing answers are no longer normal for a start.
+const PATIENT_ROUNDS: u32 = 40;
+
+/// Founds a cluster together with others.
+pub struct Founder {
+    /// This member's raft.
+    pub raft: Raft,
+    /// The connections to the others.
+    pub pool: Pool,
+    /// Whether this member takes part.
+    pub standing: Participation,
+    /// All founders, with this one.
+    pub founders: BTreeMap<u64, Addresses>,
+    /// How long a sole founder first listens for a leader. Its cluster may have grown since
+    /// founding; if the member then lost its disk, it knows no other member to ask.
+    pub listens: Duration,
+    /// Founders that never ran, according to the operator. The member doesn't wait for them.
+    pub without: BTreeSet<u64>,
+    /// The timeout of one status request.
+    pub patience: Duration,
+    /// The stop signal.
+    pub stopping: Stopping,
+}
+
+/// A founder's next step.
+#[derive(Debug, PartialEq, Eq)]
+enum Next {
+    /// Writes the first entry of a new cluster.
+    Found,
+    /// Takes part.
+    TakePart,
+    /// Waits until a leader readmits it: the cluster exists.
+    AwaitReadmission,
+    /// Asks again: these founders haven't answered.
+    Ask(BTreeSet<u64>),
+    /// Asks again: these founders haven't begun.
+    AwaitFounders,
+}
+
+/// Chooses the next step from this founder's stage and the others' answers; `None` means no answer.
+fn next(own: Stage, others: &BTreeMap<u64, Option<Stage>>) -> Next {
+    let is = |stage| others.values().any(|answer| *answer == Some(stage));
+    let silent: BTreeSet<u64> = others.iter().filter(|(_, answer)| answer.is_none()).map(|(id, _)| *id).collect();
+    match own {
+        Stage::Founding if is(Stage::TakesPart) => Next::TakePart,
+        Stage::Blank if is(Stage::TakesPart) => Next::AwaitReadmission,
+        _ if !silent.is_empty() => Next::Ask(silent),
+        Stage::Blank => Next::Found,
+        Stage::Founding if is(Stage::Blank) => Next::AwaitFounders,
+        Stage::Founding | Stage::TakesPart => Next::TakePart,
+    }
+}
+
+impl Founder {
+    /// Founds the cluster, or finds out that there is one. Ends when this member takes part, or
+    /// stops.
+    pub async fn run(self) {
+        self.warn_if_alone();
+        if self.founders.len() == 1 && self.standing.stage() == Stage::Blank {
+            Runtime::sleep(self.listens).await;
+        }
+        let mut round = 0;
+        while self.standing.stage() != Stage::TakesPart && !self.stopping.is_stopping() {
+            let others = self.ask_others().await;
+            round += 1;
+            let pause = match next(self.standing.stage(), &others) {
+                Next::Found if self.founders.len() == 1 && self.standing.was_contacted() => {
+                    self.standing.set_waits_for(self.readmission(&others));
+                    LONG_PAUSE
+                }
+                Next::Found => {
+                    if !self.found().await {
+                        return;
+                    }
+                    continue;
+                }
+                Next::TakePart => {
+                    if self.standing.take_part().await.is_ok() {
+                        tracing::info!("the cluster is founded");
+                        self.elect_first(&others).await;
+                    }
+                    return;
+                }
+                Next::AwaitReadmission => {
+                    self.standing.set_waits_for(self.readmission(&others));
+                    LONG_PAUSE
+                }
+                Next::Ask(silent) if round > PATIENT_ROUNDS => {
+                    self.standing.set_waits_for(self.missing(&silent));
+                    LONG_PAUSE
+                }
+                Next::Ask(_) | Next::AwaitFounders => PAUSE,
+            };
+            tokio::select! {
+                biased;
+                () = self.stopping.wait() => return,
+                () = Runtime::sleep(pause) => {}
+            }
+        }
+    }
+
+    /// Warns of a list of founders that would leave this member without anybody to ask.
+    fn warn_if_alone(&self) {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let own = self.raft.node_id();
+        let members: Vec<u64> = metrics.membership_config.nodes().map(|(id, _)| *id).filter(|id| id != own).collect();
+        if !members.is_empty() && members.iter().all(|id| !self.founders.contains_key(id)) {
+            tracing::warn!(
+                ?members,
+                "the key members names none of the cluster's other members: list them, or this member could found a cluster of its own if it \
+                 lost its disk"
+            );
+        }
+    }
+
+    /// Asks the other founders for their stages.
+    async fn ask_others(&self) -> BTreeMap<u64, Option<Stage>> {
+        let own = self.raft.node_id();
+        let others = self.founders.iter().filter(|(id, _)| *id != own && !self.without.contains(id));
+        #[cfg(madsim)]
+        let others = others.filter(|_| !ringfence_probes::on(ringfence_probes::Bug::BlankFounds));
+        let asked = others.map(|(id, addresses)| async move {
+            let forwarder = Forwarder { pool: &self.pool, to: *id, address: &addresses.peer, deadline: self.patience };
+            (*id, forwarder.standing().await.map(|(stage, _)| stage))
+        });
+        join_all(asked).await.into_iter().collect()
+    }
+
+    /// Writes the first entry. False if the member can't go on.
+    async fn found(&self) -> bool {
+        if self.standing.begin_founding().await.is_err() {
+            return false;
+        }
+        match self.raft.initialize(self.founders.clone()).await {
+            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
+                self.standing.founds();
+                true
+            }
+            Err(error) => {
+                tracing::error!(%error, "the cluster can't be founded");
+                false
+            }
+        }
+    }
+
+    /// Has the first founder stand for election once a majority can vote: its own election time-out
+    /// may be far off.
+    async fn elect_first(&self, others: &BTreeMap<u64, Option<Stage>>) {
+        if self.founders.keys().next() != Some(self.raft.node_id()) || others.is_empty() {
+            return;
+        }
+        for _ in 0..PATIENT_ROUNDS {
+            let votes =
+                1 + self.ask_others().await.values().filter(|answer| **answer == Some(Stage::TakesPart)).count();
+            if self.stopping.is_stopping() || self.raft.server_metrics().borrow_watched().current_leader.is_some() {
+                return;
+            }
+            if votes > self.founders.len() / 2 {
+                let _ = self.raft.trigger().elect(false).await;
+                return;
+            }
+            Runtime::sleep(PAUSE).await;
+        }
+    }
+
+    fn missing(&self, silent: &BTreeSet<u64>) -> String {
+        let absent: Vec<String> = silent.union(&self.without).map(u64::to_string).collect();
+        let advice = if 2 * absent.len() < self.founders.len() {
+            format!(". If it never ran, and won't soon, start the others with --found-without {}", absent.join(","))
+        } else {
+            String::new()
+        };
+        format!(
+            "the cluster isn't founded yet, or this member lost its disk: {} doesn't answer, and each founder must \
+             have run once{advice}",
+            self.names(silent)
+        )
+    }
+
+    fn readmission(&self, others: &BTreeMap<u64, Option<Stage>>) -> String {
+        let silent: BTreeSet<u64> = others.iter().filter(|(_, answer)| answer.is_none()).map(|(id, _)| *id).collect();
+        let needed = if silent.is_empty() {
+            String::new()
+        } else {
+            format!("; a majority without this member must run, and {} doesn't answer", self.names(&silent))
+        };
+        format!(
+            "this member's disk is empty, but its cluster exists: it votes again once the leader has sent it everything{needed}"
+        )
+    }
+
+    fn names(&self, ids: &BTreeSet<u64>) -> String {
+        join(ids.iter().map(|id| {
+            let address = self.founders.get(id).map_or("", |addresses| addresses.peer.as_str());
+            format!("member {id} ({address})")
+        }))
+    }
+}
+
+fn join(words: impl Iterator<Item = String>) -> String {
+    words.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ANSWERS: [Option<Stage>; 4] = [None, Some(Stage::Blank), Some(Stage::Founding), Some(Stage::TakesPart)];
+
+    #[test]
+    fn an_empty_disk_founds_a_cluster_only_if_no_founder_can_know_of_one() {
+        for one in ANSWERS {
+            for other in ANSWERS {
+                let others = BTreeMap::from([(2, one), (3, other)]);
+                let exists = [one, other].contains(&Some(Stage::TakesPart));
+                let silent = [one, other].contains(&None);
+                let blank = [one, other].contains(&Some(Stage::Blank));
+                let is_founding = match next(Stage::Blank, &others) {
+                    Next::Found => true,
+                    Next::AwaitReadmission if exists => false,
+                    Next::Ask(_) if silent && !exists => false,
+                    wrong => panic!("{others:?}: {wrong:?}"),
+                };
+                assert_eq!(is_founding, !exists && !silent, "{others:?}");
+                // With the first entry a member takes part as soon as all have it, or somebody saw
+                // that all had.
+                let takes_part = next(Stage::Founding, &others) == Next::TakePart;
+                assert_eq!(takes_part, exists || (!silent && !blank), "{others:?}");
+            }
+        }
+        assert_eq!(next(Stage::Blank, &BTreeMap::new()), Next::Found, "it founds alone");
+    }
+}

@@ -1,0 +1,56 @@
+//! The raft layer: the log on disk, the snapshots, the peers' network. The rest of the server sees
+//! [`Node`] and the few types beside it, and none of openraft's.
+//!
+//! Read [`node`](Node) first, then `state_machine`, `log_store` with its [`engine`]s, `snapshots`,
+//! and `network`. `types` fills in openraft's generics; [`codec`] defines the formats on disk and
+//! on the wire; `runtime` and `watch` are what openraft runs on, in reality and in simulation.
+
+mod admin;
+#[cfg(not(madsim))]
+pub mod check;
+pub mod codec;
+pub mod disk;
+mod eligibility;
+pub mod engine;
+mod errors;
+mod failure;
+mod founding;
+pub mod free_space;
+mod growth;
+mod handle;
+mod identity;
+#[cfg(not(madsim))]
+pub mod inlets;
+mod log_store;
+mod network;
+mod newcomer;
+mod node;
+#[cfg(madsim)]
+mod one_step;
+mod participation;
+mod quorum;
+#[cfg(madsim)]
+pub mod read_log;
+mod readmission;
+#[cfg(not(madsim))]
+pub mod restore;
+mod runtime;
+mod settings;
+mod snapshots;
+mod stall;
+mod state_machine;
+mod successor;
+pub mod types;
+mod upkeep;
+mod watch;
+
+pub use engine::memory::MemoryDisk;
+pub use errors::{BootstrapError, StartError};
+pub use failure::{Ending, Failure};
+pub use log_store::LogStore;
+pub use node::Node;
+pub use settings::{DataPlace, NodeSettings};
+pub use snapshots::Snapshots;
+
+#[cfg(all(test, not(madsim)))]
+mod tests;

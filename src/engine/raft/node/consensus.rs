@@ -1,0 +1,217 @@
+//! What the service asks of a node.
+
+use std::{collections::BTreeMap, future::Future, time::Duration};
+
+use async_trait::async_trait;
+use openraft::{
+    ReadPolicy, ServerState,
+    errors::{ClientWriteError, LinearizableReadError, RaftError},
+    raft::linearizable_read::LinearizerOption,
+};
+use openraft_rt::{AsyncRuntime, WatchReceiver};
+use ringfence_consensus::{
+    Admin, AdminDone, AdminError, Consensus, ForwardError, Leadership, Member, Membership, NodeStatus, ProposeError,
+    Proposed, ReadIndexError,
+};
+use ringfence_core::{Entry, Refusal, Reply, Request};
+use ringfence_proto::{peer::Report, v1};
+
+use super::Node;
+use crate::{network::forward::Forwarder, participation::Stage, runtime::Runtime, types::Proposal};
+
+#[async_trait]
+impl Consensus for Node {
+    async fn propose(&self, entry: Entry) -> Result<Proposed, ProposeError> {
+        if self.inner.stopping.is_stopping() || self.inner.failure.message().is_some() {
+            return Err(ProposeError::Stopped);
+        }
+        let leadership = self.leadership();
+        if !leadership.is_me {
+            return Err(ProposeError::NotLeader { leader: leadership.leader });
+        }
+        // Only a codec that contradicts itself fails here, before anything is in the log.
+        let proposal = Proposal::new(&entry).map_err(|error| {
+            tracing::error!(%error, "an entry can't be read back");
+            ProposeError::Stopped
+        })?;
+        match self.by_quorum(self.inner.raft.client_write(proposal)).await {
+            Some(Ok(applied)) => Ok(Proposed {
+                index: applied.log_id.index,
+                term: applied.log_id.leader_id.term,
+                replies: applied.data.replies,
+                unblocked: applied.data.unblocked,
+            }),
+            Some(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
+                Err(ProposeError::NotLeader { leader: forward.leader_id })
+            }
+            Some(Err(_)) | None => Err(ProposeError::Unknown),
+        }
+    }
+
+    async fn read_index(&self) -> Result<u64, ReadIndexError> {
+        let timeout = self.inner.settings.quorum_timeout;
+        let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
+        match self.by_quorum(self.inner.raft.get_read_log_id(option)).await {
+            Some(Ok((read, _))) => Ok(read.index()),
+            Some(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
+                Err(ReadIndexError::NotLeader { leader: forward.leader_id })
+            }
+            Some(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) | None => {
+                Err(ReadIndexError::NoQuorum)
+            }
+            Some(Err(RaftError::Fatal(_))) => Err(ReadIndexError::Stopped),
+        }
+    }
+
+    async fn forward_propose(
+        &self,
+        to: u64,
+        requests: Vec<Request>,
+        traces: Vec<String>,
+        deadline: Duration,
+    ) -> Result<Vec<Result<Reply, Refusal>>, ForwardError> {
+        let address = self.address(to)?;
+        self.forwarder(to, &address, deadline).propose(&requests, traces).await
+    }
+
+    async fn forward_read_index(&self, to: u64, deadline: Duration) -> Result<u64, ForwardError> {
+        let address = self.address(to)?;
+        self.forwarder(to, &address, deadline).read_index().await
+    }
+
+    fn leadership(&self) -> Leadership {
+        let may_lead = self.inner.eligibility.may_lead();
+        let metrics = self.inner.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let leads = metrics.state == ServerState::Leader && metrics.current_leader == Some(metrics.id);
+        let leader = match leads {
+            true if may_lead => Some(metrics.id),
+            true => self.inner.eligibility.heard_meanwhile(),
+            false => self.inner.eligibility.heard_meanwhile().or(metrics.current_leader),
+        };
+        Leadership {
+            term: metrics.vote.leader_id.term,
+            leader,
+            is_me: leads && may_lead,
+            cut_off: leads && self.inner.eligibility.is_cut_off(),
+        }
+    }
+
+    async fn leadership_changed(&self, seen: &Leadership) -> Leadership {
+        let mut metrics = self.inner.raft.server_metrics();
+        loop {
+            // The values count as seen before they are compared: a change in between wakes the
+            // wait.
+            drop(metrics.borrow_and_update());
+            let another = || Some(self.leadership()).filter(|now| now != seen);
+            tokio::select! {
+                biased;
+                now = self.inner.eligibility.until(another) => return now,
+                changed = metrics.changed() => if changed.is_err() {
+                    std::future::pending::<()>().await;
+                },
+            }
+        }
+    }
+
+    fn is_apart(&self) -> bool {
+        self.inner.standing.stage() != Stage::TakesPart
+    }
+
+    async fn takes_part(&self) -> Result<(), String> {
+        self.inner.standing.taking_part(self.inner.settings.quorum_timeout).await
+    }
+
+    async fn held_up(&self) {
+        self.inner.stall.holds_raft_up().await;
+    }
+}
+
+#[async_trait]
+impl Membership for Node {
+    fn status(&self) -> NodeStatus {
+        let (server, data) = (self.inner.raft.server_metrics(), self.inner.raft.data_metrics());
+        let (server, data) = (server.borrow_watched(), data.borrow_watched());
+        NodeStatus {
+            id: server.id,
+            term: server.vote.leader_id.term,
+            leader: server.current_leader.filter(|leader| match *leader {
+                own if own == server.id => self.inner.eligibility.may_lead(),
+                other => self.inner.heard.within(other, self.inner.settings.silence_max()),
+            }),
+            last_log: data.last_log.map_or(0, |id| id.index),
+            committed: data.local_committed.map_or(0, |id| id.index),
+            applied: data.last_applied.map_or(0, |id| id.index),
+            purged: data.purged.map_or(0, |id| id.index),
+            snapshot: data.snapshot.map_or(0, |id| id.index),
+            disk_bytes: self.inner.log.disk_bytes() + self.inner.snapshots.disk_bytes(),
+            disk_free_bytes: self.inner.free_space.free_bytes(),
+            disk_full: self.inner.free_space.is_full(),
+            disk_stalled: self.inner.stall.is_unsteady(),
+            waits_for: self.inner.standing.waits_for(),
+            lags: self.lags(server.id, data.last_log.map_or(0, |id| id.index)),
+        }
+    }
+
+    fn members(&self) -> Vec<Member> {
+        self.inner.administrator.members()
+    }
+
+    fn level(&self) -> u32 {
+        self.inner.settings.level
+    }
+
+    async fn admin(&self, admin: Admin) -> Result<AdminDone, AdminError> {
+        self.inner.administrator.admin(admin).await
+    }
+
+    async fn forward_admin(&self, to: u64, admin: Admin, deadline: Duration) -> Result<AdminDone, AdminError> {
+        let address = self.address(to).map_err(|error| AdminError::Unreachable(error.to_string()))?;
+        self.forwarder(to, &address, deadline).admin(admin).await
+    }
+
+    async fn forward_status(&self, to: u64, deadline: Duration) -> Result<v1::MemberStatus, ForwardError> {
+        let address = self.address(to)?;
+        self.forwarder(to, &address, deadline).status().await
+    }
+
+    async fn exchange(&self, to: u64, report: Report, deadline: Duration) -> Result<Report, ForwardError> {
+        let address = self.address(to)?;
+        self.forwarder(to, &address, deadline).exchange(report).await
+    }
+
+    fn leader_heard(&self) -> Option<(u64, Duration)> {
+        self.inner.heard.silence()
+    }
+}
+
+impl Node {
+    fn lags(&self, own: u64, last: u64) -> BTreeMap<u64, u64> {
+        let metrics = self.inner.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let others = metrics.replication.iter().flatten().filter(|(id, _)| **id != own);
+        others.map(|(id, has)| (*id, last.saturating_sub(has.as_ref().map_or(0, |has| has.index)))).collect()
+    }
+
+    /// What comes of a call that a quorum answers. `None` if none does in time, or this node learns
+    /// that it was cut off.
+    async fn by_quorum<T>(&self, call: impl Future<Output = T> + Send) -> Option<T> {
+        tokio::select! {
+            biased;
+            answered = Runtime::timeout(self.inner.settings.quorum_timeout, call) => answered.ok(),
+            () = self.inner.quorum.lost() => None,
+        }
+    }
+
+    fn forwarder<'a>(&'a self, to: u64, address: &'a str, deadline: Duration) -> Forwarder<'a> {
+        Forwarder { pool: &self.inner.pool, to, address, deadline }
+    }
+
+    fn address(&self, to: u64) -> Result<String, ForwardError> {
+        let metrics = self.inner.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let node = metrics.membership_config.get_node(&to);
+        node.map(|addresses| addresses.peer.clone())
+            .ok_or_else(|| ForwardError::Unreachable(format!("node {to} is not a member")))
+    }
+}

@@ -1,0 +1,324 @@
+//! Starts and stops a member of the cluster. Its interface to the service is in `consensus`.
+
+mod consensus;
+
+use std::{collections::BTreeMap, fs::File, future::Future, sync::Arc, time::Duration};
+
+use openraft::errors::Fatal;
+use openraft_rt::{AsyncRuntime, WatchReceiver};
+use parking_lot::Mutex;
+use ringfence_consensus::{AdminError, Consensus as _, Forwards, Member};
+#[cfg(not(madsim))]
+use ringfence_listen::BetweenMembers;
+use ringfence_replica::{Replica, Stopping, blocking};
+
+use super::{
+    BootstrapError, NodeSettings, StartError,
+    admin::{Administrator, check_member},
+    disk,
+    eligibility::Eligibility,
+    failure::{Ending, Failure},
+    founding::Founder,
+    free_space::FreeSpace,
+    growth::Growth,
+    handle::Raft,
+    log_store::LogStore,
+    network::{
+        client::Network,
+        dead_leader::DeadLeaderDetector,
+        leader_contact::LeaderContact,
+        listen::{Listener, Serving},
+        pool::Pool,
+        service::PeerService,
+    },
+    participation::Participation,
+    quorum::Quorum,
+    readmission::Readmission,
+    runtime::Runtime,
+    snapshots::Snapshots,
+    stall::Stall,
+    state_machine::StateMachine,
+    types::{Addresses, TypeConfig},
+    upkeep::{self, Kept},
+};
+
+/// Longest pause between attempts to reach a member, and so the time to notice its return. The
+/// heartbeat interval applies if it is shorter.
+const TRY_PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// A running member. Clones are the same member.
+#[derive(Clone)]
+pub struct Node {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    settings: NodeSettings,
+    raft: Raft,
+    log: LogStore,
+    snapshots: Snapshots,
+    free_space: FreeSpace,
+    stall: Stall,
+    quorum: Quorum,
+    eligibility: Eligibility,
+    standing: Participation,
+    pool: Pool,
+    administrator: Administrator,
+    heard: LeaderContact,
+    failure: Arc<Failure>,
+    stopping: Stopping,
+    serving: Mutex<Option<Serving>>,
+    lock: Mutex<Option<File>>,
+    /// Held by the task that stops the node; true once it is stopped.
+    stopped: tokio::sync::Mutex<bool>,
+}
+
+impl Inner {
+    /// Starts the maintenance tasks for the disk, leadership and membership.
+    fn watch_over_itself(&self, growth: Arc<Growth>, network: Network) {
+        let (settings, raft, stopping) = (&self.settings, || self.raft.clone(), || self.stopping.clone());
+        Runtime::spawn(self.administrator.clone().finish_changes());
+        let (administrator, silence) = (self.administrator.clone(), settings.silence_max());
+        Runtime::spawn(Readmission { administrator, network, silence, stopping: stopping() }.run());
+        let kept = Kept { entries: settings.keep_entries, bytes: settings.snapshot_bytes };
+        let (log, snapshots) = (self.log.clone(), self.snapshots.clone());
+        Runtime::spawn(upkeep::keep_short(growth, kept, raft(), log, snapshots, stopping()));
+        if self.free_space.is_bounded() {
+            Runtime::spawn(self.free_space.clone().watch(self.eligibility.clone(), stopping()));
+        }
+        Runtime::spawn(self.quorum.clone().watch(raft(), self.pool.clone(), settings.silence_max(), stopping()));
+        let stalls_after = Duration::from_millis(settings.election_timeout_ms_min);
+        Runtime::spawn(self.stall.clone().watch(stalls_after, self.eligibility.clone(), stopping()));
+    }
+}
+
+impl Node {
+    /// Opens the disk, replays what is on it into `replica`, serves the peer port and takes part in
+    /// the cluster.
+    ///
+    /// # Errors
+    /// See [`StartError`]: each says what to do.
+    pub async fn start(
+        settings: NodeSettings,
+        replica: Arc<Replica>,
+        forwards: Arc<dyn Forwards>,
+    ) -> Result<Self, StartError> {
+        let config = settings.openraft()?;
+        // Read the TLS files before touching any data.
+        #[cfg(not(madsim))]
+        let tls = settings.peer_tls.as_ref();
+        #[cfg(not(madsim))]
+        let tls = tls.map(|files| BetweenMembers::read(files, &settings.peer_address)).transpose()?;
+        let failure = Arc::new(Failure::default());
+        let opened = {
+            let (settings, failure) = (settings.clone(), failure.clone());
+            blocking(move || disk::open(&settings, failure)).await
+        };
+        // The database has read whole segments.
+        #[cfg(not(madsim))]
+        ringfence_allocator::give_back();
+        let disk = opened.map_err(|error| StartError::Raft(error.to_string()))??;
+        let listener = Listener::open(settings.peer_listen).await?;
+        let pause = TRY_PAUSE_MAX.min(Duration::from_millis(settings.heartbeat_ms));
+        let pool = Pool::new(settings.cluster, settings.id, pause);
+        #[cfg(not(madsim))]
+        let (listener, pool) = match tls {
+            Some(BetweenMembers { acceptor, connector }) => {
+                let pool = Pool::with_tls(settings.cluster, settings.id, pause, connector);
+                (listener.with_tls(acceptor), pool)
+            }
+            None => (listener, pool),
+        };
+        let patience = (settings.silence_max() * 2).max(Duration::from_secs(1));
+        let standing = Participation::open(&disk, settings.joins).await;
+        let standing = standing.map_err(|error| StartError::Raft(error.to_string()))?;
+        let snapshots = disk.snapshots.clone();
+        let network = Network { pool: pool.clone(), snapshots, standing: standing.clone(), reply_timeout: patience };
+        let machine = StateMachine::new(replica, &disk, settings.level);
+        let raft = Raft::new(settings.id, Arc::new(config), network.clone(), disk.log.clone(), machine).await;
+        let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
+        // Until openraft answers, its metrics claim term 0 and an empty log.
+        raft.with_raft_state(|_| ()).await.map_err(|error| StartError::Raft(error.to_string()))?;
+        let stopping = Stopping::new();
+        let administrator = Administrator {
+            raft: raft.clone(),
+            pool: pool.clone(),
+            timeout: settings.quorum_timeout,
+            patience,
+            stopping: stopping.clone(),
+        };
+        let (heard, quorum) = (LeaderContact::default(), Quorum::default());
+        let (free_space, stall) = (disk.free_space.clone(), disk.stall.clone());
+        let eligibility = Eligibility::new(administrator.clone(), free_space, stall, quorum.clone(), heard.clone());
+        let dead_leader =
+            DeadLeaderDetector::new(raft.clone(), pool.clone(), settings.id, eligibility.clone(), stopping.clone());
+        let service = PeerService {
+            cluster: settings.cluster,
+            node: settings.id,
+            standing: standing.clone(),
+            raft: raft.clone(),
+            snapshots: disk.snapshots.clone(),
+            free_space: disk.free_space.clone(),
+            eligibility: eligibility.clone(),
+            administrator: administrator.clone(),
+            forwards,
+            dead_leader,
+            heard: heard.clone(),
+            stopping: stopping.clone(),
+        };
+        let serving = listener.serve(service, stopping.clone());
+        watch_for_failure(&raft, failure.clone(), disk.free_space.clone());
+        let inner = Inner {
+            settings,
+            raft,
+            log: disk.log,
+            snapshots: disk.snapshots,
+            free_space: disk.free_space,
+            stall: disk.stall,
+            quorum,
+            eligibility,
+            standing,
+            pool,
+            administrator,
+            heard,
+            failure,
+            stopping,
+            serving: Mutex::new(Some(serving)),
+            lock: Mutex::new(disk.lock),
+            stopped: tokio::sync::Mutex::new(false),
+        };
+        inner.watch_over_itself(disk.growth, network);
+        Ok(Self { inner: Arc::new(inner) })
+    }
+
+    /// Makes a new cluster of these voters. Every initial member calls it with the same list at its
+    /// start; where the disk already knows a cluster it does nothing. Returns at once: the cluster
+    /// is founded when all of them run, and a member that has lost its disk waits for the leader.
+    ///
+    /// # Errors
+    /// See [`BootstrapError`].
+    pub fn bootstrap(&self, members: Vec<Member>) -> Result<(), BootstrapError> {
+        let mut nodes = BTreeMap::new();
+        for member in members {
+            check_member(&member).map_err(|error| BootstrapError::Members(error.to_string()))?;
+            let addresses = Addresses { client: member.client_address, peer: member.peer_address };
+            if nodes.insert(member.id, addresses).is_some() {
+                return Err(BootstrapError::Members(format!("node {} is there twice", member.id)));
+            }
+        }
+        if !nodes.contains_key(&self.inner.settings.id) {
+            return Err(BootstrapError::Members(format!("this node, {}, isn't among them", self.inner.settings.id)));
+        }
+        if self.inner.stopping.is_stopping() {
+            return Err(BootstrapError::Stopped);
+        }
+        let founder = Founder {
+            raft: self.inner.raft.clone(),
+            pool: self.inner.pool.clone(),
+            standing: self.inner.standing.clone(),
+            founders: nodes,
+            listens: self.inner.settings.listens_before_founding,
+            without: self.inner.settings.found_without.clone(),
+            patience: self.inner.settings.silence_max(),
+            stopping: self.inner.stopping.clone(),
+        };
+        Runtime::spawn(founder.run());
+        Ok(())
+    }
+
+    /// Builds a snapshot now, and lets the log go up to it. Returns when that is begun.
+    pub async fn snapshot(&self) {
+        // Only a stopped raft refuses.
+        let _ = self.inner.raft.trigger().snapshot().await;
+    }
+
+    /// Stops gracefully: hands leadership over if this node leads (bounded by
+    /// [`NodeSettings::handover_timeout`]), stops raft, syncs, closes the disk and the peer port. A
+    /// second call waits for the first.
+    pub async fn stop(&self) {
+        let mut stopped = self.inner.stopped.lock().await;
+        if *stopped {
+            return;
+        }
+        self.hand_over().await;
+        self.inner.stopping.stop();
+        let _ = self.inner.raft.shutdown().await;
+        let serving = self.inner.serving.lock().take();
+        if let Some(serving) = serving {
+            serving.end().await;
+        }
+        self.inner.log.close().await;
+        self.inner.lock.lock().take();
+        *stopped = true;
+    }
+
+    async fn hand_over(&self) {
+        if !self.leadership().is_me || self.inner.failure.message().is_some() {
+            return;
+        }
+        let timeout = self.inner.settings.handover_timeout;
+        let handed_over = async {
+            match self.inner.administrator.give_away(timeout).await {
+                Ok(()) => drop(self.inner.administrator.led_by_another(self.inner.settings.id).await),
+                Err(why) if why.is_empty() => {}
+                Err(why) => tracing::warn!(why = %AdminError::CannotLead(why), "leadership isn't handed over"),
+            }
+        };
+        let _ = Runtime::timeout(timeout, handed_over).await;
+    }
+
+    /// Ends as a killed process does: without a word to anyone.
+    #[cfg(test)]
+    pub(super) async fn die(&self) {
+        self.inner.stopping.stop();
+        let serving = self.inner.serving.lock().take();
+        if let Some(serving) = serving {
+            serving.cut().await;
+        }
+        let _ = self.inner.raft.shutdown().await;
+        self.inner.log.close().await;
+        self.inner.lock.lock().take();
+        *self.inner.stopped.lock().await = true;
+    }
+
+    /// As if a leader had readmitted it.
+    #[cfg(test)]
+    pub(super) async fn take_part(&self) {
+        self.inner.standing.take_part().await.expect("the disk works");
+    }
+
+    /// Stands for election now, as if its leader had asked: the others' leases don't bar it.
+    #[cfg(test)]
+    pub(super) async fn stand(&self) {
+        let vote = self.inner.raft.server_metrics().borrow_watched().vote;
+        let request = openraft::raft::TransferLeaderRequest::<TypeConfig>::new(vote, self.inner.settings.id, None);
+        let _ = self.inner.raft.handle_transfer_leader(request).await;
+    }
+
+    /// Resolves with a message when the node can't go on: a failed sync, damage. It has then
+    /// stopped taking part; the process must end. Cancel safe.
+    pub fn failed(&self) -> impl Future<Output = Ending> + Send + 'static {
+        let failure = self.inner.failure.clone();
+        async move { failure.wait().await }
+    }
+}
+
+/// Fails the node when openraft fails: storage errors arrive through openraft as well as through
+/// the log.
+fn watch_for_failure(raft: &Raft, failure: Arc<Failure>, free_space: FreeSpace) {
+    // `metrics` changes with each entry, `seldom` only with members and leaders. Both end when
+    // openraft does.
+    let (metrics, mut seldom) = (raft.metrics(), raft.server_metrics());
+    Runtime::spawn(async move {
+        while seldom.changed().await.is_ok() {}
+        let ended = metrics.borrow_watched().running_state.clone();
+        match ended {
+            Ok(()) | Err(Fatal::<TypeConfig>::Stopped) => {}
+            // openraft keeps an I/O error's message but not its kind.
+            Err(Fatal::StorageError(error)) if free_space.is_used_up().await => {
+                failure.set_full(format!("raft has stopped: {error}"));
+            }
+            Err(fatal) => failure.set(format!("raft has stopped: {fatal}")),
+        }
+    });
+}

@@ -1,0 +1,248 @@
+//! Whether this member takes part: votes, acknowledges entries, stands for election.
+//!
+//! A member whose disk is empty may have lost it. Then it has forgotten for whom it voted and what
+//! it acknowledged, and could help to elect a leader that lacks committed entries. So it refuses
+//! all raft messages until it is sure that it forgot nothing that matters: either the cluster is
+//! new (see [`crate::founding`]), or the leader has readmitted it (see [`crate::readmission`]).
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU8, Ordering},
+    },
+    time::Duration,
+};
+
+use openraft_rt::AsyncRuntime;
+use parking_lot::Mutex;
+use ringfence_proto::{peer as pb, storage::Identity};
+use tonic::Status;
+
+use super::{disk::Disk, identity::StoredIdentity, runtime::Runtime};
+
+/// The polling interval of a caller that waits for the member to take part.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+/// How far a member is on its way to taking part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Stage {
+    /// It takes part.
+    TakesPart,
+    /// Its disk was empty when it started.
+    Blank,
+    /// It founds the cluster, and waits until all other founders do.
+    Founding,
+}
+
+impl Stage {
+    fn from_u8(number: u8) -> Self {
+        [Self::TakesPart, Self::Blank, Self::Founding][usize::from(number)]
+    }
+
+    /// Converts the stage for a message to another member.
+    pub fn to_message(self) -> pb::Stage {
+        match self {
+            Self::TakesPart => pb::Stage::TakesPart,
+            Self::Blank => pb::Stage::Blank,
+            Self::Founding => pb::Stage::Founding,
+        }
+    }
+
+    /// Reads another member's stage from its status. A later version may know more stages: those
+    /// members don't take part either.
+    pub fn of_message(response: &pb::StatusResponse) -> Self {
+        match pb::Stage::try_from(response.stage) {
+            Ok(pb::Stage::TakesPart) => Self::TakesPart,
+            Ok(pb::Stage::Founding) => Self::Founding,
+            Ok(pb::Stage::Blank) | Err(_) => Self::Blank,
+        }
+    }
+}
+
+/// The stage of this member. Clones share their state.
+#[derive(Clone)]
+pub struct Participation {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    stage: AtomicU8,
+    /// Identifies this start of the member, so that it refuses a readmission meant for an earlier
+    /// one.
+    start: u64,
+    /// The member joins, or joined, an existing cluster, so it names no founders.
+    joins: bool,
+    waits_for: Mutex<Option<String>>,
+    /// A raft message arrived while this member took no part, so a cluster exists.
+    contacted: AtomicBool,
+    identity: StoredIdentity,
+}
+
+impl Participation {
+    /// Reads the member's stage from its disk. `joins` means that it isn't a founder.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub async fn open(disk: &Disk, joins: bool) -> io::Result<Self> {
+        let is_empty = disk.log.is_empty() && disk.snapshots.current().is_none();
+        let identity = disk.identity.get().await;
+        let stage = match identity {
+            Identity { takes_part: true, .. } => Stage::TakesPart,
+            Identity { founding: true, .. } if !is_empty => Stage::Founding,
+            Identity { founding: false, .. } if !is_empty => Stage::TakesPart,
+            _ => Stage::Blank,
+        };
+        let inner = Inner {
+            stage: (stage as u8).into(),
+            start: rand::random_range(1..=u64::MAX),
+            joins,
+            waits_for: Mutex::default(),
+            contacted: AtomicBool::default(),
+            identity: disk.identity.clone(),
+        };
+        let standing = Self { inner: Arc::new(inner) };
+        match stage {
+            Stage::TakesPart if !identity.takes_part => standing.take_part().await?,
+            // A stored vote is for the member itself, or from an interrupted readmission. It would
+            // keep raft from founding a cluster.
+            Stage::Blank => disk.log.forget_vote(),
+            _ => {}
+        }
+        Ok(standing)
+    }
+
+    /// The stage now.
+    pub fn stage(&self) -> Stage {
+        Stage::from_u8(self.inner.stage.load(Ordering::Acquire))
+    }
+
+    /// The number of this start, never 0.
+    pub fn start(&self) -> u64 {
+        self.inner.start
+    }
+
+    /// A leader or a candidate has spoken to this member, though it took no part: there is a
+    /// cluster.
+    pub fn was_contacted(&self) -> bool {
+        self.inner.contacted.load(Ordering::Acquire)
+    }
+
+    /// Returns a sentence that says what the member waits for; `None` if it takes part.
+    pub fn waits_for(&self) -> Option<String> {
+        if self.stage() == Stage::TakesPart {
+            return None;
+        }
+        let known = self.inner.waits_for.lock().clone();
+        Some(known.unwrap_or_else(|| EMPTY_DISK.to_owned()))
+    }
+
+    /// Waits up to `patience` until the member takes part, or is known to need longer than a normal
+    /// start. Cancel safe.
+    ///
+    /// # Errors
+    /// The sentence from [`Self::waits_for`].
+    pub async fn taking_part(&self, patience: Duration) -> Result<(), String> {
+        let known = async {
+            while self.stage() != Stage::TakesPart && self.inner.waits_for.lock().is_none() {
+                Runtime::sleep(LOOK_EVERY).await;
+            }
+        };
+        let _ = Runtime::timeout(patience, known).await;
+        self.waits_for().map_or(Ok(()), Err)
+    }
+
+    /// Sets the sentence for [`Self::waits_for`], and logs it if it changed.
+    pub fn set_waits_for(&self, sentence: String) {
+        let mut known = self.inner.waits_for.lock();
+        if known.as_ref() != Some(&sentence) {
+            tracing::warn!("{sentence}");
+            *known = Some(sentence);
+        }
+    }
+
+    /// Refuses a message of raft, unless this member takes part.
+    ///
+    /// # Errors
+    /// The reason why it doesn't. The code differs from a broken connection's, so the caller
+    /// retries at its usual pace.
+    pub fn expect_takes_part(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
+        #[cfg(madsim)]
+        if ringfence_probes::on(ringfence_probes::Bug::BlankVotes) {
+            return Ok(());
+        }
+        if self.stage() == Stage::TakesPart {
+            return Ok(());
+        }
+        // A leader of an earlier version can't readmit anybody. Members that were added take its
+        // log, as they always did.
+        if self.inner.joins && sender.is_some_and(|sender| !sender.readmits) {
+            self.set(Stage::TakesPart);
+            return Ok(());
+        }
+        self.inner.contacted.store(true, Ordering::Release);
+        Err(Status::resource_exhausted(self.waits_for().unwrap_or_default()))
+    }
+
+    /// As [`Self::expect_takes_part`], for a message that only a leader sends. A leader is elected
+    /// only after all founders have begun, so a founder takes part from then on.
+    ///
+    /// # Errors
+    /// As for [`Self::expect_takes_part`]. A founder refuses messages until its new stage is
+    /// durable.
+    pub fn expect_follows(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
+        if self.stage() == Stage::Founding {
+            let standing = self.clone();
+            Runtime::spawn(async move { drop(standing.take_part().await) });
+        }
+        self.expect_takes_part(sender)
+    }
+
+    /// Whether a snapshot from a leader readmits this member.
+    ///
+    /// # Errors
+    /// If the member needs to be readmitted, and the snapshot isn't a readmission, or was meant for
+    /// an earlier start.
+    pub fn expect_readmission(&self, sent: &pb::SnapshotStart) -> Result<bool, Status> {
+        if self.stage() != Stage::TakesPart && sent.readmits == self.inner.start {
+            return Ok(true);
+        }
+        self.expect_takes_part(sent.sender.as_ref()).map(|()| false)
+    }
+
+    /// Makes the member take part. Durable when this returns.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub async fn take_part(&self) -> io::Result<()> {
+        self.save(false, true).await?;
+        self.set(Stage::TakesPart);
+        Ok(())
+    }
+
+    /// Marks the member as founding. Call it before writing a new cluster's first entry: a member
+    /// with the entry but no mark takes part. Durable when this returns.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub async fn begin_founding(&self) -> io::Result<()> {
+        self.save(true, false).await
+    }
+
+    /// Enters the founding stage, once the first entry is on disk.
+    pub fn founds(&self) {
+        self.set(Stage::Founding);
+    }
+
+    async fn save(&self, founding: bool, takes_part: bool) -> io::Result<()> {
+        self.inner.identity.change(|identity| (identity.founding, identity.takes_part) = (founding, takes_part)).await
+    }
+
+    fn set(&self, stage: Stage) {
+        self.inner.stage.store(stage as u8, Ordering::Release);
+    }
+}
+
+/// The reason for waiting until a more specific one is known.
+const EMPTY_DISK: &str = "this member's disk is empty: it takes part once the leader has sent it everything";

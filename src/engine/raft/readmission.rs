@@ -1,0 +1,139 @@
+//! Readmits members whose disks are empty. On the leader only.
+//!
+//! Such a member has forgotten for whom it voted and what it acknowledged, and refuses everything of raft
+//! ([`crate::participation`]). It can take part again when nobody who relied on that can do harm any more:
+//!
+//! 1. The leader proposes an entry: the barrier. The member acknowledges nothing, so a majority without it commits that.
+//! 2. The leader sends a snapshot that covers the barrier, with its vote. When the member has both on its disk, it takes part.
+//!
+//! So whatever it had acknowledged is in the snapshot, since it was in the leader's log before the barrier. And a candidate that
+//! still holds a forgotten vote of a later term needs another one of a member that has the barrier, and is refused there, since
+//! its own log lacks that. docs/decisions/lost-disks.md has the whole proof.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use openraft::{ServerState, type_config::alias::SnapshotOf};
+use openraft_rt::{AsyncRuntime, WatchReceiver};
+use ringfence_core::Entry;
+use ringfence_replica::Stopping;
+
+use super::{
+    admin::{Administrator, Instant},
+    network::{client::Network, forward::Forwarder},
+    participation::Stage,
+    runtime::Runtime,
+    snapshots::SnapshotFile,
+    types::{Addresses, LogId, Proposal, TypeConfig, Vote},
+};
+
+/// How often the leader looks for members that don't acknowledge anything.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How long a snapshot is waited for until it is asked for again: one that was under way may have begun before the barrier.
+const SNAPSHOT_PATIENCE: Duration = Duration::from_millis(500);
+
+/// Readmits members.
+pub struct Readmission {
+    /// Knows the members, and the longest to wait for them.
+    pub administrator: Administrator,
+    /// The ways to them.
+    pub network: Network,
+    /// A member that hasn't acknowledged anything for so long is asked why.
+    pub silence: Duration,
+    /// Ends it.
+    pub stopping: Stopping,
+}
+
+impl Readmission {
+    /// Runs until the member stops.
+    pub async fn run(self) {
+        loop {
+            tokio::select! {
+                biased;
+                () = self.stopping.wait() => return,
+                () = Runtime::sleep(LOOK_EVERY) => {}
+            }
+            let Some(vote) = self.leading_vote() else { continue };
+            let look = join_all(self.silent().into_iter().map(|(id, addresses)| self.look_at(vote, id, addresses)));
+            tokio::select! {
+                biased;
+                () = self.stopping.wait() => return,
+                _ = look => {}
+            }
+        }
+    }
+
+    /// The vote by which this member leads, if it does.
+    fn leading_vote(&self) -> Option<Vote> {
+        let metrics = self.administrator.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        (metrics.state == ServerState::Leader && metrics.vote.committed).then_some(metrics.vote)
+    }
+
+    /// Members that haven't acknowledged anything lately.
+    fn silent(&self) -> Vec<(u64, Addresses)> {
+        let since = Instant::now().checked_sub(self.silence);
+        let heard = self.administrator.acknowledged(|sent| since.is_none_or(|since| sent >= since));
+        let metrics = self.administrator.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let nodes = metrics.membership_config.nodes().filter(|(id, _)| !heard.contains(id));
+        nodes.map(|(id, addresses)| (*id, addresses.clone())).collect()
+    }
+
+    async fn look_at(&self, vote: Vote, id: u64, addresses: Addresses) {
+        let (pool, deadline) = (&self.administrator.pool, self.administrator.patience);
+        let forwarder = Forwarder { pool, to: id, address: &addresses.peer, deadline };
+        let Some((Stage::Blank, start)) = forwarder.standing().await else { return };
+        tracing::info!(member = id, "the member doesn't take part yet; it is sent everything first");
+        match self.readmit(vote, id, &addresses, start).await {
+            Ok(upto) => tracing::info!(member = id, upto, "the member has everything, and takes part"),
+            Err(why) => tracing::warn!(member = id, why, "the member can't be readmitted yet"),
+        }
+    }
+
+    /// Gives the index up to which the member has everything.
+    async fn readmit(&self, vote: Vote, id: u64, addresses: &Addresses, start: u64) -> Result<u64, String> {
+        #[cfg(madsim)]
+        if ringfence_probes::on(ringfence_probes::Bug::ReadmittedWithoutBarrier)
+            && let Ok(Some(newest)) = self.administrator.raft.get_snapshot().await
+        {
+            self.network.readmit(id, addresses, vote, newest, start).await?;
+            return Ok(0);
+        }
+        let barrier = self.barrier(vote).await?;
+        let snapshot = self.snapshot_with(barrier).await?;
+        // A later leader's entries would be behind a snapshot that comes with this vote.
+        let last = snapshot.meta.last_log_id.filter(|last| last.leader_id <= barrier.leader_id);
+        let last = last.ok_or("another member leads by now")?;
+        self.network.readmit(id, addresses, vote, snapshot, start).await?;
+        Ok(last.index)
+    }
+
+    /// Waits until an entry that was proposed now is committed.
+    async fn barrier(&self, vote: Vote) -> Result<LogId, String> {
+        let entry = Proposal::new(&Entry::default()).map_err(|error| error.to_string())?;
+        let proposed = Runtime::timeout(self.administrator.timeout, self.administrator.raft.client_write(entry)).await;
+        let written = proposed.map_err(|_| "no majority of the other members answers")?;
+        let barrier = written.map_err(|error| error.to_string())?.log_id;
+        let of_vote = barrier.leader_id == vote.leader_id;
+        of_vote.then_some(barrier).ok_or_else(|| "this member leads in another term by now".to_owned())
+    }
+
+    /// A snapshot that covers this entry.
+    async fn snapshot_with(&self, barrier: LogId) -> Result<SnapshotOf<TypeConfig, Box<SnapshotFile>>, String> {
+        let raft = &self.administrator.raft;
+        loop {
+            let newest = raft.get_snapshot().await.map_err(|error| error.to_string())?;
+            if let Some(newest) = newest.filter(|newest| newest.meta.last_log_id >= Some(barrier)) {
+                return Ok(newest);
+            }
+            self.administrator.expect_leader().map_err(|error| error.to_string())?;
+            let mut metrics = raft.data_metrics();
+            raft.trigger().snapshot().await.map_err(|error| error.to_string())?;
+            let covered = async {
+                while metrics.borrow_and_update().snapshot < Some(barrier) && metrics.changed().await.is_ok() {}
+            };
+            let _ = Runtime::timeout(SNAPSHOT_PATIENCE, covered).await;
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! This member's copy of the replicated state, and those who wait for it.
+//!
+//! The [`Replica`] is changed by raft's state machine alone and read by everybody; its
+//! [`Observer`]s see each entry once, in order. Beside it stand the few things that both raft and
+//! the service need: the signal that the server [stops](Stopping), the [delay of a
+//! batch](BatchDelay), and [`blocking()`] work.
+
+mod batch_delay;
+mod blocking;
+mod replica;
+mod waits;
+
+pub use batch_delay::{BatchDelay, MANY};
+pub use blocking::blocking;
+pub use replica::{Observer, Replica};
+pub use ringfence_stopping::Stopping;
+pub use waits::Waits;

@@ -1,0 +1,201 @@
+//! The calls of [`Service`] that log users in, and that read or change users, roles and rules.
+
+#[cfg(not(madsim))]
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use ringfence_core::{
+    Command, Refusal, Reply,
+    access::{Access, AccessAnswer, AccessChange, UserNamed},
+};
+
+use crate::{
+    Header, Service, ServiceError,
+    authorization::{self, Need, Principal},
+};
+
+/// A caller's identity and roles.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// Its name; empty for an anonymous caller.
+    pub principal: String,
+    /// It has the machine's token, and so may do everything.
+    pub has_the_machine: bool,
+    /// Names of its roles.
+    pub roles: Vec<String>,
+    /// Its roles let it administer the cluster.
+    pub admin: bool,
+    /// Rules are enforced.
+    pub enforced: bool,
+}
+
+impl Service {
+    /// Returns the caller's identity and roles.
+    ///
+    /// # Errors
+    /// [`ServiceError::Unidentified`], also while rules aren't enforced; an error of a read.
+    pub async fn standing(&self) -> Result<Standing, ServiceError> {
+        self.member().catch_up().await?;
+        self.local_standing()
+    }
+
+    /// As [`Service::standing`], by the locally applied rules.
+    ///
+    /// # Errors
+    /// [`ServiceError::Unidentified`].
+    pub fn local_standing(&self) -> Result<Standing, ServiceError> {
+        let (replica, principal) = (&self.member().replica, self.principal());
+        principal.check(replica)?;
+        let user = replica.read(&UserNamed(principal.name().to_owned()));
+        Ok(Standing {
+            principal: principal.name().to_owned(),
+            has_the_machine: principal.has_the_machine(),
+            roles: user.map(|user| user.roles.clone()).unwrap_or_default(),
+            admin: principal.is_admin(replica),
+            enforced: replica.rules().enforced,
+        })
+    }
+
+    /// Returns the caller's own user and roles, and no others. This needs no permission.
+    ///
+    /// # Errors
+    /// As [`Service::standing`].
+    pub async fn own_access(&self) -> Result<(AccessAnswer, Header), ServiceError> {
+        let own = self.standing().await?;
+        let (mut access, header) = self.member().headers.read(&Access)?;
+        access.users.retain(|user| user.name == own.principal);
+        access.roles.retain(|role| own.roles.contains(&role.name));
+        Ok((access, header))
+    }
+
+    /// Whether rules are enforced. A member that has just started may have to ask the leader.
+    ///
+    /// # Errors
+    /// An error of a read.
+    pub async fn enforces_rules(&self) -> Result<bool, ServiceError> {
+        if !self.member().replica.rules().enforced {
+            self.member().catch_up().await?;
+        }
+        Ok(self.member().replica.rules().enforced)
+    }
+
+    /// Whether the rules give a user these permissions, enforced or not.
+    ///
+    /// # Errors
+    /// [`ServiceError::Forbidden`] if the caller asks about another user and isn't an admin.
+    pub async fn may(&self, user: String, needs: Vec<Need>) -> Result<bool, ServiceError> {
+        self.member().catch_up().await?;
+        if user != self.principal().name() {
+            self.judge(&Need::Admin)?;
+        }
+        Ok(Principal::named(user).judge(&self.member().replica, &needs).is_ok())
+    }
+
+    /// Changes users, roles or rules, and returns their new revision. `change` gets the present
+    /// ones, and is called again if another caller changes them meanwhile.
+    ///
+    /// # Errors
+    /// The refusal of the change; [`ServiceError::Forbidden`] unless the caller is an admin.
+    pub async fn change_access(
+        &self,
+        change: impl Fn(&AccessAnswer) -> Result<AccessChange, Refusal> + Send + Sync,
+    ) -> Result<u64, ServiceError> {
+        self.change_rules(vec![Need::Admin], &change).await
+    }
+
+    /// Starts enforcing the rules in the name of `admin`, for protocols whose clients can't log in
+    /// before. If they are enforced already, the caller acts in its own name.
+    ///
+    /// # Errors
+    /// As [`Service::change_access`].
+    pub async fn enforce_rules_as(&self, admin: &str) -> Result<u64, ServiceError> {
+        let principal = if self.enforces_rules().await? { self.principal().clone() } else { Principal::named(admin) };
+        self.asked_by(principal).change_access(|_| Ok(AccessChange::Enforce(true))).await
+    }
+
+    fn change_rules<'a>(
+        &'a self,
+        needs: Vec<Need>,
+        change: &'a Change<'a>,
+    ) -> BoxFuture<'a, Result<u64, ServiceError>> {
+        let (member, principal) = (self.member(), self.principal());
+        Box::pin(async move {
+            member.catch_up().await?;
+            let mut attempts = 0;
+            loop {
+                let access = member.replica.read(&Access)?;
+                self.judge(&needs)?;
+                let mut request = self.accept(Command::ChangeAccess(change(&access)?).into()).await?;
+                request.by = authorization::caller(principal, &request.command, access.revision);
+                let event = self.audit().prepare(principal, &request.command);
+                let reply = member.propose(principal.name(), principal.trace(), vec![request]).await;
+                if !member.should_retry(&reply, &mut attempts).await? {
+                    self.audit().record_write(principal, event, &reply);
+                    let Reply::AccessChanged { revision } = reply? else { return Err(ServiceError::UnexpectedReply) };
+                    return Ok(revision);
+                }
+            }
+        })
+    }
+
+    /// Checks a user's password, and returns a token that is valid for `life`.
+    ///
+    /// # Errors
+    /// [`ServiceError::Unidentified`] if the name or the password is wrong; an error of a read.
+    #[cfg(not(madsim))]
+    pub async fn login(&self, user: String, password: String, life: Duration) -> Result<String, ServiceError> {
+        self.member().catch_up().await?;
+        self.identities().login(self.member(), self.principal(), self.audit(), user, password, life).await
+    }
+
+    /// As [`Service::login`], but falls back on the locally applied users if no leader answers. A
+    /// token for an outdated password fails on every member that has applied the change.
+    ///
+    /// # Errors
+    /// As [`Service::login`].
+    #[cfg(not(madsim))]
+    pub async fn login_even_without_leader(
+        &self,
+        user: String,
+        password: String,
+        life: Duration,
+    ) -> Result<String, ServiceError> {
+        /// Longer than an election, and short enough for a person who waits.
+        const LEADER_PATIENCE: Duration = Duration::from_secs(2);
+        self.taking_part().await?;
+        let _ = tokio::time::timeout(LEADER_PATIENCE, self.member().catch_up()).await;
+        self.identities().login(self.member(), self.principal(), self.audit(), user, password, life).await
+    }
+
+    /// Changes a user's password, and returns the rules' new revision. The caller needs the present
+    /// password: with a token alone, a thief could lock the user out.
+    ///
+    /// # Errors
+    /// As [`Service::login`] and [`Service::password_record`].
+    #[cfg(not(madsim))]
+    pub async fn change_password(&self, user: String, present: String, new: String) -> Result<u64, ServiceError> {
+        /// How long the change may take after the present password was checked.
+        const CHANGE_LIFE: Duration = Duration::from_secs(60);
+        let token = self.login(user.clone(), present, CHANGE_LIFE).await?;
+        let own = self.asked_by(self.identities().identify(Some(&token), None).in_trace(self.principal().trace()));
+        let password = self.password_record(new).await?;
+        let change = |access: &AccessAnswer| {
+            let found = access.users.iter().find(|known| known.name == user);
+            let mut changed = found.ok_or_else(|| Refusal::UserUnknown(user.clone()))?.as_ref().clone();
+            changed.password = password.clone();
+            Ok(AccessChange::PutUser(changed))
+        };
+        own.change_rules(Vec::new(), &change).await
+    }
+
+    /// Hashes a password for the state. The record reveals neither the password nor a token.
+    ///
+    /// # Errors
+    /// The password is empty or too long, or this member is stopping.
+    #[cfg(not(madsim))]
+    pub async fn password_record(&self, password: String) -> Result<bytes::Bytes, ServiceError> {
+        self.identities().password_record(password).await
+    }
+}
+
+type Change<'a> = dyn Fn(&AccessAnswer) -> Result<AccessChange, Refusal> + Send + Sync + 'a;

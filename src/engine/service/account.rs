@@ -1,0 +1,163 @@
+//! A member's account of itself, as `Cluster.Status` shows it.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
+
+use ringfence_consensus::{Member, Membership};
+use ringfence_core::query::{Memory, Stats};
+use ringfence_metrics::{CERTIFICATES, Port};
+use ringfence_proto::v1;
+use ringfence_replica::Replica;
+use tokio::time::Instant;
+
+use crate::{
+    quotas::Bounds,
+    readiness::{NotReady, Readiness},
+    state_bound::StateBound,
+};
+
+/// The sources of a member's status. Clones are the same member's.
+#[derive(Clone)]
+pub struct Account {
+    /// The raft side.
+    pub node: Arc<dyn Membership>,
+    /// The applied state.
+    pub replica: Arc<Replica>,
+    /// Whether it has caught up.
+    pub readiness: Readiness,
+    /// How much memory the state may take.
+    pub bound: StateBound,
+    /// The limits for each caller.
+    pub bounds: Bounds,
+    /// When its process, or its simulated node, began.
+    pub started: Instant,
+}
+
+impl Account {
+    /// Returns this member's current status.
+    pub fn status(&self) -> v1::MemberStatus {
+        self.figures().0
+    }
+
+    /// The same, with how many entries of its log each other member lacks, if it leads.
+    fn figures(&self) -> (v1::MemberStatus, BTreeMap<u64, u64>) {
+        let status = self.node.status();
+        // Index and figures of one state, so that equal indexes mean equal hashes.
+        let (applied, state) = self.replica.state();
+        let stats = state.read(&Stats).unwrap_or_default();
+        // A member that isn't added yet knows itself by its id alone.
+        let own = self.node.members().into_iter().find(|member| member.id == status.id);
+        let own = own.unwrap_or_else(|| Member { id: status.id, ..Member::default() });
+        let bound = self.bound.now();
+        let told = v1::MemberStatus {
+            member: Some(member(own)),
+            reachable: true,
+            error: String::new(),
+            leader: status.leader.unwrap_or(0),
+            term: status.term,
+            last_log_index: status.last_log,
+            committed_index: status.committed,
+            applied_index: applied,
+            purged_index: status.purged,
+            snapshot_index: status.snapshot,
+            revision: stats.revision,
+            compacted_revision: stats.compacted,
+            keys: stats.keys,
+            sessions: stats.sessions,
+            queues: stats.queues,
+            state_bytes: stats.bytes,
+            history_bytes: stats.history_bytes,
+            disk_bytes: status.disk_bytes,
+            disk_free_bytes: status.disk_free_bytes,
+            disk_full: status.disk_full,
+            disk_stalled: status.disk_stalled,
+            state_hash: stats.hash,
+            level: self.node.level(),
+            cluster_level: stats.level,
+            state_memory_bytes: state.read(&Memory).unwrap_or_default().total(),
+            state_bytes_limit: self.bound.own().unwrap_or(0),
+            state_bytes_max: bound.map_or(0, |bound| bound.bytes),
+            state_bytes_max_of: bound.map_or(0, |bound| bound.member),
+            caught_up: Some(self.readiness.is_caught_up()),
+            bounded: self.bounds.refused(),
+            waits_for: status.waits_for.unwrap_or_default(),
+            ..of_process(self.started)
+        };
+        (told, status.lags)
+    }
+}
+
+/// Holds a server's account once its node has started. Clones share one slot.
+#[derive(Clone)]
+pub struct AccountSlot {
+    started: Instant,
+    account: Arc<OnceLock<Account>>,
+}
+
+impl AccountSlot {
+    /// An empty one of a server that starts now.
+    pub fn new(started: Instant) -> Self {
+        Self { started, account: Arc::default() }
+    }
+
+    /// Puts the account there, once.
+    pub fn set(&self, account: Account) {
+        let _ = self.account.set(account);
+    }
+
+    /// The account, once it is there.
+    pub fn get(&self) -> Option<&Account> {
+        self.account.get()
+    }
+
+    /// Returns the current status.
+    pub fn status(&self) -> v1::MemberStatus {
+        self.figures().0
+    }
+
+    /// The same, with how many entries of its log each other member lacks, by node id, if it leads.
+    pub fn figures(&self) -> (v1::MemberStatus, BTreeMap<u64, u64>) {
+        let starting = || {
+            let error = "it is starting, and reads its data".to_owned();
+            let status = v1::MemberStatus { error, caught_up: Some(false), ..of_process(self.started) };
+            (status, BTreeMap::new())
+        };
+        self.account.get().map_or_else(starting, Account::figures)
+    }
+
+    /// Whether the server is ready now.
+    ///
+    /// # Errors
+    /// Why it isn't.
+    pub fn check(&self) -> Result<(), NotReady> {
+        self.account.get().ok_or(NotReady::NoLeader)?.readiness.check()
+    }
+}
+
+fn of_process(started: Instant) -> v1::MemberStatus {
+    let certificates = CERTIFICATES.now();
+    let ends_wall_ms = |port| {
+        let own = certificates.iter().filter(|certificate| certificate.port == port);
+        own.map(|certificate| certificate.ends_s.saturating_mul(1000)).min().unwrap_or(0)
+    };
+    v1::MemberStatus {
+        client_certificate_ends_wall_ms: ends_wall_ms(Port::Client),
+        peer_certificate_ends_wall_ms: ends_wall_ms(Port::Peer),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        commit: ringfence_metrics::build_info::commit().to_owned(),
+        uptime_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
+        ..v1::MemberStatus::default()
+    }
+}
+
+/// A member, as protobuf.
+pub fn member(member: Member) -> v1::Member {
+    v1::Member {
+        node_id: member.id,
+        client_address: member.client_address,
+        peer_address: member.peer_address,
+        voter: member.voter,
+    }
+}

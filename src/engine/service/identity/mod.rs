@@ -1,0 +1,141 @@
+//! Authentication: finds the [`Principal`] for the credentials of a request or a connection.
+//!
+//! | credential | principal |
+//! |---|---|
+//! | a token that this cluster gave for a password | the user, until its password changes |
+//! | a token of another issuer (JWT) | its subject |
+//! | a client certificate | its name |
+//! | the machine's token | an operator who can read this member's files |
+//!
+//! A token takes precedence over a certificate. Invalid credentials are refused only while rules
+//! are enforced: see [`Principal::rejected`].
+
+mod jwt;
+mod logins;
+mod machine;
+mod passwords;
+mod tokens;
+
+use std::{collections::HashMap, path::PathBuf, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use ringfence_core::access::{User, UserNamed};
+
+use self::logins::Logins;
+pub use self::{
+    jwt::{Issuer, JwtError},
+    passwords::PASSWORD_BYTES_MAX,
+};
+use crate::{ServiceError, audit::Audit, authorization::Principal, issuer::JwtSettings, member::Member};
+
+/// Tokens that are remembered, so that each is looked through once.
+const KNOWN_MAX: usize = 10_000;
+/// Longest life of a token that is given for a password.
+pub const TOKEN_LIFE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
+
+/// Checks credentials, and caches their principals.
+#[derive(Default)]
+pub struct Identities {
+    jwt: Option<Arc<Issuer>>,
+    machine: Option<String>,
+    known: Mutex<HashMap<String, Principal>>,
+    logins: Logins,
+}
+
+/// Checks an issuer's settings, its keys too.
+///
+/// # Errors
+/// The fault in the settings.
+pub fn check(issuer: &JwtSettings) -> Result<(), JwtError> {
+    Issuer::new(issuer).map(drop)
+}
+
+impl Identities {
+    /// Takes tokens of this issuer, and writes the token of the machine into this directory.
+    pub fn new(jwt: Option<Issuer>, directory: Option<&PathBuf>) -> Self {
+        let machine = directory.and_then(|directory| match machine::write(directory) {
+            Ok(token) => Some(token),
+            Err(error) => {
+                tracing::warn!(%error, "the token of the machine can't be written: nobody gets back in by it");
+                None
+            }
+        });
+        Self { jwt: jwt.map(Arc::new), machine, ..Self::default() }
+    }
+
+    fn by_token(&self, token: &str) -> Principal {
+        if let Some(known) = self.known.lock().get(token) {
+            return known.clone();
+        }
+        let principal = match &self.machine {
+            Some(machine) if machine::is(machine, token) => Principal::of_the_machine(),
+            _ if tokens::is_own(token) => tokens::principal(token),
+            _ => match &self.jwt {
+                // Its keys may be others soon.
+                Some(issuer) => match issuer.principal(token) {
+                    Ok(principal) => principal,
+                    Err(why) => return Principal::rejected(why),
+                },
+                None => return Principal::rejected("the token isn't one of this cluster"),
+            },
+        };
+        self.remember(token, &principal);
+        principal
+    }
+
+    fn by_certificate(&self, name: &str) -> Principal {
+        // No token has a blank.
+        let shown = format!("certificate {name}");
+        if let Some(known) = self.known.lock().get(&shown) {
+            return known.clone();
+        }
+        let principal = Principal::named(name);
+        self.remember(&shown, &principal);
+        principal
+    }
+
+    fn remember(&self, shown: &str, principal: &Principal) {
+        let mut known = self.known.lock();
+        if known.len() >= KNOWN_MAX {
+            known.clear();
+        }
+        known.insert(shown.to_owned(), principal.clone());
+    }
+
+    /// The principal that has these credentials.
+    pub(crate) fn identify(&self, token: Option<&str>, certificate: Option<&str>) -> Principal {
+        match (token, certificate) {
+            (Some(token), _) => self.by_token(token),
+            (None, Some(name)) => self.by_certificate(name),
+            (None, None) => Principal::default(),
+        }
+    }
+
+    /// Checks a user's password, and returns a token that is valid for `life`.
+    pub(crate) async fn login(
+        &self,
+        member: &Member,
+        principal: &Principal,
+        audit: &Audit,
+        user: String,
+        password: String,
+        life: Duration,
+    ) -> Result<String, ServiceError> {
+        // An unknown name may be a password in the wrong field, so the audit trail doesn't get it.
+        // It takes as long to refuse as a wrong password.
+        let nobody = |_| Arc::new(User { name: String::new(), password: Bytes::new(), roles: Vec::new() });
+        let user = member.replica.read(&UserNamed(user)).unwrap_or_else(nobody);
+        let Some(password) = self.logins.open(&user, password).await? else {
+            let wrong = ServiceError::Unidentified("the user's name or the password is wrong".into());
+            audit.record_refusal(&Principal::named(&*user.name).in_trace(principal.trace()), &wrong);
+            return Err(wrong);
+        };
+        Ok(tokens::give(&user.name, life.min(TOKEN_LIFE_MAX), &password))
+    }
+
+    /// Hashes a password for the state.
+    pub(crate) async fn password_record(&self, password: String) -> Result<Bytes, ServiceError> {
+        Ok(self.logins.in_turn(move || passwords::record(&password)).await??)
+    }
+}

@@ -1,0 +1,48 @@
+//! Tokens that this cluster gives for passwords: who it is, until when, and a signature by a key
+//! that only the password makes. So every member can tell whether one is good, and none can make
+//! one.
+
+use std::time::Duration;
+
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+
+use super::passwords::{self, Password};
+use crate::authorization::{Principal, now};
+
+/// How they begin. Those of others (JWT) are JSON, and begin otherwise.
+const BEGINNING: &str = "rf.";
+/// Prefixes signed messages, so that a signature means nothing elsewhere.
+const CONTEXT: &[u8] = b"ringfence token 1\0";
+
+pub(super) fn encoded(bytes: &[u8]) -> String {
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+/// A token for this user.
+pub(super) fn give(user: &str, life: Duration, password: &Password) -> String {
+    let until = now().saturating_add(life.as_secs());
+    let said = [&until.to_be_bytes()[..], user.as_bytes()].concat();
+    let signature = password.sign(&[CONTEXT, &said].concat());
+    format!("{BEGINNING}{}.{}", encoded(&said), encoded(&signature))
+}
+
+/// It looks like one of these.
+pub(super) fn is_own(token: &str) -> bool {
+    token.starts_with(BEGINNING)
+}
+
+/// The token's user, with the proof of its password.
+pub(super) fn principal(token: &str) -> Principal {
+    read(token).unwrap_or_else(|| Principal::rejected("the token is damaged"))
+}
+
+fn read(token: &str) -> Option<Principal> {
+    let (said, signature) = token.strip_prefix(BEGINNING)?.split_once('.')?;
+    let said = URL_SAFE_NO_PAD.decode(said).ok()?;
+    let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
+    let (until, user) = said.split_first_chunk()?;
+    let (until, user) = (u64::from_be_bytes(*until), String::from_utf8(user.to_vec()).ok()?);
+    let signed = [CONTEXT, &said].concat();
+    let proof = move |record: &[u8]| passwords::has_signed(record, &signed, &signature);
+    Some(Principal::proven(user, until, Box::new(proof)))
+}

@@ -1,0 +1,123 @@
+//! Answers that may be large. A client waits until this member has room for its answer.
+//!
+//! The size of an answer is known once it was read. If there is no room for it then, it is dropped,
+//! and read again when there is: requests that wait take no memory for their answers, and are
+//! answered from a state that is newer than the one they found first.
+
+use ringfence_core::{
+    KeyVersion, Refusal,
+    query::{HistoryAnswer, KeyHistory, Query, Range, RangeAnswer, Stats, StatsAnswer, WholeRange},
+};
+use ringfence_replica::Replica;
+
+use crate::{
+    authorization::Guarded,
+    errors::ServiceError,
+    headers::Header,
+    member::Member,
+    reader::{AnswerPermit, LongReads, ReadError, Size},
+};
+
+/// A question whose answer may be large.
+pub trait Large: Query<Answer: Send> + Guarded + Clone + Send + Sync + 'static {
+    /// It looks at so many keys that a thread beside answers it.
+    ///
+    /// # Errors
+    /// The refusal of a question that makes no sense.
+    fn is_long(&self, _replica: &Replica) -> Result<bool, Refusal> {
+        Ok(false)
+    }
+
+    /// The memory that an answer takes.
+    fn size(answer: &Self::Answer) -> Size;
+}
+
+impl Large for Range {
+    fn is_long(&self, replica: &Replica) -> Result<bool, Refusal> {
+        LongReads::is_long(replica, self)
+    }
+
+    fn size(answer: &RangeAnswer) -> Size {
+        size_of(&answer.keys)
+    }
+}
+
+impl Large for WholeRange {
+    fn is_long(&self, replica: &Replica) -> Result<bool, Refusal> {
+        self.0.is_long(replica)
+    }
+
+    fn size(answer: &RangeAnswer) -> Size {
+        size_of(&answer.keys)
+    }
+}
+
+/// The history of a key, and how far back the state goes.
+impl Large for (KeyHistory, Stats) {
+    fn size((history, _): &(HistoryAnswer, StatsAnswer)) -> Size {
+        size_of(&history.versions)
+    }
+}
+
+/// About how many bytes these are on the wire.
+pub(crate) fn size_of(versions: &[KeyVersion]) -> Size {
+    const FIXED: usize = 48;
+    Size::Bytes(versions.iter().map(|version| FIXED + version.key.len() + version.value.len()).sum())
+}
+
+/// An answer with its part of the budget.
+pub struct Counted<A> {
+    /// The answer.
+    pub answer: A,
+    /// The header of the state that answered.
+    pub header: Header,
+    /// Keep it until the client has the answer. Small answers have none.
+    pub held: Option<AnswerPermit>,
+}
+
+/// Calls `read` until this member has room for its answer. A long read runs on a blocking thread,
+/// with clones of `source` and `query`.
+pub(crate) async fn read_in_turn<S: Clone + Send + 'static, Q: Large>(
+    member: &Member,
+    source: &S,
+    query: &Q,
+    is_long: bool,
+    read: impl Fn(&S, &Q) -> Result<(Q::Answer, Header), ServiceError> + Copy + Send + 'static,
+) -> Result<Counted<Q::Answer>, ServiceError> {
+    let budgets = member.reader.long();
+    let (mut room, mut held) = (Size::Bytes(0), None);
+    loop {
+        let attempt = if is_long {
+            let (source, query, shared) = (source.clone(), query.clone(), budgets.clone());
+            budgets.run(move || read(&source, &query).map(|found| fit::<Q>(&shared, found, room, held))).await??
+        } else {
+            fit::<Q>(budgets, read(source, query)?, room, held)
+        };
+        room = match attempt {
+            Ok(counted) => return Ok(counted),
+            // Ask for more, since keys may be added during the wait.
+            Err(Size::Bytes(bytes)) => Size::Bytes(bytes + bytes / 8),
+            Err(size) => size,
+        };
+        held = tokio::select! {
+            biased;
+            held = budgets.wait_for(room) => held?,
+            () = member.stopping.wait() => return Err(ReadError::Stopping.into()),
+        };
+    }
+}
+
+/// Counts an answer against the room that is held, or the budget. Fails with the answer's size.
+fn fit<Q: Large>(
+    budgets: &LongReads,
+    (answer, header): (Q::Answer, Header),
+    room: Size,
+    held: Option<AnswerPermit>,
+) -> Result<Counted<Q::Answer>, Size> {
+    let size = Q::size(&answer);
+    if size <= room {
+        return Ok(Counted { answer, header, held });
+    }
+    drop(held);
+    budgets.try_hold(size).map(|held| Counted { answer, header, held }).map_err(|_| size)
+}

@@ -1,0 +1,95 @@
+//! The service that every protocol stands on. It knows neither a protocol nor how members agree.
+//!
+//! **Words.** The *replica* is this member's copy of the state. A *refusal* is an answer of the
+//! state, the same on every member. An *error* is this member's own, and says whether the request
+//! may have been done.
+//!
+//! **Layers.** Each imports only those below it.
+//!
+//! | files | job |
+//! |---|---|
+//! | [`streams`], `access`, [`members`] | watches, held locks, users and members, for one caller |
+//! | `attached` | ordered writes and renewals for sessions that belong to a connection |
+//! | [`service`] | the order of one request: count → check → allow → propose → record |
+//! | [`authorization`], [`quotas`], [`audit`], `identity`, `waiting` | one step each, for a principal |
+//! | [`member`] | the parts that serve every caller alike |
+//! | [`proposer`], [`reader`], [`watch`] | the ways of writes, reads and changes |
+//!
+//! **A write.** A protocol gives a command to [`Service::write`]. The proposer puts it into a
+//! batch. The leader stamps the batch with the state's clock and proposes it to
+//! [consensus](ringfence_consensus); a follower forwards it to the leader. The changes go to the
+//! hub, which wakes watches and waiters.
+//!
+//! **A read.** The reader waits until the replica is fresh enough, and the replica answers.
+//!
+//! **Callers.** The server holds [`Callers`], and gives a protocol the [`Service`] of each caller.
+//!
+//! **Invariants.** A write is sent twice only if it surely wasn't done, or if twice is as good as
+//! once. An answer's header has the revision of the state that the answer was made from.
+//!
+//! [`levels`], [`spilling`] and [`state_bound`] run in the background. So does `history`, which
+//! operators read through `visible`.
+
+mod access;
+pub mod account;
+mod attached;
+pub mod audit;
+pub mod authorization;
+pub mod errors;
+pub mod forwarded;
+pub mod headers;
+#[cfg(not(madsim))]
+pub mod history;
+pub mod holding;
+#[cfg(not(madsim))]
+pub mod identity;
+pub mod issuer;
+#[cfg(not(madsim))]
+mod keyset;
+pub mod large;
+#[cfg(test)]
+mod level_tests;
+pub mod levels;
+pub mod limits;
+pub mod longest_waits;
+pub mod member;
+pub mod members;
+mod memory;
+pub mod proposer;
+pub mod quotas;
+pub mod reader;
+pub mod readiness;
+pub mod service;
+#[cfg(not(madsim))]
+mod slow;
+pub mod spilling;
+pub mod state_bound;
+pub mod streams;
+pub mod trace;
+pub mod underway;
+mod usage;
+#[cfg(not(madsim))]
+pub mod visible;
+mod waiting;
+#[cfg(test)]
+mod waiting_tests;
+pub mod watch;
+mod withdrawals;
+pub mod writes;
+
+pub use access::Standing;
+pub use attached::InOrder;
+pub use audit::AuditLog;
+pub use errors::ServiceError;
+pub use headers::{Header, Headers};
+pub use issuer::JwtSettings;
+pub use member::{Leaving, Member};
+/// For protocols that have metrics of their own.
+pub use ringfence_metrics as metrics;
+pub use service::{Callers, Freshness, Service};
+pub use underway::Underway;
+pub use waiting::Until;
+
+// The names that released programs import.
+#[doc(hidden)]
+pub use {authorization as gate, quotas as bounds};

@@ -1,0 +1,123 @@
+//! Answers that wait for room, and lists by pages.
+
+use bytes::Bytes;
+use ringfence_core::{
+    Command, Delete, Op, Put, Refusal, Span, Txn,
+    limits::KEY_BYTES_MAX,
+    query::{Filter, Range, Select, Sort, WholeRange},
+};
+
+use super::ReadError;
+use crate::{
+    Freshness, ServiceError,
+    authorization::tests::{apply, service},
+    proposer::fake::World,
+    streams::{ListEnd, Pages},
+};
+
+fn txn(op: Op) -> Command {
+    Command::Txn(Txn { then: vec![op], ..Txn::default() })
+}
+
+/// Keys with values of so many bytes.
+fn put(world: &World, keys: &[&'static [u8]], bytes: usize) {
+    keys.iter().for_each(|key| apply(world, vec![txn(Op::Put(Put::new(*key, vec![0; bytes])))]));
+}
+
+fn all() -> Range {
+    Range { limit: usize::MAX, whole: true, ..Range::new(Select::Span(Span::Prefix(Bytes::new()))) }
+}
+
+#[tokio::test]
+async fn an_answer_without_room_waits_and_is_then_of_the_newest_state() {
+    let (world, service) = service();
+    put(&world, &[b"a", b"b", b"c", b"d", b"e"], 1_500_000);
+    let held = world.reader.long().hold(usize::MAX).unwrap();
+    let mut waiting = service.read_in_turn(WholeRange(all()), Freshness::Linearizable);
+    tokio::select! {
+        biased;
+        _ = &mut waiting => panic!("there was no room"),
+        () = tokio::time::sleep(std::time::Duration::from_millis(20)) => {}
+    }
+    // Others are answered meanwhile.
+    let small = Range::new(Select::Span(Span::Key("a".into())));
+    assert!(service.read_in_turn(small, Freshness::Linearizable).await.unwrap().held.is_some());
+    put(&world, &[b"f"], 1);
+    drop(held);
+    let counted = waiting.await.unwrap();
+    assert_eq!((counted.answer.keys.len(), counted.held.is_some()), (6, true));
+    assert_eq!(counted.header.revision, world.fake.replica.revision());
+}
+
+#[tokio::test]
+async fn a_server_that_stops_keeps_nobody_waiting() {
+    let (world, service) = service();
+    put(&world, &[b"a", b"b", b"c", b"d", b"e"], 1_500_000);
+    let _held = world.reader.long().hold(usize::MAX).unwrap();
+    let waiting = service.read_in_turn(WholeRange(all()), Freshness::AtLeast(0));
+    world.stopping.stop();
+    assert_eq!(waiting.await.err(), Some(ServiceError::Read(ReadError::Stopping)));
+}
+
+/// The keys of all pages, how many pages there were, and the end.
+async fn told(mut pages: Pages) -> (Vec<Bytes>, usize, ListEnd) {
+    let (mut keys, mut count) = (Vec::new(), 0);
+    loop {
+        let part = pages.next().await.unwrap();
+        keys.extend(part.keys.into_iter().map(|version| version.key));
+        count += 1;
+        if let Some(end) = part.end {
+            return (keys, count, end);
+        }
+    }
+}
+
+#[tokio::test]
+async fn pages_tell_what_one_answer_does() {
+    let (world, service) = service();
+    let longest: &'static [u8] = Box::leak(vec![b'b'; KEY_BYTES_MAX].into_boxed_slice());
+    put(&world, &[b"a", b"a/1", longest, b"c", b"\xff", b"\xff\xff"], 700_000);
+    let between = Span::Between { start: "a/".into(), end: "d".into() };
+    let spans = [Span::Prefix(Bytes::new()), Span::Prefix("a".into()), Span::From("b".into()), between];
+    let changed = Filter { mod_revision: (3, 6), ..Filter::default() };
+    for span in spans.into_iter().chain([Span::Key("c".into()), Span::Key("none".into())]) {
+        for descending in [false, true] {
+            for limit in [1, 2, usize::MAX] {
+                for filter in [Filter::default(), changed] {
+                    for count_only in [false, true] {
+                        let select = Select::Span(span.clone());
+                        let range = Range { select, descending, limit, filter, count_only, ..all() };
+                        let whole = service.look(&WholeRange(range.clone())).unwrap().0;
+                        let pages = Pages::open(&service, range.clone(), Freshness::Linearizable).await.unwrap();
+                        let (keys, pages, end) = told(pages).await;
+                        let expected: Vec<_> = whole.keys.into_iter().map(|version| version.key).collect();
+                        assert_eq!(
+                            (&keys, end),
+                            (&expected, ListEnd { more: whole.more, count: whole.count }),
+                            "{range:?}"
+                        );
+                        assert_eq!(pages, expected.len().max(1), "{range:?}");
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn all_pages_are_of_one_state() {
+    let (world, service) = service();
+    put(&world, &[b"a", b"b", b"c"], 700_000);
+    let revision = world.fake.replica.revision();
+    let mut pages = Pages::open(&service, all(), Freshness::Linearizable).await.unwrap();
+    assert_eq!(pages.next().await.unwrap().keys[0].key, "a");
+    apply(&world, vec![txn(Op::Delete(Delete::new(Span::Prefix(Bytes::new()))))]);
+    put(&world, &[b"bb"], 1);
+    apply(&world, vec![Command::Compact { revision: revision + 2 }]);
+    assert_eq!(pages.header.revision, revision);
+    let (keys, _, end) = told(pages).await;
+    assert_eq!((keys, end), (vec!["b".into(), "c".into()], ListEnd { more: false, count: 3 }));
+    let sorted = Range { sort: Sort::Value, ..all() };
+    let refused = Pages::open(&service, sorted, Freshness::Linearizable).await.err();
+    assert!(matches!(refused, Some(ServiceError::Refused(Refusal::InvalidArgument(_)))));
+}

@@ -1,0 +1,500 @@
+//! The service as one caller sees it, and the order of the steps in each request.
+//!
+//! Busy calls are boxed here, so that they are compiled with this crate and not with each protocol.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures::{FutureExt as _, future::BoxFuture};
+use ringfence_core::{
+    Claim, ClaimView, Command, KeyVersion, OpenSession, Refusal, Reply, Request, RequestId, Revision, SessionId, State,
+    query::{self, Query, Range, RangeAnswer, Select, SessionView, Stats},
+};
+
+#[cfg(not(madsim))]
+use crate::identity::Identities;
+use crate::{
+    audit::{Audit, Trail},
+    authorization::{self, Guarded, Lasting, Need, Principal},
+    errors::ServiceError,
+    headers::Header,
+    large::{self, Counted, Large},
+    member::{Leaving, Member},
+    proposer::Renewed,
+    quotas::Bounds,
+    trace::{self, Trace, TraceSpan},
+    underway::Underway,
+    waiting::{self, Start, Until},
+    watch::{Begin, Filter, Mailbox, Watching},
+    writes::{Write, random_session_id},
+};
+
+type Result<T> = std::result::Result<T, ServiceError>;
+
+/// How fresh an answer must be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// It includes every write that was acknowledged before the read began.
+    Linearizable,
+    /// The locally applied state, with at least this revision.
+    AtLeast(Revision),
+}
+
+/// This member's service for one caller, from [`Callers`]. Cheap to clone.
+#[derive(Clone)]
+pub struct Service {
+    shared: Arc<Shared>,
+    principal: Principal,
+}
+
+struct Shared {
+    member: Member,
+    bounds: Bounds,
+    audit: Audit,
+    #[cfg(not(madsim))]
+    identities: Identities,
+}
+
+impl Service {
+    // The order of one write: count → check → allow → propose → record.
+
+    /// Counts a request against the caller's rate, once this member takes part in the cluster.
+    pub(crate) async fn count(&self) -> Result<()> {
+        self.taking_part().await?;
+        self.shared.bounds.request(&self.principal)
+    }
+
+    /// Counts a write, and checks its limits.
+    pub(crate) async fn accept(&self, request: Request) -> Result<Request> {
+        self.count().await?;
+        self.member().check(&request).await?;
+        Ok(request)
+    }
+
+    /// Allows accepted writes, proposes them in one log entry, and records the last one. Returns
+    /// the first refusal, or else the last reply.
+    async fn execute(&self, requests: &mut [Request]) -> Result<Reply> {
+        let (Shared { member, bounds, audit, .. }, principal) = (&*self.shared, &self.principal);
+        let event = requests.last().and_then(|request| audit.prepare(principal, &request.command));
+        let mut attempts = 0;
+        let reply = 'attempts: loop {
+            let mut allowed = Vec::with_capacity(requests.len());
+            for request in &mut *requests {
+                let request = match authorization::allow(member, principal, request).await {
+                    Ok(request) => request,
+                    Err(error) => break 'attempts authorization::refuse(member, request, error),
+                };
+                bounds.allow(member, principal, &request).await?;
+                allowed.push(request);
+            }
+            let reply = member.propose(principal.name(), principal.trace(), allowed).await;
+            if !member.should_retry(&reply, &mut attempts).await? {
+                break reply;
+            }
+        };
+        audit.record_write(principal, event, &reply);
+        reply
+    }
+
+    /// Takes one write through all steps.
+    fn submit(&self, request: Request, underway: Option<Underway>) -> BoxFuture<'_, Result<Reply>> {
+        Box::pin(async move {
+            let mut accepted = [self.accept(request).await?];
+            // Pinned here, so that `attend` holds a reference and not a second copy of the future.
+            self.member().attend(underway, std::pin::pin!(self.execute(&mut accepted))).await
+        })
+    }
+
+    // Writes.
+
+    /// Proposes a write, and waits for its reply. With an `id` it is done once, however often the
+    /// client sends it.
+    ///
+    /// # Errors
+    /// Its refusal, or why there is no reply.
+    pub fn write<W: Write>(&self, write: W, id: Option<RequestId>) -> impl Future<Output = Result<W::Reply>> {
+        self.write_once(write, id, None)
+    }
+
+    /// As [`Service::write`]. A write without an `id` must not be sent twice, so `underway` is
+    /// marked as soon as it may be done.
+    ///
+    /// # Errors
+    /// As [`Service::write`].
+    pub fn write_once<W: Write>(
+        &self,
+        write: W,
+        id: Option<RequestId>,
+        underway: Option<Underway>,
+    ) -> impl Future<Output = Result<W::Reply>> {
+        let reply = self.submit(Request { id, ..write.command().into() }, underway.filter(|_| id.is_none()));
+        reply.map(|reply| W::reply(reply?).ok_or(ServiceError::UnexpectedReply))
+    }
+
+    /// Opens a session under a random id. `underway` is as in [`Service::write_once`].
+    ///
+    /// # Errors
+    /// As [`Service::write`].
+    pub async fn open_session(&self, ttl_ms: u64, owner: String, underway: Option<Underway>) -> Result<SessionId> {
+        let id = random_session_id();
+        self.submit(Command::OpenSession(OpenSession::new(id, ttl_ms, owner)).into(), underway).await.map(|_| id)
+    }
+
+    /// Renews sessions. Returns the TTL of each in milliseconds, or `None` if it isn't alive.
+    ///
+    /// # Errors
+    /// As [`Service::write`].
+    /// An attached session is refused: any reader of its id could keep its locks alive otherwise.
+    pub fn renew(&self, ids: Vec<SessionId>) -> BoxFuture<'_, Result<Renewed>> {
+        match authorization::find_attached(self.member(), &ids) {
+            Some(id) => Box::pin(std::future::ready(Err(Refusal::AttachedElsewhere(id).into()))),
+            None => self.renew_any_kind(ids),
+        }
+    }
+
+    pub(crate) fn renew_any_kind(&self, ids: Vec<SessionId>) -> BoxFuture<'_, Result<Renewed>> {
+        let (member, mut attempts) = (self.member(), 0);
+        Box::pin(async move {
+            self.taking_part().await?;
+            loop {
+                let rules = member.replica.rules();
+                if rules.enforced {
+                    self.audited(authorization::allow_renewal(member, &self.principal, &ids).await)?;
+                }
+                let renewed = member.proposer.renew(ids.clone(), rules.rules).await?.map_err(ServiceError::from);
+                if !member.should_retry(&renewed, &mut attempts).await? {
+                    return renewed;
+                }
+            }
+        })
+    }
+
+    // Claims. Dropping the future of one of these calls withdraws its claim.
+
+    /// Claims a name, and waits up to `patience` until the claim is an owner.
+    ///
+    /// # Errors
+    /// The claim's refusal, [`ServiceError::WaitTimeout`], [`ServiceError::ClaimLost`]. If this
+    /// member is leaving, the claim may stay in the queue.
+    pub fn claim(&self, claim: Claim, patience: Option<Duration>) -> BoxFuture<'_, Result<ClaimView>> {
+        Box::pin(self.enqueue(None, claim, Until::Granted(patience)))
+    }
+
+    /// Opens the session that a claim names and makes the claim, in one log entry.
+    ///
+    /// # Errors
+    /// As [`Service::open_session`] and [`Service::claim`]. The session may be open after an error.
+    pub fn claim_with_ttl(
+        &self,
+        claim: Claim,
+        ttl_ms: u64,
+        owner: String,
+        until: Until,
+    ) -> BoxFuture<'_, Result<ClaimView>> {
+        Box::pin(self.enqueue(Some(OpenSession::new(claim.session, ttl_ms, owner)), claim, until))
+    }
+
+    /// As [`Service::claim`], for a claim that [`Service::claim_with_ttl`] has queued. It needs no
+    /// log entry if this member has applied the claim.
+    ///
+    /// # Errors
+    /// As [`Service::claim`].
+    pub fn resume_claim(&self, claim: Claim, patience: Option<Duration>) -> BoxFuture<'_, Result<ClaimView>> {
+        let (member, principal) = (self.member(), &self.principal);
+        let Some(found) = waiting::find(member, principal, &claim) else { return self.claim(claim, patience) };
+        Box::pin(async move {
+            self.count().await?;
+            waiting::wait(member, principal, claim, Start::Queued(found.into()), Until::Granted(patience)).await
+        })
+    }
+
+    async fn enqueue(&self, session: Option<OpenSession>, claim: Claim, until: Until) -> Result<ClaimView> {
+        let (service, mut requests) = (self.clone(), Vec::with_capacity(2));
+        for command in session.map(Command::OpenSession).into_iter().chain([Command::Claim(claim.clone())]) {
+            requests.push(self.accept(command.into()).await?);
+        }
+        // In its own task: if the caller leaves, the withdrawal must wait for the claim's outcome.
+        let proposed = Start::Proposed(tokio::spawn(async move { service.execute(&mut requests).await }));
+        waiting::wait(self.member(), &self.principal, claim, proposed, until).await
+    }
+
+    // The order of one read: count → catch up → allow → answer → allow again.
+
+    /// Answers a query, with the header of the state that answered.
+    ///
+    /// # Errors
+    /// As [`Service::fresh`] and [`Service::look`].
+    pub async fn read<Q: Query + Guarded + Sync>(&self, query: &Q, fresh: Freshness) -> Result<(Q::Answer, Header)> {
+        self.fresh(fresh).await?;
+        self.allow(query).await?;
+        self.look(query)
+    }
+
+    /// Counts a read, and waits until the locally applied state is fresh enough.
+    ///
+    /// # Errors
+    /// [`ServiceError::Read`], [`ServiceError::Apart`], [`ServiceError::Bounded`].
+    pub fn fresh(&self, freshness: Freshness) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.count().await?;
+            #[cfg(not(madsim))]
+            self.member().history.reads.add_one();
+            if let Freshness::AtLeast(revision) = freshness {
+                return Ok(self.member().reader.at_least(revision).await?);
+            }
+            let span = self.principal.trace().and_then(|trace| trace.span(Instant::now()));
+            let confirmed = self.member().reader.linearizable().await;
+            span.into_iter().for_each(TraceSpan::record_read);
+            Ok(confirmed?)
+        })
+    }
+
+    /// Answers a query from the locally applied state.
+    ///
+    /// # Errors
+    /// Its refusal, [`ServiceError::Forbidden`].
+    pub fn look<Q: Query + Guarded>(&self, query: &Q) -> Result<(Q::Answer, Header)> {
+        self.judge(query)?;
+        let answer = self.member().headers.read(query)?;
+        // Again, by rules that are as new as the answer.
+        self.judge(query).map(|()| answer)
+    }
+
+    /// As [`Service::read`], for a range. One with many keys is read on a blocking thread.
+    ///
+    /// # Errors
+    /// As [`Service::read`].
+    pub async fn read_range(&self, range: Range, freshness: Freshness) -> Result<(RangeAnswer, Header)> {
+        if !self.prepare_large(&range, freshness).await? {
+            return self.look(&range);
+        }
+        let service = self.clone();
+        self.member().reader.long().run(move || service.look(&range)).await?
+    }
+
+    /// As [`Service::read`], for an answer that may be large: waits until there is room for it.
+    ///
+    /// # Errors
+    /// As [`Service::read`].
+    pub fn read_in_turn<Q: Large>(&self, query: Q, freshness: Freshness) -> BoxFuture<'_, Result<Counted<Q::Answer>>> {
+        Box::pin(async move {
+            let is_long = self.prepare_large(&query, freshness).await?;
+            large::read_in_turn(self.member(), self, &query, is_long, Self::look).await
+        })
+    }
+
+    /// Takes the steps before the answer, and returns whether the read is long.
+    async fn prepare_large(&self, query: &impl Large, freshness: Freshness) -> Result<bool> {
+        self.fresh(freshness).await?;
+        let is_long = query.is_long(&self.member().replica)?;
+        self.allow(query).await.map(|()| is_long)
+    }
+
+    /// Reads a session with its keys. The caller must be allowed to read all of them.
+    ///
+    /// # Errors
+    /// As [`Service::read`].
+    pub async fn session(&self, id: SessionId, freshness: Freshness) -> Result<(SessionView, Header)> {
+        self.fresh(freshness).await?;
+        Ok(self.audited(
+            self.member().confirm(|| authorization::read_session(self.member(), &self.principal, id)).await,
+        )??)
+    }
+
+    /// Returns the whole state, for a backup.
+    ///
+    /// # Errors
+    /// As [`Service::fresh`] and [`Service::administer`].
+    pub async fn whole_state(&self) -> Result<(State, Header)> {
+        #[cfg(madsim)]
+        let stale = ringfence_probes::on(ringfence_probes::Bug::BackupOfTheStale);
+        #[cfg(not(madsim))]
+        let stale = false;
+        if !stale {
+            self.fresh(Freshness::Linearizable).await?;
+        }
+        self.administer().await?;
+        let (_, state) = self.member().replica.state();
+        let header = self.header_at(state.read(&Stats)?.revision);
+        Ok((state, header))
+    }
+
+    // Watches. Protocols open them through `crate::streams`.
+
+    /// Begins a watch, which ends when the rules forbid it.
+    pub(crate) async fn watch(&self, filter: Filter, begin: Begin, mailbox: &Mailbox, number: u64) -> Result<Watching> {
+        let (member, need) = (self.member(), Need::Read(filter.span.clone()));
+        member.headers.taking_part().await?;
+        self.allow(&need).await?;
+        let place = self.shared.bounds.watch(&self.principal)?.map(Box::new);
+        let mut right = Lasting::new(member, &self.principal, need);
+        Ok(Watching::begin(&member.hub, filter, begin, mailbox, number).while_allowed(move || {
+            let _held_until_the_watch_ends = &place;
+            right.check().is_ok()
+        }))
+    }
+
+    /// Returns the changes of the newest compacted revision, so that a watch which lacks only that
+    /// one can go on. Puts come first, without previous versions. A member knows the deletions only
+    /// if it had the revision when it was compacted.
+    ///
+    /// `None` if a later revision was compacted since, or the changes don't fit into one answer.
+    pub async fn remains(&self, compacted: Revision, wanted: &Filter) -> Option<Vec<KeyVersion>> {
+        let deletions = self.member().hub.deletions(compacted);
+        let filter = query::Filter { mod_revision: (compacted, compacted), ..query::Filter::default() };
+        let range = Range { revision: compacted, filter, ..Range::new(Select::Span(wanted.span.clone())) };
+        let (found, _) = self.read_range(range, Freshness::AtLeast(0)).await.ok().filter(|(found, _)| !found.more)?;
+        let puts = found.keys.into_iter().filter(|_| !wanted.no_put);
+        let deleted = deletions.iter().flat_map(|change| &change.events).filter(|event| wanted.passes(event));
+        Some(puts.chain(deleted.map(ringfence_core::Event::version)).collect())
+    }
+
+    // Permissions.
+
+    /// Checks that the caller may administer the cluster.
+    ///
+    /// # Errors
+    /// [`ServiceError::Forbidden`], or an error of a read.
+    pub async fn administer(&self) -> Result<()> {
+        self.allow(&Need::Admin).await
+    }
+
+    /// Checks a permission. Catches up with the cluster before it refuses.
+    async fn allow(&self, asked: &(dyn Guarded + Sync)) -> Result<()> {
+        self.audited(self.member().confirm(|| authorization::check(self.member(), &self.principal, asked)).await)
+    }
+
+    /// Checks a permission against the locally applied state.
+    pub(crate) fn judge(&self, asked: &dyn Guarded) -> Result<()> {
+        self.audited(authorization::check(self.member(), &self.principal, asked))
+    }
+
+    pub(crate) fn audited<T>(&self, checked: Result<T>) -> Result<T> {
+        checked.inspect_err(|error| self.audit().record_refusal(&self.principal, error))
+    }
+
+    // The caller and the member.
+
+    /// The service for a request. The server attaches one to each request with credentials or a
+    /// trace; all other requests use this one.
+    #[must_use]
+    pub fn for_request(&self, attached: Option<&Self>) -> Self {
+        attached.unwrap_or(self).clone()
+    }
+
+    /// The same caller's service for a call in this trace.
+    #[must_use]
+    pub fn in_trace(&self, trace: Trace) -> Self {
+        self.asked_by(self.principal.clone().in_trace(Some(trace)))
+    }
+
+    /// The service for a simulated user, who has no credentials.
+    #[cfg(madsim)]
+    pub fn as_user(&self, name: &str) -> Self {
+        self.asked_by(Principal::named(name))
+    }
+
+    pub(crate) fn asked_by(&self, principal: Principal) -> Self {
+        Self { shared: self.shared.clone(), principal }
+    }
+
+    /// The caller.
+    pub fn principal(&self) -> &Principal {
+        &self.principal
+    }
+
+    /// Starts the span of a request that arrived at `came`, with this `traceparent` header.
+    pub fn span(&self, header: Option<&str>, came: Instant) -> Option<TraceSpan> {
+        trace::request_span(header, came, self.audit().0.is_some())
+    }
+
+    /// The header of an answer from this revision.
+    pub fn header_at(&self, revision: Revision) -> Header {
+        self.member().headers.at(revision)
+    }
+
+    /// The header of an answer from the locally applied state, with at least this revision.
+    pub fn header(&self, at_least: Revision) -> Header {
+        self.header_at(self.member().replica.revision().max(at_least))
+    }
+
+    /// Waits briefly until this member takes part in the cluster.
+    ///
+    /// # Errors
+    /// [`ServiceError::Apart`], with the reason.
+    pub async fn taking_part(&self) -> Result<()> {
+        self.member().headers.taking_part().await
+    }
+
+    /// Resolves when this member stops or has lost its quorum. Streams of changes must end then.
+    pub fn leaving(&self) -> BoxFuture<'static, Leaving> {
+        let shared = self.shared.clone();
+        Box::pin(async move { shared.member.leaving().await })
+    }
+
+    /// Resolves when this member stops. For streams that can go on without a quorum.
+    pub fn stopping(&self) -> BoxFuture<'static, ()> {
+        let stopping = self.member().stopping.clone();
+        Box::pin(async move { stopping.wait().await })
+    }
+
+    pub(crate) fn member(&self) -> &Member {
+        &self.shared.member
+    }
+
+    pub(crate) fn bounds(&self) -> &Bounds {
+        &self.shared.bounds
+    }
+
+    pub(crate) fn audit(&self) -> &Audit {
+        &self.shared.audit
+    }
+
+    #[cfg(not(madsim))]
+    pub(crate) fn identities(&self) -> &Identities {
+        &self.shared.identities
+    }
+}
+
+/// Gives each caller its [`Service`]. The server keeps this and passes only services on, so a
+/// protocol can't choose whose permissions it has.
+#[derive(Clone)]
+pub struct Callers(Service);
+
+impl Callers {
+    /// Builds the service from all its parts. Call it within the runtime.
+    pub fn new(
+        member: Member,
+        bounds: Bounds,
+        trail: Option<Trail>,
+        #[cfg(not(madsim))] identities: Identities,
+    ) -> Self {
+        bounds.follow(&member);
+        let shared = Shared {
+            member,
+            bounds,
+            audit: Audit(trail),
+            #[cfg(not(madsim))]
+            identities,
+        };
+        Self(Service { shared: Arc::new(shared), principal: Principal::default() })
+    }
+
+    /// The service for callers without credentials.
+    pub fn anonymous(&self) -> &Service {
+        &self.0
+    }
+
+    /// The service for the caller with this token, or this name in a verified certificate.
+    #[cfg(not(madsim))]
+    pub fn identify(&self, token: Option<&str>, certificate: Option<&str>, trace: Option<Trace>) -> Service {
+        self.0.asked_by(self.0.identities().identify(token, certificate).in_trace(trace))
+    }
+
+    /// Waits briefly until the audit trail is written. Later events are lost.
+    pub async fn close(&self) {
+        self.0.audit().close().await;
+    }
+}

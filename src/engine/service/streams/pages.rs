@@ -1,0 +1,186 @@
+//! Lists that are read page by page from one state, so that they cost the memory of a page.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringfence_core::{
+    KeyVersion, Refusal, Span, State,
+    limits::{KEY_BYTES_MAX, RANGE_ENTRIES_MAX},
+    query::{Filter, Page, Query, Range, RangeAnswer, Select, Stats},
+};
+use ringfence_replica::Replica;
+use tokio::time::Instant;
+
+use crate::{
+    authorization::{Guarded, Need},
+    errors::ServiceError,
+    headers::Header,
+    large::{Counted, Large, size_of},
+    reader::{AnswerPermit, Size},
+    service::{Freshness, Service},
+};
+
+/// Bytes of keys and values of a page, unless a single key has more.
+const PAGE_BYTES: usize = 1 << 20;
+/// How long a list may keep versions of keys in memory that everybody else has given up. Without a
+/// bound, a client that reads slowly would keep everything that was replaced since.
+const COMPACTED_MAX: Duration = Duration::from_secs(600);
+
+/// Begins a list: its first page, and the state that has the others.
+#[derive(Clone)]
+struct Beginning(Range);
+
+impl Query for Beginning {
+    type Answer = (State, RangeAnswer);
+
+    fn answer(&self, state: &State) -> Result<Self::Answer, Refusal> {
+        if matches!(self.0.select, Select::Children(_)) {
+            return Err(Refusal::InvalidArgument(
+                "a list by pages is of keys, not of the children of a path".to_owned(),
+            ));
+        }
+        Ok((state.clone(), state.read(&page(self.0.clone()))?))
+    }
+}
+
+impl Guarded for Beginning {
+    fn needs(&self) -> Vec<Need> {
+        self.0.needs()
+    }
+}
+
+impl Large for Beginning {
+    fn is_long(&self, replica: &Replica) -> Result<bool, Refusal> {
+        self.0.is_long(replica)
+    }
+
+    fn size((_, first): &Self::Answer) -> Size {
+        if first.more { Size::ByPages } else { size_of(&first.keys) }
+    }
+}
+
+/// A page from the beginning of this range.
+fn page(range: Range) -> Page {
+    let limit = range.limit.min(RANGE_ENTRIES_MAX);
+    Page { range: Range { limit, whole: false, ..range }, bytes_max: PAGE_BYTES }
+}
+
+/// The pages of a list. All show the same revision.
+pub struct Pages {
+    service: Service,
+    state: State,
+    /// The header of the state that the pages are of.
+    pub header: Header,
+    /// The requested range.
+    range: Range,
+    /// The keys that weren't told yet.
+    rest: Range,
+    /// The first page, until it is told.
+    first: Option<RangeAnswer>,
+    is_long: bool,
+    began: Instant,
+    /// Keep it until the client has all pages.
+    pub held: Option<AnswerPermit>,
+}
+
+/// A page.
+pub struct Part {
+    /// Its keys.
+    pub keys: Vec<KeyVersion>,
+    /// Only the last page has it.
+    pub end: Option<ListEnd>,
+}
+
+/// The totals at the end of a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ListEnd {
+    /// The limit has left keys out.
+    pub more: bool,
+    /// Keys in the whole selection.
+    pub count: u64,
+}
+
+impl Pages {
+    /// Begins a list of any size, in key order. Waits until there is room for its pages.
+    ///
+    /// # Errors
+    /// As [`Service::read`]; a refusal for a range in another order.
+    pub async fn open(service: &Service, range: Range, freshness: Freshness) -> Result<Self, ServiceError> {
+        let is_long = range.is_long(&service.member().replica)?;
+        let counted = service.read_in_turn(Beginning(range.clone()), freshness).await?;
+        let Counted { answer: (state, first), header, held } = counted;
+        let (service, rest, began) = (service.clone(), range.clone(), Instant::now());
+        Ok(Self { service, state, header, range, rest, first: Some(first), is_long, began, held })
+    }
+
+    /// The next page. Don't ask for more after the last one.
+    ///
+    /// # Errors
+    /// The range's refusal. History that the list needs may be gone after some time.
+    pub async fn next(&mut self) -> Result<Part, ServiceError> {
+        self.check_age()?;
+        let RangeAnswer { keys, more, .. } = match self.first.take() {
+            Some(first) => first,
+            None => self.look(page(self.rest.clone())).await?,
+        };
+        self.rest.limit -= keys.len();
+        if more && self.rest.limit > 0 {
+            if let (Select::Span(rest), Some(last)) = (&mut self.rest.select, keys.last()) {
+                *rest = beyond(rest, &last.key, self.range.descending);
+            }
+            return Ok(Part { keys, end: None });
+        }
+        let all_sent = !more && !self.range.count_only && self.range.filter == Filter::default();
+        let count = if all_sent { (self.range.limit - self.rest.limit) as u64 } else { self.count().await? };
+        Ok(Part { keys, end: Some(ListEnd { more, count }) })
+    }
+
+    async fn count(&self) -> Result<u64, ServiceError> {
+        let counted = Range { count_only: true, filter: Filter::default(), ..self.range.clone() };
+        Ok(self.look(counted).await?.count)
+    }
+
+    /// Puts a question to the state of this list.
+    async fn look<Q>(&self, question: Q) -> Result<Q::Answer, ServiceError>
+    where
+        Q: Query<Answer: Send> + Send + 'static,
+    {
+        if !self.is_long {
+            return Ok(self.state.read(&question)?);
+        }
+        let state = self.state.clone();
+        Ok(self.service.member().reader.long().run(move || state.read(&question)).await??)
+    }
+
+    fn check_age(&self) -> Result<(), ServiceError> {
+        if self.began.elapsed() < COMPACTED_MAX {
+            return Ok(());
+        }
+        let (requested, compacted) = (self.header.revision, self.service.member().replica.read(&Stats)?.compacted);
+        if compacted <= requested { Ok(()) } else { Err(Refusal::RevisionCompacted { requested, compacted }.into()) }
+    }
+}
+
+/// The keys of a span behind this one, in the order in which they are told.
+fn beyond(span: &Span, last: &Bytes, descending: bool) -> Span {
+    let (start, end) = match span {
+        Span::Key(key) => (key.clone(), Some(key.clone())),
+        Span::Prefix(prefix) => (prefix.clone(), Span::end_of_prefix(prefix)),
+        Span::From(start) => (start.clone(), None),
+        Span::Between { start, end } => (start.clone(), Some(end.clone())),
+    };
+    if descending {
+        return Span::Between { start, end: last.clone() };
+    }
+    let start = after(last);
+    match end {
+        Some(end) => Span::Between { start, end },
+        None => Span::From(start),
+    }
+}
+
+/// The least key that there can be above this one.
+fn after(key: &Bytes) -> Bytes {
+    let longest = if key.len() < KEY_BYTES_MAX { None } else { Span::end_of_prefix(key) };
+    longest.unwrap_or_else(|| [key, &b"\0"[..]].concat().into())
+}

@@ -1,0 +1,373 @@
+//! How many keys and bytes there are where somebody may write, for the bounds on them.
+//!
+//! Keys don't say who wrote them. What counts for somebody is what stands under the keys that its
+//! roles let it write, whoever wrote that. The edges of all rules cut the order of keys into
+//! sections; each change is counted in its section as it is applied, and what somebody has is the
+//! sum of its sections. So it is exact on each member, and a write costs one look into a map,
+//! however many have roles. All keys are counted at the start, and when rules get other edges.
+//!
+//! Claims of locks and elections don't count: whoever has no room for keys goes on coordinating.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    ops::{AddAssign, Bound},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use ringfence_core::{
+    Change, Command, Entry, Event, EventKind, KeyVersion, Op, Outcome, Put, Request, Revision, Span, State, Txn,
+    access::{Access, Rule},
+    limits::RANGE_BYTES_MAX,
+    query::{Page, Range, Select, Stats},
+    tree::{ROOT_KEY, Tree},
+};
+use ringfence_replica::{Observer, Replica, Stopping, blocking};
+use tokio::time::{Instant, sleep};
+
+use crate::authorization::{Need, Principal, everything};
+
+/// How often it is looked whether the rules have changed.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// All keys are counted no more often than this times as long as that takes, so that it costs 1 %
+/// of one processor at most.
+const COUNT_SHARE: u32 = 100;
+/// Bytes of the number at the end of a sequential key.
+const NUMBER_BYTES: i64 = 20;
+
+/// Keys, and the bytes of keys and values. Of a change it is what that adds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Amount {
+    pub keys: i64,
+    pub bytes: i64,
+}
+
+impl Amount {
+    fn of(version: &KeyVersion) -> Self {
+        if version.claim {
+            Self::default()
+        } else {
+            Self { keys: 1, bytes: (version.key.len() + version.value.len()) as i64 }
+        }
+    }
+
+    fn added_by(event: &Event) -> Self {
+        let now = if event.kind() == EventKind::Put { Self::of(&event.version()) } else { Self::default() };
+        let before = event.prev().map_or_else(Self::default, |before| Self::of(&before));
+        Self { keys: now.keys - before.keys, bytes: now.bytes - before.bytes }
+    }
+
+    /// The most that a transaction can add.
+    fn at_most_by(txn: &Txn) -> Self {
+        let mut most = Self::default();
+        for op in txn.then.iter().chain(&txn.otherwise) {
+            most += match op {
+                Op::Put(Put { key, value, .. }) => {
+                    Self { keys: 1, bytes: (key.len() + value.len()) as i64 + NUMBER_BYTES }
+                }
+                Op::Txn(inner) => Self::at_most_by(inner),
+                Op::Delete(_) | Op::Range(_) | Op::End(_) => Self::default(),
+            };
+        }
+        most
+    }
+
+    fn at_most_by_tree(tree: &Tree) -> Self {
+        let keys = tree.ops.len() as i64;
+        Self { keys, bytes: tree.bytes() as i64 + keys * (ROOT_KEY.len() as i64 + NUMBER_BYTES) }
+    }
+
+    /// Returns the amount that a request adds to this state.
+    fn added_to(state: &State, request: &Request) -> Self {
+        let mut state = state.clone();
+        let outcome = state.apply(&Entry { requests: vec![request.clone()], ..Entry::default() });
+        let mut added = Self::default();
+        let events = outcome.changes.iter().flat_map(|change| &change.events);
+        events.for_each(|event| added += Self::added_by(event));
+        added
+    }
+}
+
+impl AddAssign for Amount {
+    fn add_assign(&mut self, other: Self) {
+        self.keys += other.keys;
+        self.bytes += other.bytes;
+    }
+}
+
+/// A bound that would be passed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Excess {
+    /// Of keys, or of bytes.
+    pub what: &'static str,
+    pub limit: u64,
+    /// So many there are.
+    pub actual: u64,
+}
+
+/// The amounts between the edges of the rules.
+struct Sections {
+    /// Revision of the last change that was counted.
+    revision: Revision,
+    /// Revision of the rules whose edges these are.
+    rules: u64,
+    /// By where each begins.
+    amounts: BTreeMap<Bytes, Amount>,
+    /// Which are whose, by the rules of a revision.
+    shares: HashMap<String, (u64, Arc<[Bytes]>)>,
+}
+
+impl Sections {
+    /// All that is there, counted between these edges.
+    fn of(state: &State, edges: BTreeSet<Bytes>, rules: u64) -> Self {
+        let amounts = edges.into_iter().map(|edge| (edge, Amount::default())).collect();
+        let mut sections = Self { revision: 0, rules, amounts, shares: HashMap::new() };
+        let mut from = Bytes::new();
+        loop {
+            let range = Range::new(Select::Span(Span::From(from)));
+            let Ok(page) = state.read(&Page { range, bytes_max: RANGE_BYTES_MAX }) else { break };
+            page.keys.iter().for_each(|version| sections.add(&version.key, Amount::of(version)));
+            match page.keys.last().filter(|_| page.more) {
+                Some(last) => from = [&last.key[..], b"\0"].concat().into(),
+                None => break,
+            }
+        }
+        sections.revision = state.read(&Stats).unwrap_or_default().revision;
+        sections
+    }
+
+    fn add(&mut self, key: &[u8], amount: Amount) {
+        if let Some((_, section)) =
+            self.amounts.range_mut::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back()
+        {
+            *section += amount;
+        }
+    }
+
+    fn note(&mut self, change: &Change) {
+        // One that was in the state already when its keys were counted.
+        if change.revision > self.revision {
+            change.events.iter().for_each(|event| self.add(event.key(), Amount::added_by(event)));
+            self.revision = change.revision;
+        }
+    }
+
+    /// Sums the sections that a caller may write.
+    fn sum(&mut self, replica: &Replica, principal: &Principal) -> Amount {
+        let rules = replica.rules().rules;
+        let known = self.shares.get(principal.name()).filter(|(known, _)| *known == rules);
+        let share = known.map(|(_, share)| share.clone()).unwrap_or_else(|| {
+            let ends = self.amounts.keys().skip(1).map(Some).chain([None]);
+            let own = self.amounts.keys().zip(ends).filter(|(start, end)| {
+                let start = (*start).clone();
+                let section = match end {
+                    Some(end) => Span::Between { start, end: (*end).clone() },
+                    None => Span::From(start),
+                };
+                principal.has(replica, &Need::Write(section))
+            });
+            let share: Arc<[Bytes]> = own.map(|(start, _)| start.clone()).collect();
+            self.shares.insert(principal.name().to_owned(), (rules, share.clone()));
+            share
+        });
+        let mut sum = Amount::default();
+        share.iter().filter_map(|start| self.amounts.get(start)).for_each(|amount| sum += *amount);
+        sum
+    }
+}
+
+/// Where sections begin.
+fn edges<'a>(rules: impl Iterator<Item = &'a Rule>) -> BTreeSet<Bytes> {
+    let mut edges = BTreeSet::from([Bytes::new()]);
+    for rule in rules.filter(|rule| rule.rights.write) {
+        let (start, end) = match &rule.span {
+            Span::Key(key) => (key, Some([&key[..], b"\0"].concat().into())),
+            Span::Between { start, end } => (start, Some(end.clone())),
+            Span::Prefix(prefix) => (prefix, Span::end_of_prefix(prefix)),
+            Span::From(start) => (start, None),
+        };
+        edges.insert(start.clone());
+        edges.extend(end);
+    }
+    edges
+}
+
+/// See the module.
+#[derive(Default)]
+pub struct Usage(Mutex<Counted>);
+
+#[derive(Default)]
+struct Counted {
+    /// `None` until all was counted.
+    sections: Option<Sections>,
+    /// Changes applied during a recount.
+    since: Option<Vec<Arc<Change>>>,
+}
+
+impl Observer for Usage {
+    fn applied(&self, _index: u64, outcome: &Outcome) {
+        let mut counted = self.0.lock();
+        for change in &outcome.changes {
+            counted.sections.iter_mut().for_each(|sections| sections.note(change));
+            counted.since.iter_mut().for_each(|since| since.push(change.clone()));
+        }
+    }
+
+    fn installed(&self, _index: u64, _state: &State) {
+        *self.0.lock() = Counted::default();
+    }
+}
+
+impl Usage {
+    /// Counts what this replica has, until the server stops. Call it within the runtime.
+    pub fn follow(self: &Arc<Self>, replica: &Arc<Replica>, stopping: &Stopping) {
+        replica.observe(self.clone());
+        let (usage, replica, stopping) = (self.clone(), replica.clone(), stopping.clone());
+        tokio::spawn(async move {
+            loop {
+                let begun = Instant::now();
+                let (now, counted) = (replica.rules(), usage.0.lock().sections.as_ref().map(|sections| sections.rules));
+                if now.enforced && counted != Some(now.rules) {
+                    let (usage, replica) = (usage.clone(), replica.clone());
+                    // Without a count nobody is bounded, and the next look comes soon.
+                    let _ = blocking(move || usage.count(&replica)).await;
+                }
+                tokio::select! {
+                    biased;
+                    () = stopping.wait() => return,
+                    () = sleep(LOOK_EVERY.max(begun.elapsed() * COUNT_SHARE)) => {}
+                }
+            }
+        });
+    }
+
+    fn count(&self, replica: &Replica) {
+        let access = replica.read(&Access).unwrap_or_default();
+        let edges = edges(access.roles.iter().flat_map(|role| &role.rules));
+        {
+            let mut counted = self.0.lock();
+            if let Some(sections) = &mut counted.sections
+                && sections.amounts.keys().eq(&edges)
+            {
+                sections.rules = access.revision;
+                return;
+            }
+            counted.since = Some(Vec::new());
+        }
+        let mut sections = Sections::of(&replica.state().1, edges, access.revision);
+        let mut counted = self.0.lock();
+        // Else the state was replaced meanwhile.
+        if let Some(since) = counted.since.take() {
+            since.iter().for_each(|change| sections.note(change));
+            counted.sections = Some(sections);
+        }
+    }
+
+    /// The bound that a request would pass, if it makes more where its caller may write.
+    pub fn excess(&self, most: Amount, replica: &Replica, principal: &Principal, request: &Request) -> Option<Excess> {
+        let at_most = match &request.command {
+            Command::Txn(txn) => Amount::at_most_by(txn),
+            Command::Tree(tree) => Amount::at_most_by_tree(tree),
+            _ => return None,
+        };
+        if principal.has(replica, &Need::Write(everything())) {
+            return None;
+        }
+        let has = self.0.lock().sections.as_mut()?.sum(replica, principal);
+        let excess = |added: Amount| {
+            let each = [("keys", has.keys, added.keys, most.keys), ("bytes", has.bytes, added.bytes, most.bytes)];
+            let passed =
+                each.into_iter().find(|(_, has, added, most)| *added > 0 && has.saturating_add(*added) > *most);
+            passed.map(|(what, has, _, most)| Excess { what, limit: most.unsigned_abs(), actual: has.unsigned_abs() })
+        };
+        excess(at_most)?;
+        // Only the state knows what is overwritten, and what comparisons keep from being done.
+        excess(Amount::added_to(&replica.state().1, request))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+    use ringfence_core::{Caller, Delete};
+
+    use super::*;
+    use crate::{
+        authorization::tests::{apply, enforce, role, rule, service},
+        proposer::fake::World,
+    };
+
+    const KEYS: [&str; 6] = ["a", "a/1", "a/2", "b", "b/1", "c"];
+
+    fn put(key: &'static str, bytes: usize) -> Op {
+        Op::Put(Put::new(key, vec![b'v'; bytes]))
+    }
+
+    fn asked_by(principal: &str, replica: &Replica, then: Vec<Op>) -> Request {
+        let by = Some(Caller { principal: principal.to_owned(), rules: replica.rules().rules });
+        Request { by, ..Command::Txn(Txn { then, ..Txn::default() }).into() }
+    }
+
+    fn write(world: &World, then: Vec<Op>) {
+        let requests = vec![asked_by("root", &world.fake.replica, then)];
+        let replies = world.fake.apply(&Entry { requests, ..Entry::default() });
+        assert!(replies.iter().all(Result::is_ok), "{replies:?}");
+    }
+
+    /// The model: all keys are looked at.
+    fn naive(replica: &Replica, prefixes: &[&str]) -> Amount {
+        let all = replica.read(&Range::new(Select::Span(Span::Prefix(Bytes::new())))).unwrap();
+        let mut sum = Amount::default();
+        let own = all.keys.iter().filter(|key| prefixes.iter().any(|prefix| key.key.starts_with(prefix.as_bytes())));
+        own.for_each(|key| sum += Amount { keys: 1, bytes: (key.key.len() + key.value.len()) as i64 });
+        sum
+    }
+
+    #[tokio::test]
+    async fn what_is_counted_is_what_is_there() {
+        let (world, _service) = service();
+        let (replica, alice, usage) =
+            (world.fake.replica.clone(), Principal::named("alice"), Arc::new(Usage::default()));
+        replica.observe(usage.clone());
+        enforce(&world, Vec::new());
+        let mut random = SmallRng::seed_from_u64(1);
+        for round in 0..40 {
+            let prefixes = [["a", "b"], ["a/", "c"], ["a/1", "a/"], ["b/1", "x"]][round % 4];
+            apply(&world, vec![role("some", prefixes.map(|prefix| rule(prefix, "w")).into())]);
+            usage.count(&replica);
+            for _ in 0..20 {
+                let key = *KEYS.choose(&mut random).unwrap();
+                let delete = Op::Delete(Delete::new(Span::Prefix(key.into())));
+                write(&world, vec![if random.random() { put(key, random.random_range(0..9)) } else { delete }]);
+                let counted = usage.0.lock().sections.as_mut().unwrap().sum(&replica, &alice);
+                assert_eq!(counted, naive(&replica, &prefixes), "{prefixes:?}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn only_what_makes_more_passes_a_bound() {
+        let (world, _service) = service();
+        let (replica, alice, usage) =
+            (world.fake.replica.clone(), Principal::named("alice"), Arc::new(Usage::default()));
+        enforce(&world, vec![rule("a", "w")]);
+        write(&world, vec![put("a/1", 2), put("a/2", 2), put("b", 100)]);
+        let excess = |most, then: Vec<Op>| {
+            let request = asked_by("alice", &replica, then);
+            usage.excess(most, &replica, &alice, &request).map(|excess| excess.what)
+        };
+        let (keys, bytes) = (Amount { keys: 2, bytes: i64::MAX }, Amount { keys: i64::MAX, bytes: 10 });
+        assert_eq!(excess(keys, vec![put("a/3", 0)]), None, "nothing is counted yet");
+        usage.count(&replica);
+        assert_eq!(excess(keys, vec![put("a/3", 0)]), Some("keys"));
+        assert_eq!(excess(keys, vec![put("a/1", 1000)]), None);
+        assert_eq!(excess(keys, vec![Op::Delete(Delete::new(Span::Key("a/1".into()))), put("a/3", 0)]), None);
+        assert_eq!(excess(bytes, vec![put("a/1", 3)]), Some("bytes"));
+        assert_eq!(excess(bytes, vec![put("a/1", 2)]), None);
+        let root = Principal::named("root");
+        let request = asked_by("root", &replica, vec![put("a/3", 0)]);
+        assert_eq!(usage.excess(keys, &replica, &root, &request), None, "it may write everything");
+    }
+}

@@ -1,0 +1,235 @@
+//! Waits that end in each of their ways, on a consensus that the test plays.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use ringfence_consensus::{ForwardError, Leadership, ProposeError};
+use ringfence_core::{
+    Claim, ClaimView, Command, Mode, OpenSession, Refusal, Reply, SessionId, Which,
+    query::{Queue, QueueAnswer},
+};
+use tokio::time::{sleep, timeout};
+
+use crate::{
+    Service, ServiceError, Until,
+    authorization::{
+        Principal,
+        tests::{enforce, rule, service, service_in},
+    },
+    proposer::fake::{Fake, ME, OTHER, World, world},
+    reader::ReadError,
+};
+
+/// Far beyond what anything here takes; a test that waits so long has failed.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// More proposals than any test makes.
+const PLENTY: usize = 1 << 20;
+const NAME: &str = "lock";
+
+/// Session 1 owns the lock, session 2 lives.
+struct HeldLock {
+    world: World,
+    service: Service,
+}
+
+impl HeldLock {
+    async fn new() -> Self {
+        let world = world(ME, PLENTY);
+        let service = service_in(&world, None);
+        let held = Self { world, service };
+        for id in [1, 2] {
+            // Longer than any test takes.
+            held.done(Command::OpenSession(OpenSession::new(SessionId(id), 3_600_000, ""))).await;
+        }
+        held.done(Command::Claim(claim(1, 1))).await;
+        held
+    }
+
+    fn fake(&self) -> &Arc<Fake> {
+        &self.world.fake
+    }
+
+    async fn done(&self, command: Command) -> Reply {
+        self.world.proposer.propose_one(command.into()).await.unwrap().unwrap()
+    }
+
+    fn queue(&self) -> QueueAnswer {
+        self.fake().replica.read(&Queue { name: Bytes::from(NAME), limit: 10 }).unwrap()
+    }
+
+    fn waiting(&self) -> u64 {
+        self.queue().waiting
+    }
+
+    /// Commands in the log that are so.
+    fn count(&self, so: impl Fn(&Command) -> bool) -> usize {
+        let entries = self.fake().entries.lock();
+        entries.iter().flat_map(|entry| &entry.requests).filter(|request| so(&request.command)).count()
+    }
+
+    fn claims(&self) -> usize {
+        self.count(|command| matches!(command, Command::Claim(_)))
+    }
+
+    fn withdrawals(&self) -> usize {
+        self.count(|command| matches!(command, Command::Release { which: Which::Attempt { .. }, .. }))
+    }
+
+    /// Session 2 asks for the lock in a task of its own.
+    fn ask(&self, attempt: u64) -> tokio::task::JoinHandle<Result<ClaimView, ServiceError>> {
+        let service = self.service.clone();
+        tokio::spawn(async move { service.claim(claim(2, attempt), None).await })
+    }
+}
+
+fn claim(session: u64, attempt: u64) -> Claim {
+    Claim {
+        name: Bytes::from(NAME),
+        session: SessionId(session),
+        suffix: Bytes::new(),
+        mode: Mode::Exclusive,
+        value: Bytes::new(),
+        attempt,
+        only_if_free: false,
+    }
+}
+
+/// Lets everything that can go on do so.
+async fn settle() {
+    for _ in 0..100 {
+        tokio::task::yield_now().await;
+    }
+}
+
+async fn until(what: &str, mut so: impl FnMut() -> bool) {
+    let wait = async {
+        while !so() {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    assert!(timeout(PATIENCE, wait).await.is_ok(), "never: {what}");
+}
+
+#[tokio::test]
+async fn a_wait_over_its_time_withdraws_its_claim() {
+    let held = HeldLock::new().await;
+    let ended = held.service.claim(claim(2, 1), Some(Duration::from_millis(1))).await;
+    assert_eq!(ended.unwrap_err(), ServiceError::WaitTimeout);
+    until("the claim is withdrawn", || held.withdrawals() == 1 && held.waiting() == 0).await;
+    assert_eq!(held.claims(), 2);
+}
+
+#[tokio::test]
+async fn a_cancelled_wait_withdraws_its_claim() {
+    let held = HeldLock::new().await;
+    let asking = held.ask(1);
+    until("the claim waits", || held.waiting() == 1).await;
+    asking.abort();
+    until("the claim is withdrawn", || held.waiting() == 0).await;
+    let Reply::Released(owner) =
+        held.done(Command::ForceRelease { name: NAME.into(), token: 1, reason: String::new() }).await
+    else {
+        panic!("not released")
+    };
+    assert_eq!(owner.session, SessionId(1), "the owner was left alone");
+    assert!(held.queue().owners.is_empty(), "nobody was granted what nobody waits for");
+}
+
+#[tokio::test]
+async fn a_claim_that_is_on_its_way_is_withdrawn_after_it_came() {
+    let held = HeldLock::new().await;
+    // Nothing passes any more.
+    held.fake().gate.acquire_many(held.fake().gate.available_permits() as u32).await.unwrap().forget();
+    let mut asking = Box::pin(held.service.claim(claim(2, 1), None));
+    assert!(futures::poll!(&mut asking).is_pending());
+    drop(asking);
+    settle().await;
+    assert_eq!((held.claims(), held.withdrawals()), (1, 0));
+    held.fake().gate.add_permits(PLENTY);
+    until("the claim came and went", || held.withdrawals() == 1 && held.waiting() == 0).await;
+    assert_eq!(held.claims(), 2);
+}
+
+#[tokio::test]
+async fn an_earlier_attempt_does_not_withdraw_a_later_one() {
+    let held = HeldLock::new().await;
+    let first = held.ask(1);
+    until("the first attempt waits", || held.waiting() == 1).await;
+    // The client asks again, as over another connection, before this member notices that the first
+    // one is gone.
+    let second = held.ask(2);
+    until("the second attempt waits", || held.claims() == 3).await;
+    first.abort();
+    until("the first attempt is withdrawn", || held.withdrawals() == 1).await;
+    assert_eq!(held.waiting(), 1, "the claim is the second attempt's now");
+    held.done(Command::Release { name: NAME.into(), session: SessionId(1), which: Which::Suffix(Bytes::new()) }).await;
+    let granted = timeout(PATIENCE, second).await.expect("never granted").unwrap().unwrap();
+    assert!(granted.owner && granted.session == SessionId(2));
+    assert_eq!(held.queue().owners.len(), 1);
+}
+
+#[tokio::test]
+async fn a_withdrawal_outlives_its_leader() {
+    let held = HeldLock::new().await;
+    let asking = held.ask(1);
+    until("the claim waits", || held.waiting() == 1).await;
+    // This leader gets nothing done any more, and its successor loses the first answer.
+    let lost = (ProposeError::Unknown, false);
+    held.fake().failures.lock().extend(std::iter::repeat_n(lost, 1000));
+    held.fake().forward_failures.lock().push_back(ForwardError::Unknown(String::new()));
+    asking.abort();
+    until("the withdrawal was tried", || held.fake().failures.lock().len() < 1000).await;
+    assert_eq!(held.waiting(), 1);
+    held.fake().lead(Leadership { term: 2, ..OTHER });
+    until("the claim is withdrawn", || held.waiting() == 0).await;
+    let forwarded = held.fake().forwarded.lock().clone();
+    assert_eq!(forwarded.first(), Some(&(2, 1)));
+    assert!(forwarded.len() >= 2, "{forwarded:?}");
+}
+
+#[tokio::test]
+async fn a_claim_that_is_refused_is_not_withdrawn() {
+    let held = HeldLock::new().await;
+    let refused = held.service.claim(claim(9, 1), None).await;
+    assert_eq!(refused.unwrap_err(), Refusal::SessionUnknown(SessionId(9)).into());
+    let free = Claim { only_if_free: true, ..claim(2, 1) };
+    let taken = held.service.claim(free, None).await.unwrap_err();
+    assert!(matches!(taken, ServiceError::Refused(Refusal::LockHeld { .. })), "{taken}");
+    settle().await;
+    assert_eq!(held.withdrawals(), 0);
+}
+
+#[tokio::test]
+async fn a_claim_keeps_its_place_where_the_server_stops() {
+    let held = HeldLock::new().await;
+    let asking = held.ask(1);
+    until("the claim waits", || held.waiting() == 1).await;
+    held.world.stopping.stop();
+    let ended = timeout(PATIENCE, asking).await.expect("it never ends").unwrap();
+    assert_eq!(ended.unwrap_err(), ReadError::Stopping.into());
+    settle().await;
+    assert_eq!((held.waiting(), held.withdrawals()), (1, 0));
+}
+
+#[tokio::test]
+async fn only_its_owner_resumes_and_withdraws_a_claim_that_came_with_its_session() {
+    let (world, service) = service();
+    enforce(&world, vec![rule(NAME, "l")]);
+    let [alice, root] = ["alice", "root"].map(|name| service.asked_by(Principal::named(name)));
+    let before = world.fake.batches().len();
+    let elsewhere = Claim { name: "other".into(), ..claim(1, 1) };
+    let refused = alice.claim_with_ttl(elsewhere, 60_000, String::new(), Until::Queued).await;
+    assert!(matches!(refused, Err(ServiceError::Forbidden { .. })), "{refused:?}");
+    for (caller, session) in [(&alice, 1), (&root, 2)] {
+        let queued = caller.claim_with_ttl(claim(session, 1), 3_600_000, String::new(), Until::Queued).await;
+        assert_eq!(queued.unwrap().owner, session == 1);
+    }
+    assert!(alice.resume_claim(claim(1, 1), None).await.unwrap().owner);
+    assert_eq!(world.fake.batches()[before..], [2, 2]);
+
+    let foreign = alice.resume_claim(claim(2, 1), Some(PATIENCE)).await;
+    assert_eq!(foreign.unwrap_err(), Refusal::SessionForeign(SessionId(2)).into());
+    assert_eq!(root.resume_claim(claim(2, 1), Some(Duration::ZERO)).await.unwrap_err(), ServiceError::WaitTimeout);
+    let queue = Queue { name: NAME.into(), limit: 1 };
+    until("the claim is withdrawn", || world.fake.replica.read(&queue).unwrap().waiting == 0).await;
+}

@@ -1,0 +1,44 @@
+//! Transactions that only read.
+
+use ringfence_core::{
+    Op, OpReply, Refusal, State, Txn, TxnReply,
+    query::{Query, ReadTxn, Sort},
+};
+use ringfence_service::authorization::{Guarded, Need};
+
+/// As [`ReadTxn`], where keys with equal values or versions stand in ascending order in every
+/// range.
+///
+/// Up to feature level 2 the state lists them the other way round in descending ranges of a
+/// transaction, since its replies to the log must stay as they were.
+pub struct Reads(pub ReadTxn);
+
+impl Query for Reads {
+    type Answer = TxnReply;
+
+    fn answer(&self, state: &State) -> Result<TxnReply, Refusal> {
+        let mut reply = state.read(&self.0)?;
+        sort_again(state, &self.0.0, &mut reply)?;
+        Ok(reply)
+    }
+}
+
+impl Guarded for Reads {
+    fn needs(&self) -> Vec<Need> {
+        self.0.needs()
+    }
+}
+
+fn sort_again(state: &State, txn: &Txn, reply: &mut TxnReply) -> Result<(), Refusal> {
+    let list = if reply.succeeded { &txn.then } else { &txn.otherwise };
+    for (op, result) in list.iter().zip(&mut reply.results) {
+        match (op, result) {
+            (Op::Range(range), OpReply::Range(answer)) if range.descending && range.sort != Sort::Key => {
+                *answer = state.read(range)?;
+            }
+            (Op::Txn(inner), OpReply::Txn(reply)) => sort_again(state, inner, reply)?,
+            _ => {}
+        }
+    }
+    Ok(())
+}

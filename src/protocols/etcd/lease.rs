@@ -1,0 +1,193 @@
+//! `etcdserverpb.Lease`. A lease is a session, and every session is a lease to etcd's clients.
+
+use futures::{
+    StreamExt,
+    future::join_all,
+    stream::{self, BoxStream},
+};
+use ringfence_core::{Command, OpenSession, Refusal, SessionId, SessionKind, query::SessionView};
+use ringfence_service::{
+    Freshness, Service, ServiceError,
+    authorization::{SessionIds, SessionTerm, SessionTermAnswer},
+};
+use tonic::{Code, Request, Response, Status, Streaming};
+
+use crate::{
+    Door,
+    door::{header, signed, until},
+    errors::{self, own, status},
+    proto::etcdserverpb::{self as pb, lease_server},
+};
+
+/// The shortest TTL that etcd grants, with its own election time-out.
+const TTL_SECONDS_MIN: u64 = 2;
+/// The longest.
+const TTL_SECONDS_MAX: i64 = 9_000_000_000;
+/// Renewals in one group: those of a stream that came together, since Go's client sends those of
+/// all its leases at once.
+const GROUP_MAX: usize = 256;
+/// Groups of a stream that are under way at a time; the next ones wait on the wire. A member may
+/// gather renewals for half a second, in which a client with ten thousand leases must have room.
+const GROUPS_MAX: usize = 64;
+/// Leases that are looked up at a time for the list of all.
+const PAGE: usize = 1000;
+
+/// The service.
+pub struct Lease {
+    door: Door,
+}
+
+impl Lease {
+    /// Builds it from its parts.
+    pub fn new(door: Door) -> Self {
+        Self { door }
+    }
+}
+
+#[tonic::async_trait]
+impl lease_server::Lease for Lease {
+    async fn lease_grant(
+        &self,
+        request: Request<pb::LeaseGrantRequest>,
+    ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
+        let service = self.door.service(&request)?;
+        let pb::LeaseGrantRequest { ttl, id } = request.into_inner();
+        if ttl > TTL_SECONDS_MAX {
+            return Err(errors::TTL_TOO_LARGE.into());
+        }
+        let ttl_ms = u64::try_from(ttl).unwrap_or_default().max(TTL_SECONDS_MIN) * 1000;
+        let id = match u64::try_from(id) {
+            Ok(0) => (rand::random::<u64>() >> 1).max(1),
+            Ok(id) => id,
+            Err(_) => return Err(own(Code::InvalidArgument, "negative lease ids are not supported")),
+        };
+        // The description is unique to this call. Otherwise the state would take another call's
+        // lease with the same id for a retry of this one.
+        let owner = format!("etcd lease {:08x}", rand::random::<u32>());
+        let opened = OpenSession { kind: SessionKind::Lease, ..OpenSession::new(SessionId(id), ttl_ms, owner) };
+        service.write(Command::OpenSession(opened), None).await.map_err(status)?;
+        let header = header(service.header(0));
+        Ok(Response::new(pb::LeaseGrantResponse { header, id: signed(id), ttl: seconds(ttl_ms), error: String::new() }))
+    }
+
+    async fn lease_revoke(
+        &self,
+        request: Request<pb::LeaseRevokeRequest>,
+    ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
+        let service = self.door.service(&request)?;
+        let id = known(request.into_inner().id).ok_or(errors::LEASE_NOT_FOUND)?;
+        service.write(Command::CloseSession { id }, None).await.map_err(status)?;
+        Ok(Response::new(pb::LeaseRevokeResponse { header: header(service.header(0)) }))
+    }
+
+    type LeaseKeepAliveStream = BoxStream<'static, Result<pb::LeaseKeepAliveResponse, Status>>;
+
+    async fn lease_keep_alive(
+        &self,
+        request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
+    ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
+        let (service, end) = (self.door.service(&request)?, self.door.ends(&request));
+        let renewals = request.into_inner().ready_chunks(GROUP_MAX);
+        let renewals = renewals.map(move |asked| renew(service.clone(), asked));
+        Ok(Response::new(until(renewals.buffered(GROUPS_MAX).flat_map(stream::iter).boxed(), end)))
+    }
+
+    async fn lease_time_to_live(
+        &self,
+        request: Request<pb::LeaseTimeToLiveRequest>,
+    ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
+        let service = self.door.service(&request)?;
+        let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
+        let found = match known(id) {
+            // Of the keys that are bound to a lease, its caller must be able to read each.
+            Some(id) if keys => service.session(id, Freshness::Linearizable).await.map(|(session, head)| {
+                let SessionView { ttl_ms, remaining_ms, keys, .. } = session;
+                (SessionTermAnswer { ttl_ms, remaining_ms }, keys, head)
+            }),
+            Some(id) => {
+                let found = service.read(&SessionTerm(id), Freshness::Linearizable).await;
+                found.map(|(term, head)| (term, Vec::new(), head))
+            }
+            None => Err(Refusal::SessionUnknown(SessionId(0)).into()),
+        };
+        let response = match found {
+            Ok((SessionTermAnswer { ttl_ms, remaining_ms }, keys, head)) => pb::LeaseTimeToLiveResponse {
+                header: header(head),
+                id,
+                ttl: signed(remaining_ms / 1000),
+                granted_ttl: seconds(ttl_ms),
+                keys,
+            },
+            Err(ServiceError::Refused(Refusal::SessionUnknown(_))) => pb::LeaseTimeToLiveResponse {
+                header: header(service.header(0)),
+                id,
+                ttl: -1,
+                ..pb::LeaseTimeToLiveResponse::default()
+            },
+            Err(error) => return Err(status(error)),
+        };
+        Ok(Response::new(response))
+    }
+
+    async fn lease_leases(
+        &self,
+        request: Request<pb::LeaseLeasesRequest>,
+    ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
+        let service = self.door.service(&request)?;
+        let (mut leases, mut freshness, mut after) = (Vec::new(), Freshness::Linearizable, 0);
+        loop {
+            let (page, head) = service.read(&SessionIds { after, limit: PAGE }, freshness).await.map_err(status)?;
+            leases.extend(page.iter().map(|id| pb::LeaseStatus { id: signed(id.0) }));
+            match page.last() {
+                Some(last) if page.len() == PAGE => (after, freshness) = (last.0, Freshness::AtLeast(head.revision)),
+                _ => return Ok(Response::new(pb::LeaseLeasesResponse { header: header(head), leases })),
+            }
+        }
+    }
+}
+
+/// A lease that there can be.
+fn known(id: i64) -> Option<SessionId> {
+    u64::try_from(id).ok().filter(|id| *id > 0).map(SessionId)
+}
+
+/// A TTL in seconds. One of less is none to etcd's clients, so that it is told as a whole one.
+fn seconds(ttl_ms: u64) -> i64 {
+    signed((ttl_ms / 1000).max(1))
+}
+
+/// Renews leases, and answers each request in order.
+async fn renew(
+    service: Service,
+    asked: Vec<Result<pb::LeaseKeepAliveRequest, Status>>,
+) -> Vec<Result<pb::LeaseKeepAliveResponse, Status>> {
+    // Of before the renewal: what comes after it may be a deletion of the lease's keys.
+    let header = header(service.header(0));
+    let ids: Vec<SessionId> = asked.iter().flatten().filter_map(|asked| known(asked.id)).collect();
+    let mut renewed = renew_all(&service, ids).await.into_iter();
+    let answer = |asked: Result<pb::LeaseKeepAliveRequest, Status>| {
+        let id = asked?.id;
+        let ttl_ms = known(id).and_then(|_| renewed.next()).transpose()?.flatten();
+        Ok(pb::LeaseKeepAliveResponse { header, id, ttl: ttl_ms.map_or(0, seconds) })
+    };
+    asked.into_iter().map(answer).collect()
+}
+
+/// The TTL of each lease in milliseconds, or `None` if it isn't alive.
+async fn renew_all(service: &Service, ids: Vec<SessionId>) -> Vec<Result<Option<u64>, Status>> {
+    if ids.is_empty() {
+        return Vec::new();
+    }
+    match service.renew(ids.clone()).await {
+        Ok(renewed) => renewed.into_iter().map(Ok).collect(),
+        // One of them isn't the client's. The others must not end for that.
+        Err(ServiceError::Refused(_) | ServiceError::Forbidden { .. }) if ids.len() > 1 => {
+            let one = async |id| service.renew(vec![id]).await.map(|mut renewed| renewed.pop().flatten());
+            join_all(ids.into_iter().map(one)).await.into_iter().map(|renewed| renewed.map_err(status)).collect()
+        }
+        Err(error) => {
+            let status = status(error);
+            ids.iter().map(|_| Err(status.clone())).collect()
+        }
+    }
+}

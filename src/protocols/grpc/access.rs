@@ -1,0 +1,219 @@
+//! `ringfence.v1.Access`.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringfence_core::{
+    Refusal, Span,
+    access::{Access as Everything, AccessAnswer, AccessChange, Rights, Role, Rule, User},
+};
+use ringfence_proto::v1::{self, access_server};
+use ringfence_service::{Freshness, Service, ServiceError, authorization::Need};
+use tonic::{Request, Response, Status};
+
+use crate::{
+    convert::{header, response_header},
+    convert_request::span,
+    errors::{invalid, status},
+};
+
+/// How long a token is good unless it is said.
+const TOKEN_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// The service.
+pub struct Access {
+    service: Service,
+}
+
+impl Access {
+    /// Builds it from its parts.
+    pub fn new(service: Service) -> Self {
+        Self { service }
+    }
+
+    async fn change(
+        &self,
+        change: impl Fn(&AccessAnswer) -> Result<AccessChange, Refusal> + Send + Sync,
+    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+        self.changed(self.service.change_access(change).await)
+    }
+
+    /// The caller proves the present password, which allows no other change.
+    async fn change_password(
+        &self,
+        request: v1::AccessPutUserRequest,
+        present: String,
+    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+        let v1::AccessPutUserRequest { name, password, no_password, grant, revoke, must_be_new, .. } = request;
+        let (Some(password), false) = (password, no_password || must_be_new || !grant.is_empty() || !revoke.is_empty())
+        else {
+            return Err(invalid("with present_password only the password can be changed, and a new one must be given"));
+        };
+        self.changed(self.service.change_password(name, present, password).await)
+    }
+
+    fn changed(&self, revision: Result<u64, ServiceError>) -> Result<Response<v1::AccessChangeResponse>, Status> {
+        let revision = revision.map_err(status)?;
+        let header = header(&self.service, 0);
+        Ok(Response::new(v1::AccessChangeResponse { header, revision }))
+    }
+}
+
+#[tonic::async_trait]
+impl access_server::Access for Access {
+    async fn login(
+        &self,
+        request: Request<v1::AccessLoginRequest>,
+    ) -> Result<Response<v1::AccessLoginResponse>, Status> {
+        let v1::AccessLoginRequest { user, password, life_ms } = request.into_inner();
+        let life = if life_ms == 0 { TOKEN_LIFE } else { Duration::from_millis(life_ms) };
+        let token = self.service.login(user, password, life).await.map_err(status)?;
+        let header = header(&self.service, 0);
+        Ok(Response::new(v1::AccessLoginResponse { header, token }))
+    }
+
+    async fn who_am_i(
+        &self,
+        _: Request<v1::AccessWhoAmIRequest>,
+    ) -> Result<Response<v1::AccessWhoAmIResponse>, Status> {
+        let standing = self.service.standing().await.map_err(status)?;
+        Ok(Response::new(v1::AccessWhoAmIResponse {
+            header: header(&self.service, 0),
+            principal: standing.principal,
+            roles: standing.roles,
+            admin: standing.admin,
+            machine: standing.has_the_machine,
+            enforced: standing.enforced,
+            until_wall_ms: self.service.principal().until_wall_ms(),
+        }))
+    }
+
+    async fn can(&self, request: Request<v1::AccessCanRequest>) -> Result<Response<v1::AccessCanResponse>, Status> {
+        let v1::AccessCanRequest { principal, rights, key, range_end, prefix } = request.into_inner();
+        let rights = rights_from(rights);
+        let keys =
+            if rights.admin && key.is_empty() { Span::Prefix(key) } else { span(key, range_end, prefix, false)? };
+        let needs = Need::of(rights, &keys).collect();
+        let allowed = self.service.may(principal, needs).await.map_err(status)?;
+        let header = header(&self.service, 0);
+        Ok(Response::new(v1::AccessCanResponse { header, allowed }))
+    }
+
+    async fn show(&self, _: Request<v1::AccessShowRequest>) -> Result<Response<v1::AccessShowResponse>, Status> {
+        let (access, header) = self.service.read(&Everything, Freshness::Linearizable).await.map_err(status)?;
+        let AccessAnswer { revision, enforced, users, roles } = access;
+        let user = |user: &User| v1::AccessUser {
+            name: user.name.clone(),
+            roles: user.roles.clone(),
+            has_password: !user.password.is_empty(),
+        };
+        Ok(Response::new(v1::AccessShowResponse {
+            header: Some(response_header(header)),
+            enforced,
+            revision,
+            users: users.iter().map(|known| user(known)).collect(),
+            roles: roles.iter().map(|role| role_to(role)).collect(),
+        }))
+    }
+
+    async fn put_user(
+        &self,
+        request: Request<v1::AccessPutUserRequest>,
+    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+        let mut request = request.into_inner();
+        if let Some(present) = request.present_password.take() {
+            return self.change_password(request, present).await;
+        }
+        let password = match request.password.take() {
+            Some(password) => Some(self.service.password_record(password).await.map_err(status)?),
+            None => request.no_password.then(Bytes::new),
+        };
+        self.change(|access| changed_user(access, &request, password.as_ref())).await
+    }
+
+    async fn delete_user(
+        &self,
+        request: Request<v1::AccessDeleteUserRequest>,
+    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+        let name = request.into_inner().name;
+        self.change(|_| Ok(AccessChange::DeleteUser(name.clone()))).await
+    }
+
+    async fn put_role(
+        &self,
+        request: Request<v1::AccessPutRoleRequest>,
+    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+        let role = role_from(request.into_inner().role.unwrap_or_default())?;
+        self.change(|_| Ok(AccessChange::PutRole(role.clone()))).await
+    }
+
+    async fn delete_role(
+        &self,
+        request: Request<v1::AccessDeleteRoleRequest>,
+    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+        let name = request.into_inner().name;
+        self.change(|_| Ok(AccessChange::DeleteRole(name.clone()))).await
+    }
+
+    async fn enforce(
+        &self,
+        request: Request<v1::AccessEnforceRequest>,
+    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+        let enforced = request.into_inner().enforced;
+        self.change(|_| Ok(AccessChange::Enforce(enforced))).await
+    }
+}
+
+/// A user as it is to be, beside what stays.
+fn changed_user(
+    access: &AccessAnswer,
+    request: &v1::AccessPutUserRequest,
+    password: Option<&Bytes>,
+) -> Result<AccessChange, Refusal> {
+    let v1::AccessPutUserRequest { name, grant, revoke, must_exist, must_be_new, .. } = request;
+    let known = access.users.iter().find(|user| user.name == *name);
+    if *must_exist && known.is_none() {
+        return Err(Refusal::UserUnknown(name.clone()));
+    }
+    if *must_be_new && known.is_some() {
+        return Err(Refusal::InvalidArgument(format!("there is a user {name} already")));
+    }
+    let mut user = match known {
+        Some(user) => User::clone(user),
+        None => User { name: name.clone(), password: Bytes::new(), roles: Vec::new() },
+    };
+    user.roles.retain(|role| !revoke.contains(role) && !grant.contains(role));
+    user.roles.extend(grant.iter().cloned());
+    user.password = password.cloned().unwrap_or(user.password);
+    Ok(AccessChange::PutUser(user))
+}
+
+fn rights_from(rights: Option<v1::AccessRights>) -> Rights {
+    let v1::AccessRights { read, write, lock, admin } = rights.unwrap_or_default();
+    Rights { read, write, lock, admin }
+}
+
+fn role_from(role: v1::AccessRole) -> Result<Role, Status> {
+    let rule = |rule: v1::AccessRule| {
+        let v1::AccessRule { key, range_end, prefix, rights } = rule;
+        Ok::<_, Status>(Rule { span: span(key, range_end, prefix, false)?, rights: rights_from(rights) })
+    };
+    Ok(Role { name: role.name, rules: role.rules.into_iter().map(rule).collect::<Result<_, _>>()? })
+}
+
+fn role_to(role: &Role) -> v1::AccessRole {
+    let rule = |Rule { span, rights }: &Rule| {
+        let Rights { read, write, lock, admin } = *rights;
+        let rights = Some(v1::AccessRights { read, write, lock, admin });
+        let (key, range_end, prefix) = match span.clone() {
+            Span::Key(key) => (key, Bytes::new(), false),
+            Span::Between { start, end } => (start, end, false),
+            Span::Prefix(prefix) => (prefix, Bytes::new(), true),
+            // Nothing here says it otherwise than from the first key on.
+            Span::From(start) if start.is_empty() => (start, Bytes::new(), true),
+            Span::From(start) => (start, Bytes::from_static(&[u8::MAX; 16]), false),
+        };
+        v1::AccessRule { key, range_end, prefix, rights }
+    };
+    v1::AccessRole { name: role.name.clone(), rules: role.rules.iter().map(rule).collect() }
+}

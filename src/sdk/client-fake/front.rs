@@ -1,0 +1,187 @@
+//! A port in front of a member, which passes HTTP on and gives the test the links that clients ask
+//! for.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use ringfence_client::{Client, Error, PutResult};
+use ringfence_link::{Frames, Kind, preface};
+use ringfence_proto::v1::{
+    KeyValue, PipelineAlone, PipelineRequest, PipelineResponse, PipelinedAnswer, PipelinedCall, PutRequest,
+    PutResponse, RangeRequest, RangeResponse, pipelined_answer::Answer, pipelined_call::Call,
+};
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    sync::mpsc::{self, UnboundedReceiver, UnboundedSender},
+    task::JoinHandle,
+};
+use tokio_stream::wrappers::UnboundedReceiverStream;
+
+use crate::{FakeCluster, Node, builder, header};
+
+/// One member behind such a port, and a client that has asked nothing yet.
+pub struct Front {
+    pub world: Arc<FakeCluster>,
+    pub node: Node,
+    pub client: Client,
+    links: UnboundedReceiver<TcpStream>,
+}
+
+impl Front {
+    pub async fn new() -> Self {
+        let world = Arc::new(FakeCluster::default());
+        let mut node = Node::start(1, &world);
+        world.lead(1);
+        let behind = node.address;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        node.address = listener.local_addr().unwrap();
+        world.joined(1, node.address);
+        let (others, links) = mpsc::unbounded_channel();
+        tokio::spawn(async move {
+            loop {
+                let (stream, _) = listener.accept().await.unwrap();
+                tokio::spawn(pass_on(stream, behind, others.clone()));
+            }
+        });
+        let nodes = [node];
+        let client = builder(&nodes).build().unwrap();
+        let [node] = nodes;
+        Self { world, node, client, links }
+    }
+
+    /// The next connection that isn't HTTP.
+    pub async fn connection(&mut self) -> TcpStream {
+        self.links.recv().await.unwrap()
+    }
+
+    /// Whether there is another one by now.
+    pub fn has_connection(&mut self) -> bool {
+        self.links.try_recv().is_ok()
+    }
+
+    /// The next link for calls, once it is agreed on.
+    pub async fn calls(&mut self) -> CallLink {
+        let mut stream = self.connection().await;
+        assert_eq!(preface::agree(&mut stream, &[Kind::Calls]).await.unwrap(), Some(Kind::Calls));
+        CallLink::new(stream)
+    }
+
+    pub fn put(&self, key: &'static str) -> JoinHandle<Result<PutResult, Error>> {
+        let kv = self.client.kv();
+        tokio::spawn(async move { kv.put(key, "").await })
+    }
+
+    pub fn get(&self, key: &'static str) -> JoinHandle<Result<Option<ringfence_client::KeyValue>, Error>> {
+        let kv = self.client.kv();
+        tokio::spawn(async move { kv.get(key).await })
+    }
+
+    /// Answers puts and gets, as the services by themselves do; gives the keys that were asked for.
+    pub fn answer(&self, link: &CallLink, calls: Vec<PipelinedCall>) -> Vec<Bytes> {
+        let (answers, keys) = self.answers(calls);
+        link.say(PipelineResponse { answers, ..Default::default() });
+        keys
+    }
+
+    pub fn answers(&self, calls: Vec<PipelinedCall>) -> (Vec<PipelinedAnswer>, Vec<Bytes>) {
+        let (mut answers, mut keys) = (Vec::new(), Vec::new());
+        for PipelinedCall { id, call, .. } in calls {
+            let header = header(&self.world, 1);
+            let (key, answer) = match call.unwrap() {
+                Call::Put(PutRequest { key, .. }) => {
+                    (key.clone(), Answer::Put(PutResponse { header, key, prev_kv: None }))
+                }
+                Call::Range(RangeRequest { key, .. }) => {
+                    let kvs = vec![KeyValue { key: key.clone(), ..Default::default() }];
+                    (key, Answer::Range(RangeResponse { header, kvs, ..Default::default() }))
+                }
+                Call::Cancel(_) => continue,
+                other => panic!("{other:?}"),
+            };
+            keys.push(key);
+            answers.push(PipelinedAnswer { id, answer: Some(answer) });
+        }
+        (answers, keys)
+    }
+
+    /// Answers what comes until this is done; gives the keys that were asked for.
+    pub async fn serve<T>(&self, link: &mut CallLink, mut until: JoinHandle<T>) -> (T, Vec<Bytes>) {
+        let mut keys = Vec::new();
+        loop {
+            tokio::select! {
+                biased;
+                done = &mut until => return (done.unwrap(), keys),
+                calls = link.next() => keys.extend(self.answer(link, calls.unwrap())),
+            }
+        }
+    }
+}
+
+async fn pass_on(mut stream: TcpStream, behind: std::net::SocketAddr, others: UnboundedSender<TcpStream>) {
+    let mut first = [0];
+    stream.peek(&mut first).await.unwrap();
+    if first != *b"P" {
+        drop(others.send(stream));
+        return;
+    }
+    let mut node = TcpStream::connect(behind).await.unwrap();
+    let _ = copy_bidirectional(&mut stream, &mut node).await;
+}
+
+/// A link for calls, on which the test plays the member's part. Dropping it ends it.
+///
+/// Questions whether the member is there are answered, and whoever asks who the members are is sent
+/// to gRPC: clients do both by themselves.
+pub struct CallLink {
+    calls: UnboundedReceiver<Vec<PipelinedCall>>,
+    answers: UnboundedSender<PipelineResponse>,
+}
+
+impl CallLink {
+    fn new(stream: TcpStream) -> Self {
+        let (answers, said) = mpsc::unbounded_channel();
+        let (heard, calls) = mpsc::unbounded_channel();
+        let own = answers.downgrade();
+        tokio::spawn(async move {
+            let mut link = ringfence_link::carry(stream, Frames::new(1 << 20), UnboundedReceiverStream::new(said));
+            while let Some(Ok(PipelineRequest { calls })) = link.next().await {
+                let is_members = |call: &PipelinedCall| matches!(call.call, Some(Call::Members(_)));
+                let (members, calls): (Vec<_>, Vec<_>) = calls.into_iter().partition(is_members);
+                let own = own.upgrade();
+                if let Some(own) = own.filter(|_| calls.is_empty() || !members.is_empty()) {
+                    let _ = own.send(PipelineResponse { answers: over_grpc(members), ..Default::default() });
+                }
+                if !calls.is_empty() && heard.send(calls).is_err() {
+                    return;
+                }
+            }
+        });
+        Self { calls, answers }
+    }
+
+    /// The calls of the next message. `None` when the client has ended the link.
+    pub async fn next(&mut self) -> Option<Vec<PipelinedCall>> {
+        self.calls.recv().await
+    }
+
+    /// The calls that come next, until there are so many.
+    pub async fn take(&mut self, count: usize) -> Vec<PipelinedCall> {
+        let mut calls = Vec::new();
+        while calls.len() < count {
+            calls.extend(self.next().await.unwrap());
+        }
+        calls
+    }
+
+    pub fn say(&self, response: PipelineResponse) {
+        self.answers.send(response).unwrap();
+    }
+}
+
+/// The answers that leave calls to gRPC.
+pub fn over_grpc(calls: Vec<PipelinedCall>) -> Vec<PipelinedAnswer> {
+    let answer = |PipelinedCall { id, .. }| PipelinedAnswer { id, answer: Some(Answer::Alone(PipelineAlone {})) };
+    calls.into_iter().map(answer).collect()
+}

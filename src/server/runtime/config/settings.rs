@@ -1,0 +1,365 @@
+//! The settings of a server: complete, validated and consistent.
+
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
+
+use ringfence_consensus::Member;
+use ringfence_listen::TlsFiles;
+use ringfence_raft::{DataPlace, NodeSettings};
+use ringfence_service::{AuditLog, JwtSettings, quotas::Most};
+
+use super::{
+    error::ConfigError,
+    read::{NODE_ID_MAX, Reader},
+    source::Values,
+};
+
+/// The default size of history: half an hour at a hundred small writes a second.
+const HISTORY_BYTES: u64 = 64 << 20;
+
+/// The default threshold for slow requests: about the length of an election, and longer than a
+/// healthy disk or network takes.
+const SLOW_REQUEST_MS: u64 = 1000;
+
+/// A lone founder waits for so many election timeouts. It may have led a grown cluster until it
+/// lost its disk, and the others need time to notice that, elect a leader and connect again.
+const FOUNDING_WAIT_ELECTIONS: u64 = 6;
+
+/// Form of the logs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LogFormat {
+    /// Lines for people.
+    #[default]
+    Text,
+    /// An object a line, for programs.
+    Json,
+}
+
+/// All that a server must know. `docs/configuration.md` describes the keys.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The raft node's settings: its identity, data location and peer communication.
+    pub node: NodeSettings,
+    /// Where to listen for clients.
+    pub client_listen: SocketAddr,
+    /// The client port has TLS, with these files. Ignored in simulation.
+    pub client_tls: Option<TlsFiles>,
+    /// The issuer whose tokens are accepted, besides the cluster's own. Ignored in simulation.
+    pub jwt: Option<JwtSettings>,
+    /// Where to answer over HTTP.
+    pub metrics_listen: Option<SocketAddr>,
+    /// Names under which browsers find this member, beside those of all members.
+    pub http_names: Vec<String>,
+    /// Origins whose pages may use the HTTP API.
+    pub http_origins: Vec<String>,
+    /// The ports and options for ZooKeeper's clients.
+    pub zookeeper: ringfence_zookeeper::Settings,
+    /// Wait to be added to a cluster that runs.
+    pub join: bool,
+    /// The founding members. The list is ignored, and may be empty, if `join` is set or the data
+    /// already belong to a cluster.
+    pub members: Vec<Member>,
+    /// Bytes of memory that history takes.
+    pub history_bytes: u64,
+    /// Bytes of memory that the state may take; `None`: what this member's memory allows.
+    pub state_bytes_max: Option<u64>,
+    /// This member's per-caller limits.
+    pub most_each: Most,
+    /// Where the audit trail is written. Ignored in simulation.
+    pub audit_log: Option<AuditLog>,
+    /// Writes and reads that take longer are logged; 0: none. Ignored in simulation.
+    pub slow_request_ms: u64,
+    /// The collector that traces are sent to. The program does that.
+    pub otlp_endpoint: Option<String>,
+    /// Traces started per second for requests that belong to none. Ignored in simulation.
+    pub traces_per_second: u32,
+    /// Form of the logs.
+    pub log_format: LogFormat,
+    /// The log filter: a level or directives.
+    pub log_level: String,
+}
+
+impl Settings {
+    /// Settings of the only founding member of a cluster, with all defaults. For a cluster of
+    /// several, set [`Settings::members`].
+    pub fn new(
+        cluster: &str,
+        node_id: u64,
+        client_listen: SocketAddr,
+        peer_listen: SocketAddr,
+        data: DataPlace,
+    ) -> Self {
+        let mut node = NodeSettings::new(Self::cluster_id_of(cluster), node_id, peer_listen, data);
+        node.client_address = client_listen.to_string();
+        let founder = Member {
+            id: node_id,
+            client_address: node.client_address.clone(),
+            peer_address: node.peer_address.clone(),
+            voter: true,
+        };
+        Self {
+            cluster: cluster.to_owned(),
+            node,
+            client_listen,
+            client_tls: None,
+            jwt: None,
+            metrics_listen: None,
+            http_names: Vec::new(),
+            http_origins: Vec::new(),
+            zookeeper: ringfence_zookeeper::Settings::default(),
+            join: false,
+            members: vec![founder],
+            history_bytes: HISTORY_BYTES,
+            state_bytes_max: None,
+            most_each: Most::default(),
+            audit_log: None,
+            slow_request_ms: SLOW_REQUEST_MS,
+            otlp_endpoint: None,
+            traces_per_second: 0,
+            log_format: LogFormat::Text,
+            log_level: "info".to_owned(),
+        }
+    }
+
+    /// Builds the settings from these values.
+    ///
+    /// # Errors
+    /// All problems found, each with its key, its origin and the acceptable values.
+    pub fn from_values(values: &Values) -> Result<Self, ConfigError> {
+        let mut reader = Reader::new(values);
+        let settings = Self::read(&mut reader);
+        if let Some(settings) = &settings
+            && reader.problems.is_empty()
+        {
+            settings.check(&mut reader);
+        }
+        reader.problems.into_result()?;
+        settings.ok_or_else(|| ConfigError::new("the configuration is incomplete"))
+    }
+
+    /// Reads all values, so that all problems are found; `None` if a required one isn't there.
+    fn read(reader: &mut Reader<'_>) -> Option<Self> {
+        let cluster = required(reader, "cluster", "a name, the same on all members", Reader::cluster);
+        let node_id = required(reader, "node_id", "a whole number, another one for each member", |reader| {
+            reader.number("node_id", 1..=NODE_ID_MAX, "")
+        });
+        let data_dir = required(reader, "data_dir", "a directory of this member's own", Reader::data_dir);
+        let listen = "an IP address and a port";
+        let client_listen = required(reader, "client_listen", listen, |reader| reader.listen("client_listen"));
+        let peer_listen = required(reader, "peer_listen", listen, |reader| reader.listen("peer_listen"));
+        let client_address = reader.address("client_address");
+        let peer_address = reader.address("peer_address");
+        let client_tls = reader.tls("client", false);
+        let peer_tls = reader.tls("peer", true);
+        let jwt = super::jwt::read(reader);
+        let metrics_listen = reader.listen("metrics_listen");
+        let http_names = reader.names("http_names");
+        let http_origins = reader.origins("http_origins");
+        let zookeeper = super::zookeeper::read(reader);
+        let join = reader.flag("join");
+        let members = reader.members();
+        let found_without = reader.found_without();
+        let founding_wait_ms = reader.number("founding_wait_ms", 0..=3_600_000, " of milliseconds");
+        let heartbeat_ms = reader.number("heartbeat_ms", 10..=10_000, " of milliseconds");
+        let election_min = reader.number("election_timeout_ms_min", 30..=60_000, " of milliseconds");
+        let election_max = reader.number("election_timeout_ms_max", 31..=120_000, " of milliseconds");
+        let snapshot_entries = reader.number("snapshot_entries", 100..=1_000_000_000, "");
+        let snapshot_bytes = reader.number("snapshot_bytes", 1 << 20..=1 << 40, " of bytes");
+        let keep_entries = reader.number("keep_entries", 0..=1_000_000_000, "");
+        let disk_reserve_bytes = reader.number("disk_reserve_bytes", 1 << 20..=1 << 40, " of bytes");
+        let history_bytes = reader.number("history_bytes", 1 << 20..=1 << 40, " of bytes");
+        let state_bytes_max = reader.number("state_bytes_max", 1 << 20..=1 << 50, " of bytes");
+        let most_each = reader.most_each();
+        let audit_log = reader.audit_log();
+        let slow_request_ms = reader.number("slow_request_ms", 0..=3_600_000, " of milliseconds");
+        let otlp_endpoint = reader.otlp_endpoint();
+        let traces_per_second = reader.number("traces_per_second", 0..=500, "");
+        let log_format = reader.log_format();
+        let log_level = reader.log_level();
+
+        let data = DataPlace::Directory(data_dir?);
+        let mut settings = Self::new(&cluster?, node_id?, client_listen?, peer_listen?, data);
+        settings.members = members.unwrap_or_default();
+        // A member that the list names need not say its addresses again.
+        let own = settings.members.iter().find(|member| member.id == settings.node.id).cloned();
+        let own_client = own.as_ref().map(|own| own.client_address.clone());
+        let own_peer = own.map(|own| own.peer_address);
+        settings.node.client_address = client_address.or(own_client).unwrap_or(settings.node.client_address);
+        settings.node.peer_address = peer_address.or(own_peer).unwrap_or(settings.node.peer_address);
+        settings.client_tls = client_tls;
+        settings.jwt = jwt;
+        settings.node.peer_tls = peer_tls;
+        settings.metrics_listen = metrics_listen;
+        settings.http_names = http_names.unwrap_or_default();
+        settings.http_origins = http_origins.unwrap_or_default();
+        settings.zookeeper = zookeeper;
+        settings.join = join.unwrap_or(settings.join);
+        settings.node.found_without = found_without.unwrap_or_default();
+        settings.node.heartbeat_ms = heartbeat_ms.unwrap_or(settings.node.heartbeat_ms);
+        settings.node.election_timeout_ms_min = election_min.unwrap_or(settings.node.election_timeout_ms_min);
+        settings.node.election_timeout_ms_max = election_max.unwrap_or(settings.node.election_timeout_ms_max);
+        let elections_ms = FOUNDING_WAIT_ELECTIONS * settings.node.election_timeout_ms_max;
+        settings.node.listens_before_founding = Duration::from_millis(founding_wait_ms.unwrap_or(elections_ms));
+        settings.node.snapshot_entries = snapshot_entries.unwrap_or(settings.node.snapshot_entries);
+        settings.node.snapshot_bytes = snapshot_bytes.unwrap_or(settings.node.snapshot_bytes);
+        settings.node.keep_entries = keep_entries.unwrap_or(settings.node.keep_entries);
+        settings.node.disk_reserve_bytes = disk_reserve_bytes.unwrap_or(settings.node.disk_reserve_bytes);
+        settings.history_bytes = history_bytes.unwrap_or(settings.history_bytes);
+        settings.state_bytes_max = state_bytes_max;
+        settings.most_each = most_each;
+        settings.audit_log = audit_log;
+        settings.slow_request_ms = slow_request_ms.unwrap_or(settings.slow_request_ms);
+        settings.otlp_endpoint = otlp_endpoint;
+        settings.traces_per_second = traces_per_second.and_then(|number| u32::try_from(number).ok()).unwrap_or(0);
+        settings.log_format = log_format.unwrap_or(settings.log_format);
+        settings.log_level = log_level.unwrap_or(settings.log_level);
+        Some(settings)
+    }
+
+    /// Checks how the values fit together.
+    fn check(&self, reader: &mut Reader<'_>) {
+        self.check_addresses(reader);
+        self.check_members(reader);
+        #[cfg(not(madsim))]
+        {
+            super::tls::check(self, reader);
+            super::jwt::check(self, reader);
+        }
+        let (min, max) = (self.node.election_timeout_ms_min, self.node.election_timeout_ms_max);
+        // One heartbeat may be lost and one late without an election.
+        let least = self.node.heartbeat_ms.saturating_mul(3);
+        if min < least {
+            let what = format!(
+                "is {min}; it must be at least three times heartbeat_ms ({}), so {least}",
+                self.node.heartbeat_ms
+            );
+            reader.bad("election_timeout_ms_min", what);
+        }
+        // Equal time-outs would let the members split their votes again and again.
+        if max <= min {
+            reader
+                .bad("election_timeout_ms_max", format!("is {max}; it must be above election_timeout_ms_min ({min})"));
+        }
+    }
+
+    fn check_addresses(&self, reader: &mut Reader<'_>) {
+        let ports = [
+            ("client_listen", Some(self.client_listen)),
+            ("peer_listen", Some(self.node.peer_listen)),
+            ("metrics_listen", self.metrics_listen),
+            ("zookeeper_listen", self.zookeeper.listen),
+            ("zookeeper_tls_listen", self.zookeeper.tls_listen),
+        ];
+        for (index, (key, address)) in ports.iter().enumerate() {
+            for (other, _) in ports.iter().take(index).filter(|(_, other)| address.is_some() && other == address) {
+                reader.bad(key, format!("is the same as {other}; each needs a port of its own"));
+            }
+        }
+        for (key, listen, address) in [
+            ("client_address", self.client_listen, &self.node.client_address),
+            ("peer_address", self.node.peer_listen, &self.node.peer_address),
+        ] {
+            if *address == listen.to_string() && listen.ip().is_unspecified() {
+                let from = key.replace("address", "listen");
+                reader.missing(
+                    key,
+                    &format!("host:port, since others can't connect to {listen}, on which {from} listens"),
+                );
+            }
+        }
+    }
+
+    fn check_members(&self, reader: &mut Reader<'_>) {
+        let mut seen = std::collections::BTreeMap::new();
+        for member in &self.members {
+            let names = [
+                format!("id {}", member.id),
+                format!("the address {}", member.client_address),
+                format!("the address {}", member.peer_address),
+            ];
+            for name in names {
+                if seen.insert(name.clone(), ()).is_some() {
+                    reader.bad("members", format!("has {name} twice; each must be unique"));
+                }
+            }
+        }
+        if self.join {
+            return;
+        }
+        let Some(own) = self.members.iter().find(|member| member.id == self.node.id) else {
+            return self.not_a_member(reader);
+        };
+        let without = &self.node.found_without;
+        if let Some(unknown) = without.iter().find(|id| !seen.contains_key(&format!("id {id}"))) {
+            reader.bad("found_without", format!("has {unknown}, which isn't among members"));
+        } else if without.len() * 2 >= self.members.len() {
+            reader.bad("found_without", "leaves no majority of members, which is needed to found a cluster".to_owned());
+        }
+        for (key, own, given) in [
+            ("client_address", &own.client_address, &self.node.client_address),
+            ("peer_address", &own.peer_address, &self.node.peer_address),
+        ] {
+            if own != given {
+                let what =
+                    format!("is {given:?}, and members says {own:?} for node {}; they must be equal", self.node.id);
+                reader.bad(key, what);
+            }
+        }
+    }
+
+    fn not_a_member(&self, reader: &mut Reader<'_>) {
+        if self.members.is_empty() {
+            // The list is only for founding. A member with a snapshot knows its cluster, and a
+            // restored member has one from the start.
+            if self.has_snapshot() {
+                return;
+            }
+            let what = "the list of all founding members, this one included; or set join = true to wait until this member is added";
+            reader.missing("members", what);
+        } else {
+            let ids: Vec<_> = self.members.iter().map(|member| member.id.to_string()).collect();
+            let what = format!(
+                "is {}, which isn't among members ({}); correct one of them, or set join = true to wait until this member is added",
+                self.node.id,
+                ids.join(", ")
+            );
+            reader.bad("node_id", what);
+        }
+    }
+
+    fn has_snapshot(&self) -> bool {
+        let place = self.data_dir().map(|directory| directory.join("snapshots"));
+        place.and_then(|place| std::fs::read_dir(place).ok()).is_some_and(|mut files| files.next().is_some())
+    }
+
+    /// The id of the cluster with this name: a hash of it, never 0.
+    pub fn cluster_id_of(name: &str) -> u64 {
+        // FNV-1a: fixed for ever, since data directories carry it.
+        let hash = name
+            .bytes()
+            .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+        hash.max(1)
+    }
+
+    /// The data directory; `None` where the disk is simulated.
+    pub fn data_dir(&self) -> Option<&PathBuf> {
+        match &self.node.data {
+            DataPlace::Directory(path) => Some(path),
+            DataPlace::Memory(_) => None,
+        }
+    }
+}
+
+fn required<'a, T>(
+    reader: &mut Reader<'a>,
+    key: &str,
+    what: &str,
+    read: impl FnOnce(&mut Reader<'a>) -> Option<T>,
+) -> Option<T> {
+    if reader.values.get(key).is_none() {
+        reader.missing(key, what);
+        return None;
+    }
+    read(reader)
+}

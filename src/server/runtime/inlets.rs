@@ -1,0 +1,82 @@
+//! Everything that reads bytes from outside, by name: what `scripts/fuzz` feeds, and what the test
+//! below tries again.
+
+use std::path::Path;
+
+pub use ringfence_codec::inlets::{backups, log_entries};
+pub use ringfence_grpc::inlets::{client_requests, links};
+pub use ringfence_http::inlets::http_requests;
+pub use ringfence_raft::inlets::{log_records, peer_messages, snapshots};
+pub use ringfence_zookeeper::inlets::zookeeper_requests;
+
+use crate::config::{Settings, Values};
+
+/// An inlet, and what it is called.
+pub type Inlet = (&'static str, fn(&[u8]));
+
+/// All of them.
+pub const ALL: &[Inlet] = &[
+    ("client_requests", client_requests),
+    ("configuration", configuration),
+    ("http_requests", http_requests),
+    ("links", links),
+    ("log_entries", log_entries),
+    ("log_records", log_records),
+    ("peer_messages", peer_messages),
+    ("snapshots", snapshots),
+    ("backups", backups),
+    ("zookeeper_requests", zookeeper_requests),
+];
+
+/// A configuration file.
+pub fn configuration(bytes: &[u8]) {
+    let Ok(text) = std::str::from_utf8(bytes) else { return };
+    let mut values = Values::default();
+    if values.add_file(Path::new("ringfence.toml"), text).is_ok() {
+        let _ = Settings::from_values(&values);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    /// What fuzzers started from, and what they found.
+    #[test]
+    fn nothing_that_fuzzers_kept_does_harm() {
+        let corpora = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fuzz/corpus"));
+        for (name, inlet) in ALL {
+            let files = fs::read_dir(corpora.join(name)).unwrap_or_else(|error| panic!("corpus of {name}: {error}"));
+            let mut tried = 0;
+            for file in files {
+                inlet(&fs::read(file.unwrap().path()).unwrap());
+                tried += 1;
+            }
+            assert!(tried > 0, "{name} has a corpus");
+        }
+    }
+
+    #[test]
+    fn zookeeper_requests_survive_damage_at_every_byte() {
+        let corpus = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fuzz/corpus/zookeeper_requests");
+        for file in fs::read_dir(corpus).unwrap() {
+            let sample = fs::read(file.unwrap().path()).unwrap();
+            for (place, bits) in (0..sample.len()).flat_map(|place| [(place, 1), (place, 0xff)]) {
+                let mut damaged = sample.clone();
+                damaged[place] ^= bits;
+                zookeeper_requests(&damaged);
+            }
+        }
+    }
+
+    #[test]
+    fn each_corpus_belongs_to_an_inlet() {
+        let corpora = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fuzz/corpus"));
+        for directory in fs::read_dir(corpora).unwrap() {
+            let name = directory.unwrap().file_name().into_string().unwrap();
+            assert!(ALL.iter().any(|(inlet, _)| *inlet == name), "nothing takes {name}");
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! The Ringfence server: its configuration, its start and stop, and what stands on which port.
+//!
+//! The state itself is `ringfence-core`: pure, and the same on every member. `ringfence-raft`
+//! replicates it and keeps it on disk. `ringfence-service` serves requests, and the crates in
+//! `src/protocols` speak the protocols. [`server`] assembles it all and is the map;
+//! `docs/architecture.md` has the picture.
+//!
+//! The same sources run in simulation under `--cfg madsim`. The parts that it lacks (health,
+//! reflection, HTTP, signals, limits on sockets, TLS) are confined to `ringfence-listen`, the
+//! protocols' transports, the ports and the program.
+
+#[cfg(not(madsim))]
+mod callers;
+mod client_port;
+pub mod config;
+#[cfg(not(madsim))]
+pub mod inlets;
+#[cfg(not(madsim))]
+mod measured;
+pub mod port;
+pub mod server;
+mod zookeeper_port;
+
+pub use server::{Server, StartError};

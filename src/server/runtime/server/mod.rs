@@ -1,0 +1,323 @@
+//! A whole server: assembled, started, stopped.
+
+#[cfg(all(test, not(madsim)))]
+mod tests;
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use ringfence_consensus::Leadership;
+use ringfence_raft::{BootstrapError, Ending, Node, NodeSettings};
+use ringfence_replica::{Replica, Stopping};
+use ringfence_service::{
+    Callers, Headers, Member, Service,
+    account::{Account, AccountSlot},
+    forwarded::Forwarded,
+    levels,
+    members::Members,
+    proposer::Proposer,
+    quotas::Bounds,
+    reader::Reader,
+    readiness::Readiness,
+    spilling,
+    state_bound::StateBound,
+    watch::Hub,
+};
+#[cfg(not(madsim))]
+use ringfence_service::{
+    audit::{Claims, Trail},
+    history::{self, History},
+    holding::Holding,
+};
+use tokio::time::{Instant, timeout};
+
+use crate::{
+    client_port,
+    config::Settings,
+    port::{Backend, Monitoring, Port, Ports, Serves, Serving},
+    zookeeper_port,
+};
+
+/// How long calls may take to end after the server was told to stop and its streams were ended.
+/// Then their connections are closed. With the hand-over of leadership and the disk's closing this
+/// stays well within five seconds.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long raft may take to stop: to hand leadership over, and to sync what is left.
+const NODE_STOP_TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// Why a server doesn't start. The message says what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// A port can't be opened.
+    #[error(
+        "the {name} port {address} can't be opened: {error}; another process may have it: stop that, or name another {key}"
+    )]
+    Listen {
+        /// The port's name.
+        name: &'static str,
+        /// The configuration key of its address.
+        key: &'static str,
+        /// The address.
+        address: SocketAddr,
+        /// The system's error.
+        error: std::io::Error,
+    },
+    /// The files of the client port's TLS can't be used.
+    #[cfg(not(madsim))]
+    #[error("the client port can't have TLS: {0}")]
+    Tls(#[from] ringfence_tls::TlsError),
+    /// The keys of tokens can't be used.
+    #[cfg(not(madsim))]
+    #[error("tokens can't be taken: {0}")]
+    Jwt(#[from] ringfence_service::identity::JwtError),
+    /// The audit trail can't be written.
+    #[cfg(not(madsim))]
+    #[error("the audit trail {0}; name another audit_log")]
+    Audit(#[from] ringfence_service::audit::AuditError),
+    /// Raft doesn't start: disk, identity, peer port.
+    #[error(transparent)]
+    Node(#[from] ringfence_raft::StartError),
+    /// The new cluster can't be made.
+    #[error("the cluster can't be founded: {0}")]
+    Bootstrap(#[from] BootstrapError),
+}
+
+impl StartError {
+    /// The disk has no room for a start. Nothing is lost; there may be room later.
+    pub fn is_full(&self) -> bool {
+        matches!(self, Self::Node(error) if error.is_full())
+    }
+}
+
+/// A running server. Dropping it stops nothing: call [`Server::stop`].
+pub struct Server {
+    node: Node,
+    callers: Callers,
+    replica: Arc<Replica>,
+    readiness: Readiness,
+    proposer: Proposer,
+    stopping: Stopping,
+    address: SocketAddr,
+    /// Taken by the first stop.
+    serving: Mutex<Option<Serving>>,
+    _monitoring: Monitoring,
+}
+
+/// The server's ports, the client port first. A protocol with a port of its own adds it here. Raft
+/// opens the peer port itself.
+fn ports(settings: &Settings) -> Result<Vec<Port>, StartError> {
+    #[cfg(not(madsim))]
+    let tls = settings.client_tls.as_ref().map(|files| ringfence_tls::Acceptor::new(files.of_client_port()));
+    #[cfg(not(madsim))]
+    let zookeeper_tls = tls.transpose()?;
+    #[cfg(not(madsim))]
+    let tls = zookeeper_tls.clone().map(|tls| tls.also(ringfence_link::PROTOCOL).also(ringfence_tls::HTTP1));
+    #[cfg(madsim)]
+    let tls = None;
+    Ok(vec![
+        Port {
+            name: "client",
+            key: "client_listen",
+            address: Some(settings.client_listen),
+            serves: Serves::Protocol(client_port::serve, tls),
+        },
+        Port {
+            name: "ZooKeeper",
+            key: "zookeeper_listen",
+            address: settings.zookeeper.listen,
+            serves: Serves::Protocol(zookeeper_port::serve, None),
+        },
+        #[cfg(not(madsim))]
+        Port {
+            name: "ZooKeeper TLS",
+            key: "zookeeper_tls_listen",
+            // Without a certificate the port stays closed, rather than open without TLS.
+            address: settings.zookeeper.tls_listen.filter(|_| zookeeper_tls.is_some()),
+            serves: Serves::Protocol(zookeeper_port::serve, zookeeper_tls),
+        },
+        #[cfg(not(madsim))]
+        Port {
+            name: "HTTP",
+            key: "metrics_listen",
+            address: settings.metrics_listen,
+            serves: Serves::Monitoring(|at, account| Box::pin(ringfence_http::monitoring::serve(at, account))),
+        },
+    ])
+}
+
+/// Opens all ports, and returns them with the client port's address.
+async fn open_ports(settings: &Settings, account: &AccountSlot) -> Result<(Ports, SocketAddr), StartError> {
+    let (mut open, mut first) = (Ports::default(), None);
+    for Port { name, key, address, serves } in ports(settings)? {
+        let Some(address) = address else { continue };
+        let opened = open.open(address, serves, account).await;
+        first.get_or_insert(opened.map_err(|error| StartError::Listen { name, key, address, error })?);
+    }
+    Ok((open, first.unwrap_or(settings.client_listen)))
+}
+
+impl Server {
+    /// Opens the ports and the data, replays what is there, and serves. Returns when clients can
+    /// connect; whether there is a leader is another matter, see [`Server::ready`].
+    ///
+    /// # Errors
+    /// See [`StartError`]. Nothing is left running then.
+    pub fn start(settings: Settings) -> BoxFuture<'static, Result<Self, StartError>> {
+        Self::start_with(Replica::new(), settings)
+    }
+
+    /// Like [`Server::start`], with a new replica that may already have
+    /// [observers](Replica::observe), so that they miss nothing.
+    ///
+    /// # Errors
+    /// See [`StartError`]. Nothing is left running then.
+    pub fn start_with(replica: Arc<Replica>, settings: Settings) -> BoxFuture<'static, Result<Self, StartError>> {
+        // Boxed here, as `stop` is, so that the whole server is compiled with this crate, and not
+        // again with each that runs one.
+        Box::pin(Self::assemble(replica, settings))
+    }
+
+    async fn assemble(replica: Arc<Replica>, settings: Settings) -> Result<Self, StartError> {
+        let started = Instant::now();
+        #[cfg(not(madsim))]
+        ringfence_metrics::CERTIFICATES.ask(crate::measured::certificates);
+        // Monitoring and the peer port report this member's status before its node has started.
+        let slot = AccountSlot::new(started);
+        // First, so that a taken port leaves the data untouched.
+        let (ports, address) = open_ports(&settings, &slot).await?;
+
+        #[cfg(not(madsim))]
+        let jwt = settings.jwt.as_ref().map(ringfence_service::identity::Issuer::new).transpose()?;
+
+        #[cfg(not(madsim))]
+        let trail = match &settings.audit_log {
+            Some(log) => {
+                let (trail, recorded) = Trail::begin(log, settings.node.id, settings.data_dir())?;
+                Claims::follow(trail.clone(), settings.node.id, recorded, &replica);
+                Some(trail)
+            }
+            None => None,
+        };
+        #[cfg(madsim)]
+        let trail = None;
+
+        let hub = Hub::new(replica.clone());
+        let stopping = Stopping::new();
+        let bound = StateBound::new(settings.node.id, settings.state_bytes_max, settings.history_bytes);
+        let proposer = Proposer::new(replica.clone(), stopping.clone(), settings.history_bytes, bound.clone());
+        #[cfg(not(madsim))]
+        proposer.log_slower_than_ms(settings.slow_request_ms);
+        ringfence_service::trace::begin_each_second(settings.traces_per_second);
+        #[cfg(not(madsim))]
+        Holding::follow(&replica, proposer.consensus());
+        let reader = Reader::new(replica.clone(), &proposer, stopping.clone());
+        let forwarded = Forwarded::new(proposer.clone(), reader.clone(), slot.clone());
+        #[cfg(not(madsim))]
+        let history = History::follow(&replica);
+        #[cfg(not(madsim))]
+        let forwarded = forwarded.with_history(history.clone());
+        let joins = settings.join || settings.members.is_empty();
+        let node_settings = NodeSettings { joins, ..settings.node.clone() };
+        let node = Node::start(node_settings, replica.clone(), Arc::new(forwarded)).await?;
+        if !joins && let Err(error) = node.bootstrap(settings.members.clone()) {
+            node.stop().await;
+            return Err(error.into());
+        }
+        let shared = Arc::new(node.clone());
+        let (directory, history_bytes) = (settings.data_dir().cloned(), settings.history_bytes);
+        tokio::spawn(spilling::run(replica.clone(), shared.clone(), directory, history_bytes, stopping.clone()));
+        proposer.start(shared.clone());
+        let readiness = Readiness::begin(shared.clone(), replica.clone(), reader.clone(), stopping.clone());
+        tokio::spawn(bound.clone().follow(shared.clone(), stopping.clone()));
+        let bounds = Bounds::new(settings.most_each);
+        let account = Account {
+            node: shared.clone(),
+            replica: replica.clone(),
+            readiness: readiness.clone(),
+            bound,
+            bounds: bounds.clone(),
+            started,
+        };
+        slot.set(account.clone());
+        if settings.node.level > 0 {
+            tokio::spawn(levels::run(shared.clone(), replica.clone(), proposer.clone(), stopping.clone()));
+        }
+
+        let headers = Headers::new(settings.node.cluster, settings.node.id, shared, replica.clone());
+        let member = Member::new(proposer.clone(), reader, hub, headers, stopping.clone());
+        #[cfg(not(madsim))]
+        let member = member.with_history(history.clone());
+        #[cfg(not(madsim))]
+        tokio::spawn(history::record(history, account.clone(), settings.data_dir().cloned(), stopping.clone()));
+        let callers = Callers::new(
+            member,
+            bounds,
+            trail,
+            #[cfg(not(madsim))]
+            ringfence_service::identity::Identities::new(jwt, settings.data_dir()),
+        );
+        let members = Members::new(account);
+        let zookeeper = ringfence_zookeeper::Door::new(settings.zookeeper.clone(), replica.clone(), members.clone());
+        let backend = Backend { callers, members, zookeeper, readiness, stopping, settings: &settings };
+        let (serving, _monitoring) = ports.serve(&backend);
+        let (Backend { callers, readiness, stopping, .. }, serving) = (backend, Mutex::new(Some(serving)));
+        Ok(Self { node, callers, replica, readiness, proposer, stopping, address, serving, _monitoring })
+    }
+
+    /// Where clients are served.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// The raft side of this server.
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// The service for callers without credentials.
+    pub fn service(&self) -> &Service {
+        self.callers.anonymous()
+    }
+
+    /// The applied state of this server.
+    pub fn replica(&self) -> &Arc<Replica> {
+        &self.replica
+    }
+
+    /// Waits until this server is [ready](Readiness): everything can be served, and nothing is
+    /// missing that others have. Cancel safe.
+    pub async fn ready(&self) -> Leadership {
+        self.readiness.ready().await
+    }
+
+    /// Resolves when the server can't go on: a failed sync, damage, a full disk. Cancel safe.
+    pub async fn failed(&self) -> Ending {
+        self.node.failed().await
+    }
+
+    /// Stops gracefully, within about five seconds: tells every open stream and wait that it is
+    /// over, lets the calls end, hands leadership over, closes the disk. A second call returns at
+    /// once.
+    pub fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.end())
+    }
+
+    async fn end(&self) {
+        let Some(serving) = self.serving.lock().take() else { return };
+        #[cfg(not(madsim))]
+        if futures::FutureExt::now_or_never(self.node.failed()).is_none() {
+            history::announce_stop(&self.callers, &self.node).await;
+        }
+        self.stopping.stop();
+        if !serving.stop(DRAIN_TIMEOUT).await {
+            tracing::warn!("calls were still open at the end of the time for them, and are cut off");
+        }
+        if timeout(NODE_STOP_TIMEOUT, self.node.stop()).await.is_err() {
+            tracing::warn!("raft did not stop in time; what was acknowledged is on disk all the same");
+        }
+        self.proposer.consensus().clear();
+        self.callers.close().await;
+    }
+}

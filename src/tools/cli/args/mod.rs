@@ -1,0 +1,235 @@
+//! The command line as a tree of types: every noun has its own file, which holds its help texts too.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use clap::{Args, Parser, Subcommand};
+use ringfence_client::environment::endpoints::{self, Endpoints};
+
+pub use crate::values::{any_number, duration, holds, name, number, positive_duration, revisions, session_id, sort};
+
+pub mod access;
+pub mod backup;
+pub mod bench;
+pub mod cluster;
+pub mod elect;
+pub mod gateway;
+pub mod import;
+pub mod kv;
+pub mod lock;
+pub mod once;
+pub mod saga;
+pub mod service;
+pub mod session;
+pub mod shards;
+pub mod tls;
+pub mod watch;
+
+/// Coordination with fenced locks, elections, watches and configuration, from the shell.
+#[derive(Debug, Parser)]
+#[command(
+    name = "ringfence",
+    version = ringfence_version::VERSION,
+    subcommand_required = true,
+    arg_required_else_help = true,
+    after_help = "\
+Examples:
+  ringfenced --dev                                    a server for trying things
+  ringfence kv put config/rate 100                    write a key
+  ringfence once nightly/$(date +%F) -- ./job.sh      run a job once in a fleet
+  ringfence lock run deploy --wait 30s -- ./deploy.sh run a command under a lock
+  ringfence watch config/                             follow changes
+  ringfence cluster status                            how the cluster is
+
+`ringfence help NOUN VERB` explains one command, `ringfence help exit-codes` what scripts can test for.
+With --json every result is one object on a line of its own, and every error is one on standard error."
+)]
+pub struct Cli {
+    #[command(flatten)]
+    pub global: Global,
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+/// What every command takes.
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Global options")]
+pub struct Global {
+    /// Members of the cluster, separated by commas: URLs, host:port, or a port on the host before it.
+    #[arg(
+        long,
+        global = true,
+        env = "RINGFENCE_ENDPOINTS",
+        value_name = "LIST",
+        default_value = endpoints::DEFAULT,
+        value_parser = members
+    )]
+    pub endpoints: Endpoints,
+    #[command(flatten)]
+    pub tls: tls::TlsArgs,
+    #[command(flatten)]
+    pub token: access::TokenArgs,
+    /// Print one JSON object a line, and errors as one on standard error.
+    #[arg(long, global = true)]
+    pub json: bool,
+    /// Longest time for one request, retries included. Waiting for a lock or for events isn't counted.
+    #[arg(long, global = true, value_name = "DURATION", default_value = "10s", value_parser = positive_duration)]
+    pub timeout: Duration,
+}
+
+fn members(text: &str) -> Result<Endpoints, String> {
+    endpoints::parse(text).map_err(|error| error.describe("--endpoints or RINGFENCE_ENDPOINTS"))
+}
+
+/// The nouns.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Keys and values: put, get, list, delete, history, txn, compact.
+    #[command(subcommand)]
+    Kv(kv::KvCommand),
+    /// Follow the changes of keys.
+    Watch(watch::WatchArgs),
+    /// Fenced locks: run a command under one, acquire, try, show, list, validate, release.
+    #[command(subcommand)]
+    Lock(lock::LockCommand),
+    /// Run a command to success once, whichever machine of a fleet comes first: the way for cron.
+    #[command(after_help = once::HELP)]
+    Once(once::OnceArgs),
+    /// Numbered shares of work, spread evenly over a fleet: run, show.
+    #[command(subcommand)]
+    Shards(shards::ShardsCommand),
+    /// Workflows that outlive their workers: work, start, list, show, retry, skip, undo.
+    #[command(subcommand)]
+    Saga(saga::SagaCommand),
+    /// Elections: run a command as the leader, ask for the leader, observe, proclaim, resign.
+    #[command(subcommand)]
+    Elect(elect::ElectCommand),
+    /// Instances of services: run a command as one, list.
+    #[command(subcommand)]
+    Service(service::ServiceCommand),
+    /// Show the circuit breaker and the limits on calls to a service, or force the breaker.
+    #[command(after_help = service::UPSTREAM_HELP)]
+    Upstream(service::UpstreamArgs),
+    /// Forward HTTP requests to services, by routes that are stored in the cluster.
+    #[command(after_help = gateway::HELP)]
+    Gateway(Box<gateway::GatewayArgs>),
+    /// Sessions, the proofs of being alive: list, show, close.
+    #[command(subcommand)]
+    Session(session::SessionCommand),
+    /// The members of the cluster: status, members, add, promote, remove, transfer-leader.
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
+    /// Whether roles are enforced: on, off, status.
+    #[command(subcommand)]
+    Access(access::AccessCommand),
+    /// Users: list, add, delete, grant, revoke, password.
+    #[command(subcommand)]
+    User(access::UserCommand),
+    /// Roles, which say what users may do: list, put, delete.
+    #[command(subcommand)]
+    Role(access::RoleCommand),
+    /// Get a token for a password, by which the next commands say who you are.
+    #[command(after_help = "\
+Examples:
+  ringfence login alice
+  ringfence login app --password-file app.txt --for 365days --out app.token
+  ringfence login app --password-file app.txt --out app.token --renew        stays, and keeps the token fresh
+
+The token ends after --for. `ringfence whoami` says when, and commands warn in its last week. Programs that read it from a file
+notice a new one within seconds.")]
+    Login(access::LoginArgs),
+    /// Show for whom the cluster takes you.
+    #[command(after_help = "\
+Examples:
+  ringfence whoami")]
+    Whoami,
+    /// Show whether somebody may do something; exit code 3 if not.
+    #[command(after_help = "\
+Examples:
+  ringfence can alice write app/config
+  ringfence can alice read 'app/*'
+  ringfence can \"\" lock jobs/nightly                anonymous clients")]
+    Can(access::CanArgs),
+    /// Write a backup of the whole state into a file, or look into one.
+    Backup(backup::BackupArgs),
+    /// Move in from another system while it runs: etcd or ZooKeeper.
+    #[command(subcommand)]
+    Import(import::ImportCommand),
+    /// Put clients to work on a cluster, and say how many operations it does and how long they take.
+    Bench(bench::BenchArgs),
+    /// Print a completion script for a shell.
+    #[command(after_help = "\
+Examples:
+  ringfence completions bash > /etc/bash_completion.d/ringfence
+  ringfence completions zsh  > ~/.zfunc/_ringfence
+  ringfence completions fish > ~/.config/fish/completions/ringfence.fish")]
+    Completions {
+        /// For which shell.
+        shell: clap_complete::Shell,
+    },
+    /// List the exit codes.
+    #[command(after_help = crate::exit::help())]
+    ExitCodes,
+}
+
+impl Command {
+    /// Whether it catches signals itself, to give up what it holds.
+    pub fn catches_signals(&self) -> bool {
+        use elect::ElectCommand;
+        use lock::LockCommand;
+        matches!(
+            self,
+            Self::Lock(LockCommand::Run(_) | LockCommand::Acquire(_) | LockCommand::Try(_))
+                | Self::Shards(shards::ShardsCommand::Run(_))
+                | Self::Saga(saga::SagaCommand::Work(_))
+                | Self::Elect(ElectCommand::Run(_))
+                | Self::Service(service::ServiceCommand::Run(_))
+                | Self::Gateway(_)
+                | Self::Once(_)
+        )
+    }
+}
+
+/// How fresh a read must be.
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub struct ReadArgs {
+    /// Answer at once from what the asked member has, even if that is old or it is cut off.
+    #[arg(long)]
+    pub stale: bool,
+    /// Like --stale, but not older than this revision.
+    #[arg(long, value_name = "REV", value_parser = any_number)]
+    pub min_revision: Option<u64>,
+}
+
+/// How long a claim outlives its holder.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct TtlArgs {
+    /// Time after which the cluster frees what a dead `ringfence` held; 500ms to 1day.
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
+    pub ttl: Duration,
+}
+
+/// How a claim is made and held; of locks and elections alike.
+#[derive(Debug, Clone, Args)]
+pub struct HoldArgs {
+    #[command(flatten)]
+    pub ttl: TtlArgs,
+    /// Longest wait for the grant, outages included; 0s tries once. Without it the wait has no end.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub wait: Option<Duration>,
+}
+
+/// The command of a `run`.
+#[derive(Debug, Clone, Args)]
+pub struct RunArgs {
+    /// Time between TERM and KILL for a command that must stop.
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration)]
+    pub grace: Duration,
+    /// The command, with its arguments.
+    #[arg(last = true, required = true, value_name = "CMD")]
+    pub command: Vec<OsString>,
+}
+
+#[cfg(test)]
+#[path = "../args_tests.rs"]
+mod tests;

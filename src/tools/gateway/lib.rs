@@ -1,0 +1,18 @@
+//! HTTP in front of the patterns: the gateway, and saga steps that call services.
+
+#![warn(missing_docs)]
+
+mod outgoing;
+mod proxy;
+mod readiness;
+pub mod steps;
+
+pub use outgoing::{Body, HttpClient, HttpError, full, uri};
+pub use proxy::{Gateway, GatewayOptions, Route, Routes};
+pub use readiness::ReadinessCheck;
+pub use ringfence_jwt::Issuer;
+
+/// Compiles the example in the manual.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/patterns/gateway.md")]
+struct Manual;

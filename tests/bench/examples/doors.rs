@@ -1,0 +1,292 @@
+//! What a put costs the servers' processors: by gRPC, by HTTP, by etcd's API, with operators' pages open, traced, and with rules enforced.
+//!
+//! Three members, and clients that each put again as soon as they are answered, on connections of their own. The ways take
+//! turns, so that all of them see the same machine, and each is compared with another of the same round; what counts is the
+//! processor time of all servers together, which a busy machine changes little. A measurement, not a test: it judges nothing.
+
+use std::{
+    fs,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use anyhow::{Context, Result};
+use opentelemetry_proto::tonic::collector::trace::v1::{
+    ExportTraceServiceRequest, ExportTraceServiceResponse,
+    trace_service_server::{TraceService, TraceServiceServer},
+};
+use ringfence_client::{Client, Credentials, Keys, Rights, Role, Rule};
+use ringfence_cluster::Cluster;
+use ringfence_etcd::proto::etcdserverpb::{PutRequest, RangeRequest, kv_client::KvClient};
+use ringfence_harness::raw::{Raw, put};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    net::{TcpListener, TcpStream},
+    task::JoinSet,
+};
+use tokio_stream::wrappers::TcpListenerStream;
+use tonic::{Request, Response, Status, transport::Server};
+
+const CLIENTS: u64 = 64;
+/// Of all clients in one turn.
+const PUTS: u64 = 20_000;
+/// Of our own clients, which cost less.
+const LINK_PUTS: u64 = 60_000;
+/// Turns of each way when the command line names no number.
+const ROUNDS: usize = 5;
+const PAGES: usize = 100;
+/// As the page does it.
+const PAGE_PAUSE: Duration = Duration::from_secs(2);
+const VALUE: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Way {
+    Grpc,
+    Http,
+    Etcd,
+    /// Each put is read again.
+    EtcdReads,
+    /// By gRPC, with pages open.
+    Pages,
+    /// By gRPC, each put in a trace of its own.
+    Traced,
+    /// By our own client.
+    Links,
+    /// The same in a cluster that enforces rules, by a user with a role of ten.
+    Rules,
+}
+
+/// Each with what it is compared with.
+const WAYS: [(Way, &str, Way); 8] = [
+    (Way::Grpc, "gRPC", Way::Grpc),
+    (Way::Http, "HTTP", Way::Grpc),
+    (Way::Etcd, "etcd's API", Way::Grpc),
+    (Way::EtcdReads, "etcd's API, each read again", Way::Etcd),
+    (Way::Pages, "gRPC, a hundred pages open", Way::Grpc),
+    (Way::Traced, "gRPC, each in a trace", Way::Grpc),
+    (Way::Links, "links", Way::Links),
+    (Way::Rules, "links, rules enforced", Way::Links),
+];
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let (numbers, names): (Vec<String>, Vec<String>) =
+        std::env::args().skip(1).partition(|argument| argument.parse::<usize>().is_ok());
+    let rounds = numbers.first().and_then(|number| number.parse().ok()).unwrap_or(ROUNDS);
+    let named = |way: &Way| names.is_empty() || names.iter().any(|name| format!("{way:?}").eq_ignore_ascii_case(name));
+    let ways = WAYS.into_iter().filter(|(way, ..)| named(way)).collect::<Vec<_>>();
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let endpoint = format!("http://{}", listener.local_addr()?);
+    let collector = Server::builder().add_service(TraceServiceServer::new(Taken));
+    tokio::spawn(collector.serve_with_incoming(TcpListenerStream::new(listener)));
+    // Earlier versions, which may be compared, don't know the key.
+    let cluster = Cluster::builder().nodes(3).environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint).start().await?;
+    let ruled = Cluster::builder().nodes(3).start().await?;
+    enforce_rules(&ruled).await?;
+
+    let mut costs = vec![Vec::new(); ways.len()];
+    for round in 0..=rounds {
+        let mut order: Vec<usize> = (0..ways.len()).collect();
+        if round % 2 == 1 {
+            order.reverse();
+        }
+        for index in order {
+            let (way, ..) = ways[index];
+            let cluster = if way == Way::Rules { &ruled } else { &cluster };
+            let address = cluster.node(cluster.leader().await?)?.client_address().to_owned();
+            let mut pages = JoinSet::new();
+            if way == Way::Pages {
+                (0..PAGES).for_each(|page| drop(pages.spawn(look(address.clone(), page))));
+            }
+            let before = processor_ms(cluster)?;
+            let puts = match way {
+                Way::Links | Way::Rules => turn_of_links(cluster).await?,
+                _ => turn(way, &address).await?,
+            };
+            // The first round warms up.
+            if round > 0 {
+                costs[index].push((processor_ms(cluster)? - before) as f64 * 1000.0 / puts as f64);
+            }
+        }
+    }
+    println!("{CLIENTS} clients, {rounds} turns of each way");
+    println!("{:<30}{:>14}{:>14}{:>24}", "", "µs a put", "compared", "middle half of turns");
+    for ((_, name, base), way) in ways.iter().zip(&costs) {
+        let base = ways
+            .iter()
+            .position(|(way, ..)| way == base)
+            .with_context(|| format!("{name} is compared with {base:?}: name both"))?;
+        let compared = sorted(way.iter().zip(&costs[base]).map(|(way, base)| way / base));
+        let at = |share: f64| compared[((compared.len() - 1) as f64 * share).round() as usize];
+        let cost = sorted(way.iter().copied())[rounds / 2];
+        println!("{name:<30}{cost:>14.1}{:>14.3}{:>14.3} to {:.3}", at(0.5), at(0.25), at(0.75));
+    }
+    cluster.stop().await?;
+    ruled.stop().await?;
+    Ok(())
+}
+
+fn sorted(figures: impl Iterator<Item = f64>) -> Vec<f64> {
+    let mut figures: Vec<f64> = figures.collect();
+    figures.sort_by(f64::total_cmp);
+    figures
+}
+
+/// Lets whoever says no name write what the clients write, by one rule of ten: with a token they would use no links.
+async fn enforce_rules(cluster: &Cluster) -> Result<()> {
+    let access = Client::connect(cluster.endpoints()).await?.access();
+    let rule = |keys: String, rights| Rule { keys: Keys::Prefix(keys.into()), rights };
+    let rights = Rights { read: true, write: true, lock: true, admin: false };
+    let teams = (0..9).map(|team| rule(format!("team-{team}/"), rights));
+    let rules = teams.chain([rule("doors/".to_owned(), rights)]).collect();
+    access.put_role(Role { name: "writer".to_owned(), rules }).await?;
+    access.put_role(Role { name: "admin".to_owned(), rules: vec![rule(String::new(), Rights::ALL)] }).await?;
+    access.add_user("root", Some("root"), &["admin".to_owned()]).await?;
+    access.add_user("", None, &["writer".to_owned()]).await?;
+    let token = access.login("root", "root", Duration::from_secs(600)).await?;
+    let root = Client::builder(cluster.endpoints()).credentials(Credentials::token(token)).build()?;
+    Ok(root.access().enforce(true).await?)
+}
+
+/// The same by clients of our own.
+async fn turn_of_links(cluster: &Cluster) -> Result<u64> {
+    let left = Arc::new(AtomicU64::new(LINK_PUTS));
+    let mut clients = JoinSet::new();
+    for client in 0..CLIENTS {
+        let (left, kv) = (left.clone(), Client::builder(cluster.endpoints()).build()?.kv());
+        clients.spawn(async move {
+            while take(&left) {
+                kv.put(format!("doors/{client}"), VALUE).await?;
+            }
+            anyhow::Ok(())
+        });
+    }
+    while let Some(ended) = clients.join_next().await {
+        ended??;
+    }
+    Ok(LINK_PUTS)
+}
+
+/// Whether one is left.
+fn take(left: &AtomicU64) -> bool {
+    left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+}
+
+/// All clients put. Gives how often.
+async fn turn(way: Way, address: &str) -> Result<u64> {
+    let left = Arc::new(AtomicU64::new(PUTS));
+    let mut clients = JoinSet::new();
+    for client in 0..CLIENTS {
+        let (left, address) = (left.clone(), address.to_owned());
+        clients.spawn(async move {
+            let key = format!("doors/{client}");
+            if way == Way::Http {
+                let mut connection = Connection::open(&address).await?;
+                while take(&left) {
+                    connection.ask("PUT", &format!("/v1/kv/{key}"), VALUE).await?;
+                }
+                return anyhow::Ok(());
+            }
+            if matches!(way, Way::Etcd | Way::EtcdReads) {
+                let mut kv = KvClient::connect(format!("http://{address}")).await?;
+                while take(&left) {
+                    let put = PutRequest { key: key.clone().into(), value: VALUE.into(), ..PutRequest::default() };
+                    kv.put(put).await?;
+                    if way == Way::EtcdReads {
+                        kv.range(RangeRequest { key: key.clone().into(), ..RangeRequest::default() }).await?;
+                    }
+                }
+                return Ok(());
+            }
+            let mut raw = Raw::at(&address);
+            for number in 1_u64.. {
+                if !take(&left) {
+                    break;
+                }
+                let mut request = Request::new(put(&key, VALUE));
+                if way == Way::Traced {
+                    let trace = format!("00-{:016x}{number:016x}-{number:016x}-01", client + 1);
+                    request.metadata_mut().insert("traceparent", trace.parse()?);
+                }
+                raw.kv.put(request).await?;
+            }
+            Ok(())
+        });
+    }
+    while let Some(ended) = clients.join_next().await {
+        ended??;
+    }
+    Ok(PUTS)
+}
+
+/// Asks what an open page asks, as often.
+async fn look(address: String, page: usize) -> Result<()> {
+    tokio::time::sleep(PAGE_PAUSE * u32::try_from(page)? / u32::try_from(PAGES)?).await;
+    let mut connection = Connection::open(&address).await?;
+    loop {
+        connection.ask("GET", "/v1/overview", "").await?;
+        connection.ask("GET", "/v1/locks?stale&limit=50", "").await?;
+        tokio::time::sleep(PAGE_PAUSE).await;
+    }
+}
+
+/// A connection that is kept open, as browsers and libraries do.
+struct Connection {
+    stream: BufReader<TcpStream>,
+    address: String,
+}
+
+impl Connection {
+    async fn open(address: &str) -> Result<Self> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        Ok(Self { stream: BufReader::new(stream), address: address.to_owned() })
+    }
+
+    async fn ask(&mut self, method: &str, path: &str, body: &str) -> Result<()> {
+        let length = body.len();
+        let request =
+            format!("{method} {path} HTTP/1.1\r\nHost: {}\r\nContent-Length: {length}\r\n\r\n{body}", self.address);
+        self.stream.get_mut().write_all(request.as_bytes()).await?;
+        let (mut line, mut length) = (String::new(), 0);
+        self.stream.read_line(&mut line).await?;
+        anyhow::ensure!(line.starts_with("HTTP/1.1 200"), "{line}");
+        while line != "\r\n" {
+            line.clear();
+            self.stream.read_line(&mut line).await?;
+            if let Some(stated) = line.to_lowercase().strip_prefix("content-length:") {
+                length = stated.trim().parse()?;
+            }
+        }
+        self.stream.read_exact(&mut vec![0; length]).await?;
+        Ok(())
+    }
+}
+
+/// Of all members since their start. The system counts in ticks of ten milliseconds.
+fn processor_ms(cluster: &Cluster) -> Result<u64> {
+    let mut ticks = 0;
+    for node in cluster.nodes() {
+        let pid = node.process().context("a member has ended")?.pid();
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+        let fields = stat.rsplit_once(')').context("no end of the name")?.1.split_whitespace();
+        ticks += fields.skip(11).take(2).map(|field| field.parse::<u64>().unwrap_or(0)).sum::<u64>();
+    }
+    Ok(ticks * 10)
+}
+
+/// A collector that does nothing with what it gets.
+struct Taken;
+
+#[tonic::async_trait]
+impl TraceService for Taken {
+    async fn export(
+        &self,
+        _: Request<ExportTraceServiceRequest>,
+    ) -> Result<Response<ExportTraceServiceResponse>, Status> {
+        Ok(Response::new(ExportTraceServiceResponse::default()))
+    }
+}

@@ -1,0 +1,151 @@
+//! Upgrades a cluster member by member while clients work, a leader dies and one member goes back:
+//! see `scripts/upgrade`. The argument is the earlier server; `RINGFENCED` names this version's.
+
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use ringfence_client::{Client, Op, SessionOptions, Txn};
+use ringfence_cluster::Cluster;
+use ringfence_harness::{TestCluster, binaries, load::Load};
+
+/// Clients that want the lock.
+const CLIENTS: u32 = 4;
+/// Turns that show that the cluster works.
+const TURNS: u64 = 10;
+/// The feature level that added nested transactions.
+const LEVEL_OF_NESTED: u32 = 2;
+/// Longer than anything here takes, so that only a fault could end it.
+const TTL: Duration = Duration::from_secs(600);
+
+/// The program that nodes are started with: a link, so that it can be another for each start.
+struct Program {
+    link: PathBuf,
+    former: PathBuf,
+}
+
+impl Program {
+    fn becomes(&self, program: &Path) -> io::Result<()> {
+        match fs::remove_file(&self.link) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => symlink(program, &self.link),
+        }
+    }
+
+    async fn start(&self, world: &TestCluster, id: u64, upgraded: &BTreeSet<u64>) -> io::Result<()> {
+        self.becomes(if upgraded.contains(&id) { binaries::server() } else { &self.former })?;
+        world.revive(id).await;
+        Ok(())
+    }
+}
+
+#[tokio::main(worker_threads = 2)]
+async fn main() -> anyhow::Result<()> {
+    let former = std::env::args_os().nth(1).map(PathBuf::from);
+    let former = former.ok_or_else(|| anyhow::anyhow!("name the server of the earlier version"))?.canonicalize()?;
+    let directory = tempfile::tempdir()?;
+    let program = Program { link: directory.path().join("ringfenced"), former };
+    program.becomes(&program.former)?;
+    // So that members come back by snapshots, too.
+    let builder = Cluster::builder().name("upgraded").nodes(3).setting("snapshot_entries", 200);
+    let world = TestCluster::of_program(builder, &program.link).await;
+    let load = Load::start(&world, CLIENTS).await;
+    let client = world.client().await;
+    let session = client.open_session(SessionOptions::new().ttl(TTL)).await?;
+    let held = client.lock("held over the upgrade").session(&session).acquire().await?;
+    load.progress(TURNS).await;
+    let (before, _) = levels(&world).await?;
+    println!("three members of the earlier version, at feature level {before}");
+
+    let mut upgraded = BTreeSet::new();
+    while upgraded.len() < world.ids().len() {
+        let leader = world.leader().await;
+        let left: Vec<u64> = world.ids().into_iter().filter(|id| !upgraded.contains(id)).collect();
+        let next = left.iter().copied().find(|id| *id != leader).unwrap_or(left[0]);
+        world.node(next).stop().await?;
+        upgraded.insert(next);
+        program.start(&world, next, &upgraded).await?;
+        load.progress(TURNS).await;
+        println!("member {next} is upgraded");
+        if upgraded.len() == 1 {
+            let leader = world.leader().await;
+            world.node(leader).kill().await?;
+            load.progress(TURNS).await;
+            program.start(&world, leader, &upgraded).await?;
+            load.progress(TURNS).await;
+            println!("member {leader} led, was killed, and is back as it was");
+            for versions in [&BTreeSet::new(), &upgraded] {
+                world.node(next).stop().await?;
+                program.start(&world, next, versions).await?;
+                load.progress(TURNS).await;
+            }
+            println!("member {next} went back to the earlier version, and was upgraded again");
+        }
+        if upgraded.len() < world.ids().len() {
+            let (level, _) = levels(&world).await?;
+            anyhow::ensure!(level == before, "the level is {level} while members of the earlier version are there");
+            if level < LEVEL_OF_NESTED {
+                refused(&client).await?;
+            }
+        }
+    }
+    world.level().await;
+    let (level, newest) = levels(&world).await?;
+    println!("all are upgraded; the feature level is {level} of {newest}");
+    client.kv().txn(nested()).await?;
+    load.progress(TURNS).await;
+
+    let validation = client.locks().validate("held over the upgrade", held.token()).await?;
+    anyhow::ensure!(held.is_valid() && validation.owner, "a lock was lost that was held");
+    held.release().await?;
+    session.close().await?;
+    load.check(&world).await;
+    println!("every acknowledged write is there, the lock was held all the time, and all members have the same state");
+    if level > before {
+        asks_for_newer_version(&world, &program).await?;
+    }
+    Ok(())
+}
+
+/// Checks that the earlier server refuses data of the new level, and leaves it intact.
+async fn asks_for_newer_version(world: &TestCluster, program: &Program) -> anyhow::Result<()> {
+    let node = world.node(1);
+    node.stop().await?;
+    let mut former = std::process::Command::new("timeout");
+    let refused = former.arg("60").arg(&program.former).arg("--config").arg(node.config()).output()?;
+    let said = String::from_utf8_lossy(&refused.stderr);
+    anyhow::ensure!(!refused.status.success() && said.contains("newer version"), "the earlier server said: {said}");
+    world.revive(1).await;
+    world.settle().await;
+    println!("the earlier server refuses the upgraded data: {}", said.trim());
+    Ok(())
+}
+
+/// Returns the cluster's level, and the highest that a member supports.
+async fn levels(world: &TestCluster) -> anyhow::Result<(u32, u32)> {
+    let mut levels = BTreeSet::new();
+    let mut newest = 0;
+    for id in world.ids() {
+        let status = world.raw(id).status().await?;
+        levels.insert(status.cluster_level);
+        newest = newest.max(status.level);
+    }
+    anyhow::ensure!(levels.len() == 1, "members say that the level is {levels:?}");
+    Ok((levels.into_iter().next().unwrap_or_default(), newest))
+}
+
+fn nested() -> Txn {
+    Txn::new().then(Op::txn(Txn::new().then(Op::put("w/nested", "done"))))
+}
+
+/// It isn't done by halves, and the refusal says what to do.
+async fn refused(client: &Client) -> anyhow::Result<()> {
+    match client.kv().txn(nested()).await {
+        Err(error) if error.kind() == "LEVEL_TOO_LOW" => Ok(()),
+        other => anyhow::bail!("members of the earlier version don't know nested transactions, and yet: {other:?}"),
+    }
+}

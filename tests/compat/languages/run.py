@@ -1,0 +1,248 @@
+"""Runs the programs of docs/languages.md against a cluster whose members are killed.
+
+What they say is compared with what the cluster has.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import shutil
+import signal
+import sys
+import time
+import traceback
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from cluster import Cluster, Failed, Program
+from page import Language, languages, over_http
+from workshop import Broken, Unavailable, Workshop
+
+ROOT = Path(__file__).resolve().parents[3]
+STEPS = [str(step) for step in range(1, 11)]
+OURS = "ours, with token"
+# How the programs are started that hold a lock by a request.
+HOLDERS = {"hold.sh": "bash", "hold.py": "python3", "hold.mjs": "node", "hold.go": "go run"}
+
+
+class Run:
+    """The programs that can run here, beside each other, and what became of each check."""
+
+    def __init__(self, workshop: Workshop) -> None:
+        self.workshop = workshop
+        self.ready: list[Language] = []
+        self.begun = time.monotonic()
+        self.passed = self.failed = self.skipped = 0
+
+    def prepare(self, found: list[Language]) -> None:
+        """Sets all languages up at the same time."""
+        with ThreadPoolExecutor() as pool:
+            outcomes = [pool.submit(self.workshop.prepare, language) for language in found]
+        for language, outcome in zip(found, outcomes):
+            try:
+                outcome.result()
+                self.ready.append(language)
+            except Unavailable as why:
+                self.skipped += 1
+                self.tell(f"skipped: {language.name}: {why}")
+            except Exception as why:
+                self.fail(f"{language.name} is set up", why)
+
+    def start(self, cluster: Cluster, *words: str) -> dict[str, Program]:
+        return {
+            language.name: Program(language.program, list(words), self.workshop.place(language), cluster)
+            for language in self.ready
+        }
+
+    def check(self, title: str, programs: dict[str, Program], holds: Callable[[str, Program], None]) -> None:
+        """For each language, at the same time."""
+        with ThreadPoolExecutor() as pool:
+            outcomes = {name: pool.submit(holds, name, program) for name, program in programs.items()}
+        for name, outcome in outcomes.items():
+            if why := outcome.exception():
+                self.fail(f"{name} {title}", why)
+            else:
+                self.passed += 1
+                self.tell(f"ok: {name} {title}")
+            programs[name].stop()
+
+    def tell(self, words: str) -> None:
+        print(f"{time.monotonic() - self.begun:5.0f} s  {words}", flush=True)
+
+    def fail(self, title: str, why: BaseException) -> None:
+        self.failed += 1
+        expected = isinstance(why, (Failed, Broken))
+        self.tell(f"FAILED: {title}: {why if expected else ''.join(traceback.format_exception(why))}")
+
+
+def hold_over_http(run: Run, cluster: Cluster) -> None:
+    """Each program ends well under its lock, and with an error when the lock is taken away."""
+    kept = start_holders(run, cluster, "kept", work_s=5)
+    robbed = start_holders(run, cluster, "robbed", work_s=1000)
+
+    def notices(name: str, program: Program) -> None:
+        cluster.ask("lock", "release", f"robbed-{name}", "--force", "--token", program.until(OURS))
+        if not program.ended():
+            raise Failed("it went on as if nothing had happened")
+
+    def ends_well(name: str, program: Program) -> None:
+        program.until(OURS)
+        if program.ended():
+            raise Failed(program.end())
+        # Free at once, and not after the TTL.
+        cluster.ask("lock", "run", f"kept-{name}", "--", "true")
+
+    run.check("ended when its lock was taken away", robbed, notices)
+    run.check("held a lock by a request", kept, ends_well)
+
+
+def start_holders(run: Run, cluster: Cluster, lock: str, work_s: int) -> dict[str, Program]:
+    place = run.workshop.directory / "http" / lock
+    shutil.rmtree(place, ignore_errors=True)
+    place.mkdir(parents=True)
+    job = place / "job.sh"
+    job.write_text(f'#!/bin/sh\necho "{OURS} $1"\nexec sleep {work_s}\n')
+    job.chmod(0o755)
+    programs = {}
+    for name, text in over_http(ROOT / "docs/languages.md").items():
+        starter = HOLDERS[name]
+        if not shutil.which(starter.split()[0]):
+            run.skipped += 1
+            run.tell(f"skipped: {name}: no {starter} here")
+            continue
+        lines = text.replace("nightly-job", f"{lock}-{name}").splitlines()
+        lines = [line.replace("5", str(work_s), 1) if "Your work" in line else line for line in lines]
+        text = "\n".join(lines).replace("127.0.0.1:7601", cluster.nodes()[0]["client_address"])
+        (place / name).write_text(text + "\n")
+        programs[name] = Program(f"{starter} {name}", [], place, cluster, f"{name}.log")
+    return programs
+
+
+def take_turns(run: Run, cluster: Cluster) -> None:
+    """All want one lock, and all want to lead, while one member after another is killed."""
+    locks = run.start(cluster, "lock", "nightly")
+    candidates = run.start(cluster, "elect", "scheduler", "me")
+    next(iter(locks.values())).until(OURS)
+    first = cluster.leader()
+    for node in sorted((node["node"] for node in cluster.nodes()), key=lambda node: node != first):
+        cluster.control("kill", str(node))
+        cluster.leader()
+        cluster.ask("kv", "put", "work/killed", str(node))
+        cluster.control("restart", str(node))
+
+    tokens: list[int] = []
+
+    def finished(_: str, program: Program) -> None:
+        if program.ended():
+            raise Failed(program.end())
+        tokens.append(int(program.until(OURS)))
+
+    for name, programs, title in [("nightly", locks, "held the lock"), ("scheduler", candidates, "led")]:
+        tokens.clear()
+        run.check(f"{title}, and gave way to the next", programs, finished)
+        work = [entry["value"].split() for entry in reversed(cluster.ask("kv", "history", f"work/{name}"))]
+        # A step whose answer was lost was sent again.
+        done = [step for step in dict.fromkeys((int(token), step) for token, step in work) if step[0] in tokens]
+        if done != [(token, step) for token in sorted(tokens) for step in STEPS]:
+            run.fail(f"one after another, each with a greater token ({name})", Failed(f"{sorted(tokens)}: {work}"))
+
+
+def change_much(cluster: Cluster) -> None:
+    """A key that isn't text, and a revision that is larger than a message may be."""
+    cluster.ask("kv", "put", "--base64", base64.b64encode(b"work/\xff\x00").decode(), "/w==")
+    for part in range(15):
+        puts = [{"put": {"key": f"work/{part:02}{key:03}".ljust(3000, "-"), "value": ""}} for key in range(100)]
+        cluster.ask("kv", "txn", given=json.dumps({"then": puts}))
+    cluster.ask("kv", "delete", "--prefix", "work/")
+    cluster.ask("kv", "put", "work/end", "")
+
+
+def compare_watches(run: Run, cluster: Cluster, watches: dict[str, Program]) -> None:
+    """Each has printed every event that history has, once, in order."""
+    history = cluster.follow("work/", until="work/end")
+
+    def saw_all(_: str, watch: Program) -> None:
+        end = history[-1]
+        watch.until(f"put {end['revision']} work/end")
+        begun = int(watch.until("state of revision"))
+        expected = [f"{event['event']} {event['revision']} {event.get('key', '')}" for event in history]
+        expected = [line for line in expected if int(line.split()[1]) > begun]
+        seen = [line for line in watch.said() if line.startswith(("put ", "delete "))]
+        for wanted, line in zip(expected, seen):
+            if not line.startswith(wanted):
+                raise Failed(f"`{wanted[:80]}` was expected, not `{line[:80]}`")
+        if len(expected) != len(seen):
+            raise Failed(f"{len(seen)} events instead of {len(expected)}")
+
+    run.check("saw each change once, in order", watches, saw_all)
+
+
+def lose_locks(run: Run, cluster: Cluster) -> None:
+    """Programs sleep while their lock is taken away, or the cluster falls silent. Then they stop by themselves."""
+
+    def fall_asleep(title: str) -> dict[str, Program]:
+        programs = {}
+        for language in run.ready:
+            place = run.workshop.place(language)
+            programs[language.name] = Program(language.program, ["lock", f"{title}-{language.name}"], place, cluster)
+        with ThreadPoolExecutor() as pool:
+            for name, program in programs.items():
+                pool.submit(doze, name, program)
+        return programs
+
+    def doze(_: str, program: Program) -> None:
+        program.until(OURS)
+        program.process.send_signal(signal.SIGSTOP)
+
+    def stops(_: str, program: Program) -> None:
+        program.process.send_signal(signal.SIGCONT)
+        if not program.ended():
+            raise Failed("it went on as if nothing had happened")
+
+    def robbed(name: str, program: Program) -> None:
+        cluster.ask("lock", "release", f"robbed-{name}", "--force", "--token", program.until(OURS))
+        stops(name, program)
+        if not any("lost" in line for line in program.said()):
+            raise Failed(program.end())
+
+    run.check("stopped when its lock was taken away", fall_asleep("robbed"), robbed)
+    cut_off = fall_asleep("cut-off")
+    for node in cluster.nodes():
+        cluster.control("pause", str(node["node"]))
+    run.check("stopped when its lease was over, and nobody answered", cut_off, stops)
+
+
+def main() -> None:
+    # So that what was started is stopped then, too.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    binaries = Path(sys.argv[1]).resolve()
+    directory = Path(sys.argv[2]).resolve()
+    run = Run(Workshop(directory, ROOT / "proto"))
+    run.prepare(languages(ROOT / "docs/languages.md"))
+    if run.ready:
+        run.tell(f"ready: {', '.join(language.name for language in run.ready)}")
+        cluster = Cluster(binaries, directory / "cluster")
+        try:
+            cluster.start()
+            hold_over_http(run, cluster)
+            cluster.enforce_roles()
+            watches = run.start(cluster, "watch", "work/")
+            for watch in watches.values():
+                watch.until("state of revision")
+            take_turns(run, cluster)
+            change_much(cluster)
+            compare_watches(run, cluster, watches)
+            lose_locks(run, cluster)
+        except Failed as why:
+            run.fail("the cluster does as it is told", why)
+        finally:
+            Program.stop_all()
+            cluster.control("wipe")
+    print(f"{run.passed} passed, {run.failed} failed, {run.skipped} skipped")
+    sys.exit(run.failed > 0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,164 @@
+"""Runs the `sh` blocks of the README and of "Run it next week", each page in one shell.
+
+`scripts/manual --help` lists the substitutions.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import random
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[2]
+# Long, so that a slow machine fails nothing.
+PATIENCE_S = 600
+PORTS = [str(first + node) for first in (7601, 7611, 7621, 7631) for node in range(3)]
+PATH_START = r"""(?<![\w.~}/*])(?<!\w")"""
+# The page's commands are meant for root. None may reach this machine's files or another host.
+OUTSIDE = re.compile(PATH_START + r"/(?!dev/(?:null|stdin)|bin/sh|CN=)\w+|\bsudo\b|example\.\w+")
+
+# A reader would check these after the last step.
+AFTER_SETUP = """
+ringfence --credentials web.token kv put other/key value || echo "outside its role: $?"
+HOME=$TMPDIR ringfence kv put app/key value || echo "without a login: $?"
+curl -fsS --cacert ca.pem "https://${hosts[0]}:7601/readyz" >/dev/null && echo "speaks TLS"
+"""
+
+
+def free_ports(host: str) -> dict[str, str]:
+    """Maps each usual port to a free one."""
+    with contextlib.ExitStack() as stack:
+        held = {port: stack.enter_context(socket.create_server((host, 0))) for port in PORTS}
+        return {port: str(one.getsockname()[1]) for port, one in held.items()}
+
+
+def blocks(page: str) -> str:
+    text = (ROOT / page).read_text(encoding="utf-8")
+    return "".join(re.findall(r"^```sh\n(.*?)^```", text, re.MULTILINE | re.DOTALL))
+
+
+class Sandbox:
+    """A temporary checkout with built programs, a home, and three machines."""
+
+    def __init__(self, directory: Path, programs: Path) -> None:
+        self.directory = directory
+        self.checkout = directory / "checkout"
+        # Other tests use 127.0.0.1, so they can't take a port while a member restarts.
+        network = f"127.{random.randint(1, 254)}.{random.randint(1, 254)}"
+        self.hosts = [f"{network}.{number}" for number in (1, 2, 3)]
+        self.ports = free_ports(self.hosts[0])
+        self.environment = {
+            "PATH": os.environ["PATH"],
+            "HOME": str(directory / "home"),
+            "TMPDIR": str(directory),
+            "MACHINES": str(directory),
+        }
+        (directory / "home").mkdir()
+        for host in self.hosts:
+            for folder in ("usr/bin", "etc/systemd/system", "etc/cron.hourly"):
+                (directory / host / folder).mkdir(parents=True)
+        for folder in ("scripts", "cluster"):
+            shutil.copytree(ROOT / folder, self.checkout / folder)
+        for pattern in ("cluster/local/*.toml", "cluster/systemd/*.service"):
+            for file in self.checkout.glob(pattern):
+                file.write_text(self.localise(file.read_text(encoding="utf-8")), encoding="utf-8")
+        for folder in ("target/debug", "target/shipped"):
+            (self.checkout / folder).mkdir(parents=True)
+            for name in ("ringfenced", "ringfence", "ringfence-cluster"):
+                (self.checkout / folder / name).symlink_to(programs / name)
+
+    def localise(self, text: str) -> str:
+        """Substitutes hosts, ports and system directories."""
+        text = text.replace("127.0.0.1", self.hosts[0]).replace("0.0.0.0", "$host")
+        text = text.replace("=DNS:", "=IP:")
+        text = re.sub(r"rf([123])\.example\.net", lambda rf: self.hosts[int(rf[1]) - 1], text)
+        text = re.sub(r"\b76\d\d\b", lambda port: self.ports[port[0]], text)
+        return re.sub(PATH_START + r"/(etc|run|usr|var)/", r"./\1/", text)
+
+    def run(self, script: str, expected: list[str]) -> None:
+        """Exits unless all commands succeed and each pattern matches a line of their output."""
+        script = self.localise(script)
+        if outside := OUTSIDE.findall(script):
+            sys.exit(f"these have no substitute, so nothing was run: {outside}")
+        log = self.directory / "output"
+        with log.open("wb") as output:
+            shell = subprocess.Popen(
+                ["bash", "-c", f'source "$1"\n{script}', "bash", str(HERE / "stand-ins.sh")],
+                cwd=self.checkout,
+                env=self.environment,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=subprocess.STDOUT,
+                start_new_session=True,
+            )
+        try:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                shell.wait(PATIENCE_S)
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(shell.pid, signal.SIGKILL)
+        code = shell.wait()
+        text = log.read_text(encoding="utf-8", errors="replace")
+        missing = [line for line in expected if not re.search(f"^{line}$", text, re.MULTILINE)]
+        if code or missing:
+            for file in self.directory.glob("*/server.log"):
+                print(file.read_text(encoding="utf-8", errors="replace")[-2000:], flush=True)
+            sys.exit(f"{text}\nexit code {code}; missing output: {missing}")
+        for line in sorted(set(re.findall(r"skipped: .*", text))):
+            print(line)
+
+
+def readme(sandbox: Sandbox) -> None:
+    script = blocks("README.md").replace(
+        "ringfenced --dev &",
+        "ringfenced --dev --client-listen 127.0.0.1:7601 --peer-listen 127.0.0.1:7611"
+        " >server.log 2>&1 & await_output 'is ready on' server.log",
+    )
+    script = re.sub(r"^(?=.*#.*until Ctrl-C)", "until_ctrl_c ", script, flags=re.MULTILINE)
+    sandbox.environment["RINGFENCE_ENDPOINTS"] = sandbox.localise("127.0.0.1:7601,7602,7603")
+    sandbox.environment["RINGFENCED"] = str(sandbox.checkout / "target/debug/ringfenced")
+    expected = [r"I hold token \d+", "deploying", "today's report", "I lead", "blue"]
+    expected += [r".*curl began with: \d+", "two members are enough"]
+    try:
+        sandbox.run(script, expected)
+    finally:
+        # The local cluster's members outlive the shell.
+        wipe = [str(sandbox.checkout / "scripts/cluster"), "wipe"]
+        subprocess.run(wipe, env=sandbox.environment, capture_output=True, check=False)
+    print("the commands of README.md work")
+
+
+def next_week(sandbox: Sandbox) -> None:
+    expected = ["web holds the lock", r"ringfence_leader \d"]
+    expected += ["outside its role: 1", "without a login: 1", "speaks TLS"]
+    sandbox.run(blocks("docs/run-it-next-week.md") + AFTER_SETUP, expected)
+    print("the commands of docs/run-it-next-week.md work")
+
+
+def main() -> None:
+    # Exiting by an exception stops the servers.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+    for tool in ("curl", "openssl", "flock"):
+        if not shutil.which(tool):
+            print(f"skipped: the manual's commands need {tool}")
+            return
+    for test in (readme, next_week):
+        directory = Path(tempfile.mkdtemp(prefix="ringfence-manual-"))
+        try:
+            test(Sandbox(directory, Path(sys.argv[1]).resolve()))
+        finally:
+            # Killed servers may still be closing their files.
+            shutil.rmtree(directory, ignore_errors=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,350 @@
+//! The command of `lock run` and `elect run` among other programs: stopped, in the background of a
+//! terminal, with orphans, with another `run` inside, and through outages.
+
+use std::{fs, process::Stdio};
+
+use ringfence_harness::{
+    TestCluster, binaries,
+    cli::{Cli, Printed, next},
+    wait::{until, within},
+};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use tokio::process::Child;
+
+/// Tells its process id, and waits for ever.
+const WAITING: &str = "echo '{\"pid\":'$$'}'; while :; do sleep 1; done";
+/// Tells its process id, and stops, as after Ctrl-Z.
+const STOPPED: &str = "echo '{\"pid\":'$$'}'; kill -STOP $$; while :; do sleep 1; done";
+
+/// One letter for what a process does, and its parent's id; nothing once it is gone.
+fn state(pid: i64) -> Option<(char, i64)> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // The name before it may hold anything, brackets included.
+    let mut words = stat.rsplit_once(')')?.1.split_whitespace();
+    Some((words.next()?.chars().next()?, words.next()?.parse().ok()?))
+}
+
+async fn until_stopped(pid: i64) {
+    until("the command to be stopped", async || match state(pid) {
+        Some(('T', _)) => Ok(()),
+        other => Err(other),
+    })
+    .await;
+}
+
+fn signal(pid: i64, signal: Signal) {
+    kill_process(Pid::from_raw(pid.try_into().unwrap()).unwrap(), signal).unwrap();
+}
+
+fn id(child: &Child) -> i64 {
+    child.id().expect("it runs").into()
+}
+
+async fn pid(lines: &mut Printed) -> i64 {
+    next(lines).await["pid"].as_i64().unwrap()
+}
+
+#[tokio::test]
+async fn signals_end_a_command_that_is_stopped() {
+    let world = TestCluster::start(1).await;
+    let cli = Cli::of(&world);
+    let lock: &[&str] = &["lock", "run", "l", "--", "sh", "-c", STOPPED];
+    let elect: &[&str] = &["elect", "run", "l", "--value", "v", "--", "sh", "-c", STOPPED];
+    for (arguments, asked, code) in [
+        (lock, Signal::TERM, 143),
+        (lock, Signal::INT, 130),
+        (lock, Signal::QUIT, 131),
+        (lock, Signal::USR1, 138),
+        (elect, Signal::TERM, 143),
+    ] {
+        let (mut child, mut lines) = cli.start(arguments);
+        let command = pid(&mut lines).await;
+        until_stopped(command).await;
+        signal(id(&child), asked);
+        let status = within("the command to end", child.wait()).await.unwrap();
+        assert_eq!((status.code(), state(command)), (Some(code), None), "{asked:?}");
+        assert_eq!(cli.object(&["lock", "show", "l"]).await["owning"], 0);
+    }
+}
+
+#[tokio::test]
+async fn a_stopped_part_of_a_command_ends_with_it() {
+    let world = TestCluster::start(1).await;
+    let cli = Cli::of(&world);
+    let script = format!("sh -c '{}' & wait", STOPPED.replace('\'', "'\\''"));
+    let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", &script]);
+    let part = pid(&mut lines).await;
+    until_stopped(part).await;
+    signal(id(&child), Signal::TERM);
+    assert_eq!(within("the command to end", child.wait()).await.unwrap().code(), Some(143));
+    assert_eq!(state(part), None);
+}
+
+#[tokio::test]
+async fn a_stopped_command_ends_when_its_lock_is_lost() {
+    let world = TestCluster::start(1).await;
+    let cli = Cli::of(&world);
+    for ignores in ["", "trap '' TERM; "] {
+        let script = format!("{ignores}{STOPPED}");
+        let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--grace", "100ms", "--", "sh", "-c", &script]);
+        let command = pid(&mut lines).await;
+        until_stopped(command).await;
+        let token = cli.object(&["lock", "show", "l"]).await["owners"][0]["token"].to_string();
+        cli.text(&["lock", "release", "l", "--token", &token, "--force"]).await;
+        let status = within("the command to be ended", child.wait()).await.unwrap();
+        assert_eq!((status.code(), state(command)), (Some(75), None));
+    }
+}
+
+/// A terminal of its own with a shell that has job control, and this script in it.
+fn in_terminal(cli: &Cli, script: &str) -> tokio::process::Command {
+    let mut command = tokio::process::Command::new("python3");
+    let program = "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
+    command.args(["-c", program, "sh", "-c", &format!("set -m; {script}")]);
+    for (name, value) in cli.command(&[]).as_std().get_envs() {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+    // Python reads from its standard input for the terminal; nobody types here.
+    command.env("CLI", binaries::cli()).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+    command
+}
+
+#[tokio::test]
+async fn a_background_job_that_reads_from_the_terminal() {
+    let world = TestCluster::start(1).await;
+    let cli = Cli::of(&world);
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("pid");
+    let reading = format!("\"$CLI\" lock run l -- sh -c 'echo $$ >{}; exec cat'", file.display());
+    let started = async || {
+        let pid =
+            until("the command to start", async || fs::read_to_string(&file).unwrap_or_default().trim().parse::<i64>());
+        let pid = pid.await;
+        fs::remove_file(&file).unwrap();
+        pid
+    };
+
+    // Ended while it waits for the terminal.
+    let mut shell = in_terminal(&cli, &format!("{reading} & wait $!; exit $?")).spawn().unwrap();
+    let command = started().await;
+    until_stopped(command).await;
+    signal(state(command).unwrap().1, Signal::TERM);
+    let status = within("the shell to end", shell.wait()).await.unwrap();
+    assert_eq!((status.code(), state(command)), (Some(143), None));
+    assert_eq!(cli.object(&["lock", "show", "l"]).await["owning"], 0);
+
+    // Brought to the foreground it gets the terminal, and there Ctrl-D ends it.
+    let mut shell = in_terminal(&cli, &format!("{reading} & read line; fg %1 >/dev/null; exit $?")).spawn().unwrap();
+    let command = started().await;
+    until_stopped(command).await;
+    let mut keys = shell.stdin.take().unwrap();
+    tokio::io::AsyncWriteExt::write_all(&mut keys, b"on\n").await.unwrap();
+    until("the command to read", async || match state(command) {
+        Some(('S', _)) => Ok(()),
+        other => Err(other),
+    })
+    .await;
+    tokio::io::AsyncWriteExt::write_all(&mut keys, b"\x04").await.unwrap();
+    assert!(within("the shell to end", shell.wait()).await.unwrap().success());
+}
+
+#[tokio::test]
+async fn orphans_of_a_command_leave_no_zombies() {
+    let world = TestCluster::start(1).await;
+    let cli = Cli::of(&world);
+    // Each is the child of a shell that ends at once, and ends after it.
+    let script = format!("for each in 1 2 3 4 5; do (sleep 0.1 &); done; {WAITING}");
+    let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", &script]);
+    let command = pid(&mut lines).await;
+    let parent = id(&child);
+    until("the orphans to be collected", async || {
+        let all = fs::read_dir("/proc").unwrap().flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        let children: Vec<i64> = all.filter(|pid| state(*pid).is_some_and(|(_, of)| of == parent)).collect();
+        if children == [command] { Ok(()) } else { Err(children) }
+    })
+    .await;
+    signal(command, Signal::KILL);
+    assert_eq!(within("the command to end", child.wait()).await.unwrap().code(), Some(137), "its own status is kept");
+}
+
+#[tokio::test]
+async fn what_was_typed_is_told_to_nobody() {
+    let world = TestCluster::start(1).await;
+    let cli = Cli::of(&world);
+    let (_child, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", WAITING, "--password=hunter2"]);
+    pid(&mut lines).await;
+    let (_other, mut lines) = cli.start(&["elect", "run", "e", "--value", "v", "--", "sh", "-c", WAITING, "hunter2"]);
+    pid(&mut lines).await;
+    for question in [["session", "list"], ["lock", "list"], ["lock", "show"], ["elect", "leader"]] {
+        let name = if question[0] == "elect" { "e" } else { "l" };
+        let arguments = if question[1] == "list" { question.to_vec() } else { vec![question[0], question[1], name] };
+        let answer = json!(cli.objects(&arguments).await).to_string();
+        assert!(answer.contains("]: sh\"") && !answer.contains("hunter2"), "{answer}");
+    }
+}
+
+#[tokio::test]
+async fn a_run_within_a_run() {
+    let world = TestCluster::start(1).await;
+    let cli = Cli::of(&world);
+    let program = binaries::cli().display().to_string();
+    // The inner lock's variables say nothing about the election around it, and the other way round.
+    let script = format!(
+        "'{program}' elect proclaim \"$RINGFENCE_ELECTION\" --value draining >&2 && '{program}' elect leader e"
+    );
+    let inside = ["lock", "run", "l", "--", "sh", "-c", &script];
+    let outer = ["elect", "run", "e", "--value", "up", "--", &program];
+    assert_eq!(cli.text(&[&outer[..], &inside].concat()).await, "draining\n");
+
+    // A lock of somebody else, whose session is named: the token around says nothing about it.
+    let (mut holder, mut lines) = cli.start(&["lock", "acquire", "other"]);
+    let held = next(&mut lines).await;
+    let session = held["session"].as_str().unwrap();
+    let outer = ["--json", "lock", "run", "l", "--", &program, "--json", "lock", "release", "other"];
+    assert_eq!(cli.run(&outer).await.status.code(), Some(2), "nothing says whose it is");
+    assert_eq!(cli.run(&[&outer[..], &["--force"]].concat()).await.status.code(), Some(2), "no token of it is known");
+    let decimal = format!("{:019}", u64::from_str_radix(session, 16).unwrap());
+    let released = cli.text(&[&outer[..], &["--session", &decimal]].concat()).await;
+    let released: Value = serde_json::from_str(&released).unwrap();
+    assert_eq!((&released["token"], &released["session"]), (&held["token"], &held["session"]));
+    assert_eq!(within("the holder to notice", holder.wait()).await.unwrap().code(), Some(75));
+}
+
+/// Starts the only node again.
+async fn revive(world: &TestCluster) {
+    world.start_node(1).await.unwrap();
+}
+
+#[tokio::test]
+async fn waits_go_on_through_outages_and_candidates_stand_again() {
+    let world = TestCluster::start(1).await;
+    let cli = Cli::of(&world);
+    let (mut holder, mut lines) = cli.start(&["lock", "acquire", "l", "--ttl", "3s"]);
+    next(&mut lines).await;
+    let waiting = cli.command(&["lock", "run", "l", "--ttl", "3s", "--wait", "10m", "--", "echo", "ran"]);
+    let endless = cli.command(&["lock", "run", "l", "--ttl", "3s", "--", "echo", "ran"]);
+    let waiting = [waiting, endless].map(|mut command| command.stdout(Stdio::piped()).spawn().unwrap());
+    until("both to wait", async || match cli.object(&["lock", "show", "l"]).await {
+        queue if queue["waiting"] == 2 => Ok(()),
+        queue => Err(queue),
+    })
+    .await;
+    let leading = format!("echo $RINGFENCE_TOKEN; {WAITING}");
+    let (candidate, mut led) =
+        cli.start(&["elect", "run", "e", "--value", "v", "--ttl", "3s", "--", "sh", "-c", &leading]);
+    let first = next(&mut led).await.as_u64().unwrap();
+    let command = pid(&mut led).await;
+
+    world.node(1).kill().await.unwrap();
+    assert_eq!(within("the holder to notice", holder.wait()).await.unwrap().code(), Some(75));
+    until("the leader's command to be ended", async || state(command).map_or(Ok(()), Err)).await;
+    let late = cli.command(&["--timeout", "100ms", "lock", "run", "m", "--wait", "10m", "--", "echo", "ran"]).output();
+    let late = tokio::spawn(late);
+    revive(&world).await;
+
+    for mut waiting in waiting {
+        let output = within("the wait to end", async { waiting.wait().await }).await.unwrap();
+        assert!(output.success(), "{output:?}");
+    }
+    let late = within("the late one to end", late).await.unwrap().unwrap();
+    assert_eq!(String::from_utf8_lossy(&late.stdout), "ran\n", "{late:?}");
+    let second = next(&mut led).await.as_u64().unwrap();
+    assert!(second > first);
+
+    signal(id(&candidate), Signal::TERM);
+    let ended = within("the candidate to end", candidate.wait_with_output()).await.unwrap();
+    assert_eq!(ended.status.code(), Some(143));
+}
+
+#[tokio::test]
+async fn a_candidate_whose_leadership_is_taken_away_stands_again() {
+    let world = TestCluster::start(1).await;
+    let cli = Cli::of(&world);
+    let leading = format!("echo $RINGFENCE_TOKEN; {WAITING}");
+    let (candidate, mut led) = cli.start(&["elect", "run", "e", "--value", "v", "--", "sh", "-c", &leading]);
+    let first = next(&mut led).await.as_u64().unwrap();
+    let command = pid(&mut led).await;
+    cli.text(&["elect", "resign", "e", "--token", &first.to_string(), "--force"]).await;
+    assert!(next(&mut led).await.as_u64().unwrap() > first);
+    assert_eq!(state(command), None, "the one before has ended");
+    pid(&mut led).await;
+    signal(id(&candidate), Signal::TERM);
+    let ended = within("the candidate to end", candidate.wait_with_output()).await.unwrap();
+    assert_eq!(ended.status.code(), Some(143));
+}
+
+#[tokio::test]
+async fn a_bounded_candidate_ends_with_its_leadership_if_others_lead() {
+    let world = TestCluster::start(1).await;
+    let cli = Cli::of(&world);
+    let (candidate, mut led) =
+        cli.start(&["elect", "run", "e", "--value", "v", "--wait", "0s", "--", "sh", "-c", WAITING]);
+    pid(&mut led).await;
+    let (_other, mut lines) = cli.start(&["lock", "acquire", "e"]);
+    until("another one to wait", async || match cli.object(&["lock", "show", "e"]).await {
+        queue if queue["waiting"] == 1 => Ok(()),
+        queue => Err(queue),
+    })
+    .await;
+    let token = cli.object(&["elect", "leader", "e"]).await["leader"]["token"].to_string();
+    cli.text(&["elect", "resign", "e", "--token", &token, "--force"]).await;
+    next(&mut lines).await;
+    let ended = within("the candidate to end", candidate.wait_with_output()).await.unwrap();
+    assert_eq!(ended.status.code(), Some(75));
+}
+
+#[tokio::test]
+async fn where_nobody_ever_answers_a_wait_without_a_bound_ends() {
+    let ports = ringfence_cluster::ports::reserve(1).unwrap();
+    let cli = Cli::plain(&format!("127.0.0.1:{}", ports[0].number()));
+    for arguments in [&["lock", "run", "l"][..], &["elect", "run", "l", "--value", "v"], &["once", "l"]] {
+        let arguments = [&["--timeout", "500ms"], arguments, &["--", "true"]].concat();
+        assert_eq!(cli.fails(69, &arguments).await["error"], "UNAVAILABLE", "{arguments:?}");
+    }
+}
+
+/// The time is over, whatever the cluster did meanwhile.
+#[tokio::test]
+async fn an_outage_counts_as_waiting() {
+    let world = TestCluster::start(3).await;
+    let cli = Cli::of(&world);
+    world.node(1).kill().await.unwrap();
+    world.node(2).kill().await.unwrap();
+    let arguments = ["--timeout", "200ms", "lock", "run", "l", "--wait", "1s", "--", "true"];
+    assert_eq!(cli.fails(69, &arguments).await["error"], "UNAVAILABLE");
+}
+
+/// What a shell would find of programs, with one that tells whether it was called in the place of
+/// `cargo`.
+#[tokio::test]
+async fn the_local_cluster_remembers_its_programs() {
+    let directory = tempfile::tempdir().unwrap();
+    let cargo = directory.path().join("cargo");
+    fs::write(&cargo, "#!/bin/sh\necho built >>\"${0%/*}/called\"; exit 1\n").unwrap();
+    fs::set_permissions(&cargo, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
+    let path = format!("{}:{}", directory.path().display(), std::env::var("PATH").unwrap());
+    let cluster = async |arguments: &[&str], named: bool| {
+        let mut command = tokio::process::Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/cluster"));
+        command.arg("--directory").arg(directory.path().join("place")).args(arguments).env("PATH", &path);
+        command.env("CARGO_TARGET_DIR", directory.path().join("target")).env_remove("RINGFENCED");
+        if named {
+            command.env("RINGFENCED", binaries::server());
+        }
+        within("the script to end", command.output()).await.unwrap()
+    };
+    let up = cluster(&["up", "--free-ports", "--nodes", "1"], true).await;
+    // In another shell, which knows nothing of it.
+    let mut ended = Vec::new();
+    for arguments in [&["kill", "1"][..], &["restart", "1"], &["wipe"]] {
+        ended.push(cluster(arguments, false).await);
+    }
+    // Whatever happened, nothing must run on.
+    cluster(&["wipe"], true).await;
+    assert!(up.status.success(), "{up:?}");
+    assert!(ended.iter().all(|output| output.status.success()), "{ended:?}");
+    assert!(!directory.path().join("called").exists(), "nothing is built");
+}

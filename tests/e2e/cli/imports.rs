@@ -1,0 +1,263 @@
+//! Imports from a system that keeps running. The import speaks etcd's API to both sides, so one of
+//! our clusters can stand in for etcd.
+
+use std::collections::BTreeMap;
+
+use ringfence_etcd::proto::etcdserverpb::{
+    AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest, PutRequest, RangeRequest,
+    auth_client::AuthClient, kv_client::KvClient,
+};
+use ringfence_harness::{
+    TestCluster,
+    cli::{Cli, next},
+    etcd::{Etcd, Lease, Way},
+    real_etcd::Programs,
+    wait::{until, within},
+};
+use serde_json::Value;
+use tonic::{Request, transport::Channel};
+
+/// All keys with their values and sessions.
+async fn keys(cli: &Cli) -> BTreeMap<String, (Value, Value)> {
+    let keys = cli.objects(&["kv", "list"]).await.into_iter();
+    keys.map(|key| (key["key"].as_str().unwrap().to_owned(), (key["value"].clone(), key["session"].clone()))).collect()
+}
+
+/// Waits until all is here that is there.
+async fn followed(there: &Cli, here: &Cli) {
+    until("the changes to follow", async || {
+        let (theirs, mut ours) = (keys(there).await, keys(here).await);
+        ours.remove("ringfence-import");
+        if theirs == ours { Ok(()) } else { Err(ours.len()) }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn keys_leases_and_locks_move_in_while_they_are_used() {
+    let (old, new) = (TestCluster::start(1).await, TestCluster::start(3).await);
+    old.level().await;
+    new.level().await;
+    let (there, here) = (Cli::of(&old), Cli::of(&new));
+    let etcd = Etcd::new(&old.endpoints());
+    for number in 0..300 {
+        etcd.put(&format!("many/{number}"), "old").await.unwrap();
+    }
+    let (owner, waiter) = (Lease::grant(&etcd).await.unwrap(), Lease::grant(&etcd).await.unwrap());
+    etcd.acquire(Way::Transactions, "/locks/a", &owner).await.unwrap();
+    let waiting = tokio::spawn({
+        let etcd = etcd.clone();
+        async move { etcd.acquire(Way::Transactions, "/locks/a", &waiter).await.map(|held| (held, waiter)) }
+    });
+    until("both to queue", async || {
+        let queue = there.object(&["lock", "show", "/locks/a"]).await;
+        if queue["waiting"] == 1 { Ok(()) } else { Err(queue) }
+    })
+    .await;
+
+    let from = old.endpoints().join(",");
+    let (mut import, mut lines) = here.start(&["import", "etcd", "--from", &from]);
+    assert_eq!(next(&mut lines).await["event"], "connected");
+    let copied = next(&mut lines).await;
+    assert_eq!((&copied["event"], &copied["keys"], &copied["leases"]), (&"copied".into(), &302.into(), &2.into()));
+    etcd.put("many/0", "new").await.unwrap();
+    there.text(&["kv", "delete", "many/1"]).await;
+    followed(&there, &here).await;
+    new.node(new.leader().await).kill().await.unwrap();
+    etcd.put("many/3", "newer").await.unwrap();
+    followed(&there, &here).await;
+    let [theirs, ours] =
+        [&there, &here].map(async |cli| cli.object(&["lock", "show", "/locks/a"]).await["owners"].take());
+    assert_eq!(theirs.await[0]["session"], ours.await[0]["session"], "whoever holds it there holds it here");
+
+    // Broken off, and begun again by one that ends it.
+    import.kill().await.unwrap();
+    there.text(&["kv", "delete", "many/2"]).await;
+    let ended = here.objects(&["import", "etcd", "--from", &from, "--switch"]).await;
+    assert_eq!(ended.last().unwrap()["event"], "switched");
+    assert_eq!(keys(&there).await, keys(&here).await);
+    assert_eq!(here.fails(1, &["import", "etcd", "--from", &from]).await["error"], "NOT_EMPTY");
+    waiting.abort();
+}
+
+#[tokio::test]
+async fn one_import_takes_over_from_another() {
+    let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
+    old.level().await;
+    new.level().await;
+    let (there, here) = (Cli::of(&old), Cli::of(&new));
+    there.text(&["kv", "put", "app/a", "1"]).await;
+    there.text(&["kv", "put", "other", "1"]).await;
+    let from = old.endpoints().join(",");
+    let import = ["import", "etcd", "--from", &from, "--prefix", "app/"];
+    let (mut first, mut lines) = here.start(&import);
+    while next(&mut lines).await["event"] != "copied" {}
+    assert_eq!(here.fails(1, &import[..4]).await["error"], "IMPORT_RUNNING", "of other keys");
+    here.objects(&[&import[..], &["--switch"]].concat()).await;
+    assert_eq!(next(&mut lines).await["event"], "replaced");
+    assert!(within("it to end", first.wait()).await.unwrap().success());
+    assert_eq!(keys(&here).await.into_keys().collect::<Vec<_>>(), ["app/a"]);
+}
+
+#[tokio::test]
+async fn what_cannot_be_imported_is_told() {
+    let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
+    new.level().await;
+    let (there, here) = (Cli::of(&old), Cli::of(&new));
+    let (from, own) = (old.endpoints().join(","), new.endpoints().join(","));
+    assert_eq!(here.fails(2, &["import", "etcd", "--from", &own]).await["error"], "USAGE");
+    assert_eq!(here.fails(2, &["import", "etcd", "--from", "nowhere"]).await["error"], Value::from("USAGE"));
+    let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let missing = here.fails(69, &["import", "etcd", "--from", &closed]).await;
+    assert!(missing["message"].as_str().is_some_and(|told| told.contains(&closed)), "{missing}");
+
+    let place = tempfile::tempdir().unwrap();
+    let file = |name: &str, password: &str| {
+        let file = place.path().join(name);
+        std::fs::write(&file, password).unwrap();
+        file.display().to_string()
+    };
+    let (right, wrong) = (file("right", "secret"), file("wrong", "other"));
+    let admin = there.at_home(place.path());
+    admin.text(&["access", "on", "--admin", "root", "--password-file", &right]).await;
+    admin.text(&["kv", "put", "a", "1"]).await;
+    let import = |rest: &[&str]| [&["import", "etcd", "--from", &from, "--switch"], rest].concat().join("\n");
+    for (rest, reason) in
+        [(vec![], "UNIDENTIFIED"), (vec!["--from-user", "root", "--from-password-file", &wrong], "PASSWORD_WRONG")]
+    {
+        let line = import(&rest);
+        assert_eq!(here.fails(1, &line.split('\n').collect::<Vec<_>>()).await["error"], reason);
+    }
+    let line = import(&["--from-user", "root", "--from-password-file", &right]);
+    let events = here.objects(&line.split('\n').collect::<Vec<_>>()).await;
+    assert!(events.iter().any(|event| event["event"] == "left_out"), "users and roles: {events:?}");
+    assert_eq!(here.text(&["kv", "get", "a", "--raw"]).await, "1");
+}
+
+#[tokio::test]
+async fn users_and_roles_move_in_if_asked_without_passwords() {
+    let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
+    old.level().await;
+    new.level().await;
+    let (there, here) = (Cli::of(&old), Cli::of(&new));
+    there.text(&["role", "put", "app", "--read", "app/*"]).await;
+    there.text(&["user", "add", "web", "--role", "app", "--no-password"]).await;
+    let from = old.endpoints().join(",");
+    let import = ["import", "etcd", "--from", &from, "--switch"];
+    let told = here.objects(&import).await;
+    assert!(told.iter().any(|event| event["event"] == "left_out"), "{told:?}");
+    assert_eq!(here.objects(&["user", "list"]).await, Vec::<Value>::new());
+    // A second time they are there already.
+    for _ in 0..2 {
+        let told = here.objects(&[&import[..], &["--users"]].concat()).await;
+        assert!(told.iter().any(|event| event["event"] == "users" && event["users"][0] == "web"), "{told:?}");
+    }
+    for list in [["user", "list"], ["role", "list"]] {
+        assert_eq!(here.objects(&list).await, there.objects(&list).await);
+    }
+}
+
+#[tokio::test]
+async fn programs_that_watched_the_source_learn_that_they_must_look_anew() {
+    let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
+    let (there, here) = (Cli::of(&old), Cli::of(&new));
+    let (etcd, from) = (Etcd::new(&old.endpoints()), old.endpoints().join(","));
+    let lease = Lease::grant(&etcd).await.unwrap();
+    let held = etcd.acquire(Way::Transactions, "/locks/a", &lease).await.unwrap();
+    let mut seen = 0;
+    for number in 0..50 {
+        seen = etcd.put("a", &number.to_string()).await.unwrap();
+    }
+    here.objects(&["import", "etcd", "--from", &from, "--switch"]).await;
+    let moved = Etcd::new(&new.endpoints());
+    for revision in [1, seen, seen + 1] {
+        let mut answers = moved.watch(revision).await.unwrap();
+        let answer = within("the watch to be canceled", async {
+            loop {
+                let answer = answers.message().await.unwrap().unwrap();
+                if answer.canceled {
+                    return answer;
+                }
+                assert!(answer.events.is_empty(), "changes since {revision} are told as if there were no others");
+            }
+        });
+        assert!(answer.await.compact_revision > i64::try_from(seen).unwrap());
+    }
+    let token = here.object(&["lock", "show", "/locks/a"]).await["owners"][0]["token"].as_u64().unwrap();
+    assert!(token > held.token.max(seen), "a resource that has seen the old token takes the new one");
+    // Another import finds the cluster far enough ahead.
+    let before = moved.put("b", "").await.unwrap();
+    here.objects(&["import", "etcd", "--from", &from, "--switch", "--replace"]).await;
+    assert!(moved.put("b", "").await.unwrap() < before + 1000);
+    drop((lease, there));
+}
+
+fn by<T>(token: &str, request: T) -> Request<T> {
+    let mut request = Request::new(request);
+    request.metadata_mut().insert("token", token.parse().unwrap());
+    request
+}
+
+/// Adds an admin to an etcd, and has clients log in from now on.
+async fn enforce(channel: &Channel) {
+    let mut auth = AuthClient::new(channel.clone());
+    let name = "root".to_owned();
+    let user = AuthUserAddRequest { name: name.clone(), password: "secret".to_owned(), ..Default::default() };
+    auth.user_add(user).await.unwrap();
+    auth.user_grant_role(AuthUserGrantRoleRequest { user: name.clone(), role: name }).await.unwrap();
+    auth.auth_enable(AuthEnableRequest {}).await.unwrap();
+}
+
+/// Returns a new token of that admin.
+async fn log_in(channel: &Channel) -> String {
+    let login = AuthenticateRequest { name: "root".to_owned(), password: "secret".to_owned() };
+    AuthClient::new(channel.clone()).authenticate(login).await.unwrap().into_inner().token
+}
+
+#[tokio::test]
+async fn an_import_outlives_the_tokens_of_etcd_and_counts_what_is_here() {
+    let Some(etcd) = Programs::find() else { return };
+    let place = tempfile::tempdir().unwrap();
+    let file = |name: &str| place.path().join(name).display().to_string();
+    std::fs::write(file("password"), "secret").unwrap();
+    std::fs::write(file("key"), "what signs the tokens").unwrap();
+    // etcd rounds a token's end down to a whole second, so a TTL of 1 s may leave no time at all.
+    let tokens = format!("--auth-token=jwt,sign-method=HS256,priv-key={},ttl=4s", file("key"));
+    let etcd = etcd.start(&place.path().join("data"), &[&tokens]).await;
+    let channel = etcd.connect().await;
+    let kv = || KvClient::new(channel.clone());
+    for key in ["a".to_owned(), "b".to_owned(), "long".repeat(2000)] {
+        kv().put(PutRequest { key: key.into(), ..Default::default() }).await.unwrap();
+    }
+    enforce(&channel).await;
+    let new = TestCluster::start(1).await;
+    let here = Cli::of(&new);
+    let login = ["--from-user", "root", "--from-password-file", &file("password")];
+    let import = [&["import", "etcd", "--from", &etcd.endpoint][..], &login].concat();
+    let switch = [&import[..], &["--switch"]].concat();
+    let (mut import, mut lines) = here.start(&import);
+    let mut told = Vec::new();
+    while told.last().is_none_or(|line: &Value| line["event"] != "copied") {
+        told.push(next(&mut lines).await);
+    }
+    let copied = &told[told.len() - 1];
+    assert_eq!((&copied["keys"], &copied["written"], &copied["refused"]), (&2.into(), &2.into(), &1.into()));
+    // When this token has ended, so has the one with which the import began.
+    let token = log_in(&channel).await;
+    let read = || RangeRequest { key: "a".into(), ..Default::default() };
+    until("the token to end", async || kv().range(by(&token, read())).await.map_or(Ok(()), Err)).await;
+    let token = log_in(&channel).await;
+    kv().put(by(&token, PutRequest { key: "after".into(), ..Default::default() })).await.unwrap();
+    let followed = next(&mut lines).await;
+    assert!(followed["event"] == "followed", "it doesn't begin again: {followed}");
+    until("the key to follow", async || {
+        let keys = keys(&here).await;
+        if keys.contains_key("after") { Ok(()) } else { Err(keys) }
+    })
+    .await;
+    import.kill().await.unwrap();
+    // Nothing changes any more, and etcd sends nothing to a watch that begins after its newest
+    // revision.
+    let ended = here.objects(&switch).await;
+    assert_eq!(ended.last().unwrap()["event"], "switched");
+}

@@ -1,0 +1,9 @@
+//! The `ringfence` command and `scripts/cluster`.
+
+mod benchmarks;
+mod commands;
+mod imports;
+mod inputs;
+mod local_cluster;
+mod once;
+mod output;

@@ -1,0 +1,111 @@
+//! Lists through etcd's API: many large ones at once, lists that come in parts, and their order.
+
+use bytes::Bytes;
+use futures::future::join_all;
+use ringfence_etcd::proto::etcdserverpb::{
+    DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
+    kv_client::KvClient,
+    range_request::{SortOrder, SortTarget},
+    request_op::Request as Op,
+    response_op::Response as Done,
+};
+use ringfence_harness::{TestCluster, wait::within};
+use tonic::transport::Channel;
+
+/// Keys, and bytes of each value: half of what a member's answers to native clients may take at once.
+const KEYS: usize = 32;
+const VALUE_BYTES: usize = 1 << 20;
+
+fn client(world: &TestCluster) -> KvClient<Channel> {
+    KvClient::new(world.raw(1).channel).max_decoding_message_size(usize::MAX)
+}
+
+fn all() -> RangeRequest {
+    RangeRequest { key: Bytes::from_static(b"\0"), range_end: Bytes::from_static(b"\0"), ..Default::default() }
+}
+
+async fn put(client: &mut KvClient<Channel>, key: &str, value: Vec<u8>) {
+    let put = PutRequest { key: key.to_owned().into(), value: value.into(), ..Default::default() };
+    client.put(put).await.unwrap();
+}
+
+async fn fill(world: &TestCluster) {
+    world.level().await;
+    for key in 0..KEYS {
+        put(&mut client(world), &format!("k/{key:02}"), vec![b'v'; VALUE_BYTES]).await;
+    }
+}
+
+#[tokio::test]
+async fn everybody_who_lists_at_once_is_answered() {
+    let world = TestCluster::start(1).await;
+    fill(&world).await;
+    let lists =
+        join_all((0..6).map(async |_| client(&world).range(all()).await.map(|answer| answer.into_inner().kvs.len())));
+    for keys in within("all lists", lists).await {
+        assert_eq!(keys.unwrap(), KEYS);
+    }
+    let mut node = world.raw(1);
+    node.put("k", "v").await.unwrap();
+    let pages = join_all((0..3 * KEYS).map(|_| {
+        let mut node = node.clone();
+        async move { node.list("k/").await }
+    }));
+    for page in within("all pages", pages).await {
+        let page = page.unwrap();
+        assert!(page.more && !page.kvs.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn a_list_in_parts_shows_one_revision() {
+    let world = TestCluster::start(1).await;
+    fill(&world).await;
+    let mut client = client(&world);
+    let mut parts = client.range_stream(all()).await.unwrap().into_inner();
+    let first = parts.message().await.unwrap().unwrap().range_response.unwrap();
+    assert!(first.header.is_none() && first.kvs.len() < KEYS, "the last part has the header");
+    let delete = DeleteRangeRequest { key: all().key, range_end: all().range_end, ..Default::default() };
+    let deleted = client.delete_range(delete).await.unwrap().into_inner();
+    put(&mut client, "k/new", Vec::new()).await;
+    let (mut keys, mut end) = (first.kvs, None);
+    while let Some(part) = within("a part", parts.message()).await.unwrap() {
+        let RangeResponse { header, kvs, more, count } = part.range_response.unwrap();
+        keys.extend(kvs);
+        end = header.map(|header| (header.revision, more, count));
+    }
+    assert_eq!(end, Some((deleted.header.unwrap().revision - 1, false, KEYS as i64)));
+    let expected = (0..KEYS).map(|key| format!("k/{key:02}"));
+    assert!(keys.iter().map(|kv| &kv.key[..]).eq(expected.collect::<Vec<_>>().iter().map(String::as_bytes)));
+}
+
+#[tokio::test]
+async fn keys_with_equal_values_stand_in_their_own_order() {
+    let world = TestCluster::start(1).await;
+    world.level().await;
+    let mut client = client(&world);
+    for (key, value) in [("a", "1"), ("b", "1"), ("c", "2"), ("d", "1")] {
+        put(&mut client, key, value.into()).await;
+    }
+    let keys = |answer: RangeResponse| {
+        answer.kvs.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect::<String>()
+    };
+    for (target, order, limit, expected) in [
+        (SortTarget::Value, SortOrder::Descend, 0, "cabd"),
+        (SortTarget::Value, SortOrder::Ascend, 0, "abdc"),
+        (SortTarget::Version, SortOrder::Descend, 0, "abcd"),
+        (SortTarget::Version, SortOrder::Descend, 1, "a"),
+        (SortTarget::Mod, SortOrder::Descend, 0, "dcba"),
+        (SortTarget::Key, SortOrder::Descend, 0, "dcba"),
+    ] {
+        let range = RangeRequest { sort_target: target.into(), sort_order: order.into(), limit, ..all() };
+        let alone = client.range(range.clone()).await.unwrap().into_inner();
+        assert_eq!(keys(alone), expected, "{target:?}, {order:?}");
+        let reads = |op| TxnRequest { success: vec![RequestOp { request: Some(op) }], ..Default::default() };
+        let nested = reads(Op::RequestTxn(reads(Op::RequestRange(range))));
+        let mut done = client.txn(nested).await.unwrap().into_inner();
+        let Some(Done::ResponseTxn(mut inner)) = done.responses.remove(0).response else { panic!("{done:?}") };
+        let Some(Done::ResponseRange(found)) = inner.responses.remove(0).response else { panic!("{inner:?}") };
+        assert_eq!(keys(found), expected, "in a transaction, {target:?}, {order:?}");
+    }
+}

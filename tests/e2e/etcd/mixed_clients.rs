@@ -1,0 +1,192 @@
+//! Clients of both APIs want the same lock and lead the same election, while leaders are killed. There is one queue for
+//! all of them: no two owners overlap, and tokens only grow. A watch through etcd's API, which has to go on elsewhere each
+//! time, is told every event once, in order, with what the key was before.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use ringfence_client::Client;
+use ringfence_harness::{
+    TestCluster,
+    etcd::{Etcd, Held, Lease, Way},
+    load::{LOCK, Load, REGISTER, Shared, pause},
+    wait::within,
+};
+use ringfence_simulation::history::{Action, Answer, ClientId, Ended, Mode};
+use tokio::sync::oneshot;
+use tonic::Status;
+
+/// The election that all want to lead.
+const ELECTION: &str = "elected";
+/// Turns that show that the cluster works.
+const TURNS: u64 = 12;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_of_both_apis_share_a_lock_and_an_election_while_leaders_are_killed() {
+    let world = TestCluster::start(3).await;
+    let mut load = Load::start(&world, 1).await;
+    let endpoints = world.endpoints();
+    for (way, name) in [(Way::Lock, LOCK), (Way::Transactions, LOCK), (Way::Campaign, ELECTION)] {
+        let etcd = Etcd::new(&endpoints);
+        load.add(|id, shared| work(id, etcd, way, name, shared));
+    }
+    let client = world.client().await;
+    load.add(|id, shared| lead(id, client, shared));
+    let (leader, (stop, stopped)) = (world.leader().await, oneshot::channel());
+    // From the one that is killed first.
+    let leader = world.ids().iter().position(|id| *id == leader).unwrap();
+    let watch = tokio::spawn(watch(Etcd::new(&[&endpoints[leader..], &endpoints[..leader]].concat()), stopped));
+
+    load.progress(TURNS).await;
+    for _ in 0..2 {
+        let leader = world.leader().await;
+        world.node(leader).kill().await.unwrap();
+        load.progress(TURNS).await;
+        world.revive(leader).await;
+        load.progress(TURNS).await;
+    }
+    load.check(&world).await;
+    // Nothing changes any more but by this.
+    let last = Etcd::new(&endpoints).put("last", "").await.unwrap();
+    stop.send(last).unwrap();
+    within("the watch to be told of the last write", watch).await.unwrap();
+}
+
+/// A client of etcd's API, turn after turn.
+async fn work(id: ClientId, etcd: Etcd, way: Way, name: &'static str, shared: Arc<Shared>) {
+    let mut turn = 0;
+    while !shared.is_stopping() {
+        turn += 1;
+        let Ok(lease) = Lease::grant(&etcd).await else {
+            pause().await;
+            continue;
+        };
+        let session = lease.id.unsigned_abs();
+        let (lock, suffix) = (name.to_owned(), String::new());
+        let action = Action::Acquire { lock, mode: Mode::Exclusive, session, suffix, only_if_free: false };
+        let call = shared.recorder.call(id, action);
+        match etcd.acquire(way, name, &lease).await {
+            Ok(held) => {
+                call.end(Ended::Ok(Answer::Token { token: held.token }));
+                if own(id, turn, &etcd, name, held, &lease, &shared).await {
+                    shared.completed();
+                }
+            }
+            // Its claim may have been in the queue for a while.
+            Err(_) => {
+                call.end(Ended::Unknown);
+                pause().await;
+            }
+        }
+        let call = shared.recorder.call(id, Action::CloseSession { session });
+        lease.revoke(&etcd).await;
+        call.end(Ended::Unknown);
+    }
+}
+
+/// Writes under its token, and gives it back. Whether it had it to the end, as far as it knows.
+async fn own(id: ClientId, turn: u64, etcd: &Etcd, name: &str, held: Held, lease: &Lease, shared: &Shared) -> bool {
+    let (recorder, token) = (&shared.recorder, held.token);
+    let believes = || recorder.belief(id, name, Mode::Exclusive, token, || lease.is_alive());
+    for step in 0..3 {
+        if !believes() {
+            return false;
+        }
+        // The register is the lock's.
+        if name == LOCK {
+            let (key, value) = (REGISTER.to_owned(), format!("{id}-{turn}-{step}"));
+            let action = Action::FencedPut { lock: name.to_owned(), token, key, value: value.clone() };
+            let call = recorder.call(id, action);
+            call.end(match etcd.put_fenced(&held, REGISTER, &value).await {
+                Ok((true, revision)) => Ended::Ok(Answer::Wrote { revision }),
+                Ok((false, revision)) => Ended::Ok(Answer::Unchanged { revision }),
+                Err(_) => Ended::Unknown,
+            });
+        }
+    }
+    let owned = believes();
+    let action = Action::Release { lock: name.to_owned(), session: lease.id.unsigned_abs(), token };
+    let call = recorder.call(id, action);
+    let released = etcd.release(held).await.is_ok();
+    call.end(if released { Ended::Ok(Answer::Done) } else { Ended::Unknown });
+    owned && released
+}
+
+/// A native candidate, term after term.
+async fn lead(id: ClientId, client: Client, shared: Arc<Shared>) {
+    while !shared.is_stopping() {
+        let (lock, suffix) = (ELECTION.to_owned(), String::new());
+        let action = Action::Acquire { lock, mode: Mode::Exclusive, session: 0, suffix, only_if_free: false };
+        let call = shared.recorder.call(id, action);
+        let latch = client.latch(ELECTION).ttl(Duration::from_secs(2)).start();
+        let Ok(token) = latch.wait_for_leadership().await else {
+            call.end(Ended::Unknown);
+            continue;
+        };
+        call.end(Ended::Ok(Answer::Token { token }));
+        let leads = || latch.has_leadership() && latch.token() == Some(token);
+        shared.recorder.belief(id, ELECTION, Mode::Exclusive, token, leads);
+        let proclaimed = latch.proclaim("native").await.is_ok();
+        let led = shared.recorder.belief(id, ELECTION, Mode::Exclusive, token, leads);
+        let session = latch.claim().map_or(0, |claim| claim.session);
+        let call = shared.recorder.call(id, Action::Release { lock: ELECTION.to_owned(), session, token });
+        let closed = latch.close().await.is_ok();
+        call.end(if closed { Ended::Ok(Answer::Done) } else { Ended::Unknown });
+        if led && proclaimed && closed {
+            shared.completed();
+        }
+    }
+}
+
+/// Watches everything from the first revision on, wherever it can, until it was told of the last one.
+async fn watch(etcd: Etcd, mut stopped: oneshot::Receiver<u64>) {
+    let mut next = 1;
+    // What each key is, by its revision; each event says what it was.
+    let mut keys: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
+    let mut breaks = BTreeSet::new();
+    let mut last = None;
+    while last != Some(next - 1) {
+        if let Err(status) = follow(&etcd, &mut next, &mut keys, &mut stopped, &mut last).await {
+            breaks.insert(format!("{:?}", status.code()));
+            pause().await;
+        }
+    }
+    assert!(!breaks.is_empty(), "members were killed, and the watch had to go on elsewhere");
+}
+
+async fn follow(
+    etcd: &Etcd,
+    next: &mut u64,
+    keys: &mut BTreeMap<Vec<u8>, i64>,
+    stopped: &mut oneshot::Receiver<u64>,
+    last: &mut Option<u64>,
+) -> Result<(), Status> {
+    let mut responses = etcd.watch(*next).await?;
+    let created = responses.message().await?.expect("an answer");
+    assert!(created.created && !created.canceled, "{created:?}");
+    while *last != Some(*next - 1) {
+        let response = tokio::select! {
+            response = responses.message() => response?.ok_or_else(|| Status::unavailable("the stream has ended"))?,
+            revision = &mut *stopped, if last.is_none() => {
+                *last = revision.ok();
+                continue;
+            }
+        };
+        assert!(!response.canceled, "{response:?}");
+        for event in response.events {
+            let kv = event.kv.expect("a key");
+            let revision = kv.mod_revision.unsigned_abs();
+            // One revision may have several events, and comes whole.
+            assert!(revision >= *next, "revision {revision} again, or too late: {next} is next");
+            let before = event.prev_kv.map(|prev| prev.mod_revision);
+            let is_put = kv.create_revision != 0;
+            let known = if is_put { keys.insert(kv.key.to_vec(), kv.mod_revision) } else { keys.remove(&kv.key[..]) };
+            assert_eq!(before, known, "what {:?} was before revision {revision}", kv.key);
+        }
+        *next = response.header.expect("a header").revision.unsigned_abs() + 1;
+    }
+    Ok(())
+}

@@ -1,0 +1,169 @@
+//! Snapshots in etcd's own format, and the way back to etcd.
+
+use std::{
+    fs::{self, File},
+    io::Write as _,
+    path::Path,
+};
+
+use ringfence_cluster::Cluster;
+use ringfence_etcd::proto::{
+    etcdserverpb::{
+        auth_client::AuthClient, kv_client::KvClient, lease_client::LeaseClient, maintenance_client::MaintenanceClient,
+        *,
+    },
+    mvccpb::KeyValue,
+};
+use ringfence_harness::{TestCluster, binaries::run_server, cli::Cli, raw::try_acquire, real_etcd::Programs};
+use ringfence_proto::v1::{LockMode, LockTryAcquireRequest};
+use serde_json::Value;
+use tonic::{Request, transport::Channel};
+
+/// Saves what `etcdctl snapshot save` gets.
+async fn save(world: &TestCluster, file: &Path) {
+    let mut maintenance = MaintenanceClient::connect(world.endpoints().remove(0)).await.unwrap();
+    let mut parts = maintenance.snapshot(SnapshotRequest {}).await.unwrap().into_inner();
+    let mut file = File::create(file).unwrap();
+    while let Some(part) = parts.message().await.unwrap() {
+        file.write_all(&part.blob).unwrap();
+    }
+}
+
+/// All keys, with what etcd's clients see of them.
+async fn keys(channel: &Channel) -> Vec<KeyValue> {
+    let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+    KvClient::new(channel.clone()).range(all).await.unwrap().into_inner().kvs
+}
+
+/// Each lease with its TTL and its keys.
+async fn leases(channel: &Channel) -> Vec<(i64, i64, Vec<bytes::Bytes>)> {
+    let mut client = LeaseClient::new(channel.clone());
+    let mut leases = Vec::new();
+    for lease in client.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner().leases {
+        let asked = LeaseTimeToLiveRequest { id: lease.id, keys: true };
+        let mut found = client.lease_time_to_live(asked).await.unwrap().into_inner();
+        found.keys.sort();
+        leases.push((lease.id, found.granted_ttl, found.keys));
+    }
+    leases.sort();
+    leases
+}
+
+/// A cluster with keys, sessions, locks of both APIs, and users.
+async fn used() -> TestCluster {
+    let world = TestCluster::start(1).await;
+    let (cli, mut node) = (Cli::of(&world), world.raw(1));
+    for number in 0..200 {
+        node.put(&format!("many/{}", number % 70), &"v".repeat(number * 40)).await.unwrap();
+    }
+    cli.text(&["kv", "delete", "many/7"]).await;
+    for session in [node.open(600_000).await.unwrap(), node.open(600_000).await.unwrap()] {
+        let claim = LockTryAcquireRequest { mode: LockMode::Shared.into(), ..try_acquire("reports", session) };
+        node.lock.try_acquire(claim).await.unwrap();
+    }
+    cli.text(&["role", "put", "app", "--read", "many/*"]).await;
+    cli.text(&["user", "add", "web", "--role", "app", "--no-password"]).await;
+    world
+}
+
+#[tokio::test]
+async fn an_etcd_starts_with_all_that_it_knows() {
+    let Some(etcd) = Programs::find() else { return };
+    let world = used().await;
+    let place = tempfile::tempdir().unwrap();
+    let (file, data) = (place.path().join("snapshot.db"), place.path().join("data"));
+    let saved = etcd.client(&["--endpoints", &world.endpoints()[0], "snapshot", "save", file.to_str().unwrap()]);
+    assert!(saved.status.success(), "{saved:?}");
+    etcd.restore(&file, &data);
+    let etcd = etcd.start(&data, &[]).await;
+    let (there, here) = (etcd.connect().await, Channel::from_shared(world.endpoints().remove(0)).unwrap());
+    let here = here.connect().await.unwrap();
+    assert_eq!(keys(&there).await, keys(&here).await);
+    assert_eq!(leases(&there).await, leases(&here).await);
+    let users = AuthClient::new(there.clone()).user_list(AuthUserListRequest {}).await.unwrap().into_inner().users;
+    assert_eq!(users, ["web"]);
+    let revision = |header: Option<ResponseHeader>| header.unwrap().revision;
+    let put = || PutRequest { key: "new".into(), ..Default::default() };
+    let [theirs, ours] = [there, here].map(async |side| {
+        let done = KvClient::new(side).put(put()).await.unwrap().into_inner();
+        revision(done.header)
+    });
+    assert_eq!(theirs.await, ours.await, "both go on from the same revision");
+}
+
+#[tokio::test]
+async fn an_etcd_lets_nobody_in_by_an_old_password() {
+    let Some(etcd) = Programs::find() else { return };
+    let world = TestCluster::start(1).await;
+    let place = tempfile::tempdir().unwrap();
+    let (file, data, password) = (place.path().join("db"), place.path().join("data"), place.path().join("password"));
+    fs::write(&password, "secret").unwrap();
+    let cli = Cli::of(&world).at_home(place.path());
+    cli.text(&["access", "on", "--admin", "alice", "--password-file", password.to_str().unwrap()]).await;
+    let login = ["--user", "alice:secret", "--endpoints", &world.endpoints()[0]];
+    let saved = etcd.client(&[&login[..], &["snapshot", "save", file.to_str().unwrap()]].concat());
+    assert!(saved.status.success(), "{saved:?}");
+    etcd.restore(&file, &data);
+    let etcd = etcd.start(&data, &[]).await;
+    let there = etcd.connect().await;
+    let read = RangeRequest { key: "a".into(), ..Default::default() };
+    let refused = KvClient::new(there.clone()).range(Request::new(read)).await.unwrap_err();
+    assert_eq!(refused.message(), "etcdserver: user name is empty");
+    for password in ["secret", ""] {
+        let login = AuthenticateRequest { name: "alice".to_owned(), password: password.to_owned() };
+        let refused = AuthClient::new(there.clone()).authenticate(login).await.unwrap_err();
+        assert_eq!(refused.message(), "etcdserver: authentication failed, invalid user ID or password");
+    }
+}
+
+#[tokio::test]
+async fn a_new_cluster_loses_nothing() {
+    let world = used().await;
+    let place = tempfile::tempdir().unwrap();
+    let file = place.path().join("snapshot.db");
+    save(&world, &file).await;
+    let file = file.to_str().unwrap();
+    let before = Cli::of(&world);
+    let told = before.object(&["backup", "inspect", file]).await;
+    assert_eq!((&told["cluster"], &told["claims"], &told["keys"]), (&"test".into(), &2.into(), &71.into()));
+
+    let new = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
+    let config = new.node(1).config().display().to_string();
+    let (code, said) = run_server(&["restore", file, "--config", &config]).await;
+    assert_eq!(code, Some(0), "{said}");
+    new.revive(1).await;
+    let after = Cli::of(&new);
+    let owners = async |cli: &Cli| {
+        let mut queue = cli.object(&["lock", "show", "reports"]).await;
+        let owners = queue["owners"].take();
+        owners.as_array().unwrap().iter().map(|owner| owner["session"].clone()).collect::<Vec<Value>>()
+    };
+    assert_eq!(owners(&after).await.len(), 2, "both share the lock");
+    assert_eq!(owners(&after).await, owners(&before).await);
+    for list in [["user", "list"], ["role", "list"], ["session", "list"]] {
+        assert_eq!(after.objects(&list).await.len(), before.objects(&list).await.len(), "{list:?}");
+    }
+    let channel =
+        async |world: &TestCluster| Channel::from_shared(world.endpoints().remove(0)).unwrap().connect().await.unwrap();
+    assert_eq!(keys(&channel(&new).await).await, keys(&channel(&world).await).await);
+}
+
+#[tokio::test]
+async fn a_cluster_begins_with_a_snapshot_of_an_etcd() {
+    let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/golden/etcd-3.7.snapshot");
+    let new = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
+    let config = new.node(1).config().display().to_string();
+    let file = Path::new(golden).display().to_string();
+    // A pipe, whose pages can't be read in the order of the keys.
+    let script =
+        format!("cat {file} | {} restore - --config {config}", ringfence_harness::binaries::server().display());
+    let done = tokio::process::Command::new("sh").args(["-c", &script]).output().await.unwrap();
+    let said = String::from_utf8(done.stdout).unwrap();
+    assert!(said.contains("from an etcd, revision 70") && said.contains("2 users need a new password"), "{said}");
+    new.revive(1).await;
+    let refused = Cli::of(&new).fails(1, &["kv", "get", "a"]).await;
+    assert_eq!(refused["error"], "FORBIDDEN", "rules stay enforced");
+    let token = new.node(1).data().join(".machine-token").display().to_string();
+    let cli = Cli::of(&new);
+    assert_eq!(cli.text(&["--credentials", &token, "kv", "get", "a", "--raw"]).await, "2");
+}

@@ -1,0 +1,240 @@
+//! Watches through etcd's API: what its clients read out of the answers, one by one.
+
+use std::collections::VecDeque;
+
+use ringfence_etcd::proto::{
+    etcdserverpb::{
+        CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, WatchCancelRequest,
+        WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse, kv_client::KvClient,
+        request_op::Request as Op, watch_client::WatchClient, watch_create_request::FilterType,
+        watch_request::RequestUnion,
+    },
+    mvccpb::event::EventType,
+};
+use ringfence_harness::{
+    TestCluster,
+    raw::text,
+    wait::{until, within},
+};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::{Streaming, transport::Channel};
+
+/// One node, and one stream of watches.
+struct Stream {
+    world: TestCluster,
+    kv: KvClient<Channel>,
+    requests: mpsc::UnboundedSender<WatchRequest>,
+    responses: Streaming<WatchResponse>,
+    /// What other watches were told while one was created.
+    early: VecDeque<WatchResponse>,
+}
+
+impl Stream {
+    async fn open() -> Self {
+        let world = TestCluster::start(1).await;
+        let channel = world.raw(1).channel;
+        let (requests, receiver) = mpsc::unbounded_channel();
+        let mut client = WatchClient::new(channel.clone());
+        let opened = client.watch(UnboundedReceiverStream::new(receiver));
+        let responses = within("a stream", opened).await.unwrap().into_inner();
+        Self { world, kv: KvClient::new(channel), requests, responses, early: VecDeque::new() }
+    }
+
+    fn ask(&self, request: RequestUnion) {
+        self.requests.send(WatchRequest { request_union: Some(request) }).unwrap();
+    }
+
+    async fn next(&mut self) -> WatchResponse {
+        match self.early.pop_front() {
+            Some(early) => early,
+            None => self.receive().await,
+        }
+    }
+
+    async fn receive(&mut self) -> WatchResponse {
+        let response = within("an answer", self.responses.message()).await.unwrap().unwrap();
+        assert!(response.header.is_some_and(|header| header.revision > 0), "{response:?}");
+        response
+    }
+
+    async fn create(&mut self, create: WatchCreateRequest) -> WatchResponse {
+        self.ask(RequestUnion::CreateRequest(create));
+        loop {
+            let response = self.receive().await;
+            if response.created {
+                assert!(response.events.is_empty(), "{response:?}");
+                return response;
+            }
+            self.early.push_back(response);
+        }
+    }
+
+    async fn put(&mut self, key: &str, value: Vec<u8>) -> i64 {
+        let put = PutRequest { key: bytes(key), value: value.into(), ..PutRequest::default() };
+        self.kv.put(put).await.unwrap().into_inner().header.unwrap().revision
+    }
+}
+
+fn bytes(text: &str) -> bytes::Bytes {
+    bytes::Bytes::copy_from_slice(text.as_bytes())
+}
+
+/// All keys that begin with `w/`, from a revision on.
+fn all(start_revision: i64) -> WatchCreateRequest {
+    WatchCreateRequest { key: bytes("w/"), range_end: bytes("w0"), start_revision, ..WatchCreateRequest::default() }
+}
+
+/// Type and key of each event, and the value before.
+fn told(response: &WatchResponse) -> Vec<(EventType, String, Option<usize>)> {
+    let events = response.events.iter().map(|event| {
+        let before = event.prev_kv.as_ref().map(|prev| prev.value.len());
+        (event.r#type(), text(&event.kv.as_ref().unwrap().key), before)
+    });
+    events.collect()
+}
+
+#[tokio::test]
+async fn watches_have_ids_and_are_refused_and_cancelled_with_reasons() {
+    let mut stream = Stream::open().await;
+    assert_eq!(stream.create(all(0)).await.watch_id, 0);
+    assert_eq!(stream.create(all(0)).await.watch_id, 1);
+    assert_eq!(stream.create(WatchCreateRequest { watch_id: 2, ..all(0) }).await.watch_id, 2);
+    assert_eq!(stream.create(all(0)).await.watch_id, 3, "the next one that is free");
+    let refusals = [
+        (WatchCreateRequest { watch_id: 2, ..all(0) }, "mvcc: duplicate watch ID provided on the WatchStream"),
+        (WatchCreateRequest { range_end: bytes("a"), ..all(0) }, "mvcc: watcher range is empty"),
+        (all(-1), "etcdserver: mvcc: required revision has been compacted"),
+    ];
+    for (create, reason) in refusals {
+        let refused = stream.create(create).await;
+        assert_eq!((refused.watch_id, refused.canceled, &refused.cancel_reason[..]), (-1, true, reason));
+    }
+    // Nobody hears of one that isn't there.
+    for watch_id in [7, 2] {
+        stream.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id }));
+    }
+    let canceled = stream.next().await;
+    assert_eq!((canceled.watch_id, canceled.canceled, canceled.created), (2, true, false));
+    drop(stream.world);
+}
+
+#[tokio::test]
+async fn events_come_with_what_was_before_and_progress_when_all_was_told() {
+    let mut stream = Stream::open().await;
+    let first = stream.put("w/a", vec![0; 3]).await;
+    stream.create(WatchCreateRequest { prev_kv: true, ..all(first) }).await;
+    let filters = vec![FilterType::Noput.into()];
+    stream.create(WatchCreateRequest { filters, ..all(first) }).await;
+    stream.create(all(first + 2)).await;
+    assert_eq!(told(&stream.next().await), [(EventType::Put, "w/a".into(), None)]);
+    stream.ask(RequestUnion::ProgressRequest(WatchProgressRequest {}));
+    // One of them begins in the future, and nothing can be said of all before.
+    let delete = DeleteRangeRequest { key: bytes("w/a"), ..DeleteRangeRequest::default() };
+    stream.kv.delete_range(delete).await.unwrap();
+    let deletion = (EventType::Delete, "w/a".to_owned());
+    let mut seen = Vec::new();
+    let progress = loop {
+        let response = stream.next().await;
+        if response.events.is_empty() {
+            break response;
+        }
+        assert_eq!(response.header.unwrap().revision, first + 1, "all up to there was told");
+        seen.extend(told(&response).into_iter().map(|(kind, key, before)| (response.watch_id, (kind, key), before)));
+    };
+    seen.sort_by_key(|(id, ..)| *id);
+    assert_eq!(seen, [(0, deletion.clone(), Some(3)), (1, deletion, None)]);
+    assert_eq!((progress.watch_id, progress.header.unwrap().revision), (-1, first + 1));
+    drop(stream.world);
+}
+
+#[tokio::test]
+async fn a_watch_from_the_compacted_revision_is_told_all_of_it() {
+    let mut stream = Stream::open().await;
+    let first = stream.put("w/gone", vec![1]).await;
+    let delete = DeleteRangeRequest { key: bytes("w/gone"), ..DeleteRangeRequest::default() };
+    let put = PutRequest { key: bytes("w/new"), ..PutRequest::default() };
+    let ops = [Op::RequestDeleteRange(delete), Op::RequestPut(put)];
+    let success = ops.into_iter().map(|op| RequestOp { request: Some(op) }).collect();
+    let txn = TxnRequest { success, ..TxnRequest::default() };
+    let compacted = stream.kv.txn(txn).await.unwrap().into_inner().header.unwrap().revision;
+    stream.put("w/new", vec![2]).await;
+    let compact = CompactionRequest { revision: compacted, physical: false };
+    stream.kv.compact(compact).await.unwrap();
+
+    stream.create(all(compacted)).await;
+    let (put, gone) = ((EventType::Put, "w/new".to_owned(), None), (EventType::Delete, "w/gone".to_owned(), None));
+    assert_eq!(told(&stream.next().await), [put.clone(), gone]);
+    assert_eq!(told(&stream.next().await), [put]);
+    stream.create(all(first)).await;
+    let canceled = stream.next().await;
+    assert_eq!((canceled.watch_id, canceled.canceled, canceled.compact_revision), (1, true, compacted));
+    drop(stream.world);
+}
+
+#[tokio::test]
+async fn a_large_revision_comes_whole_unless_fragments_are_wanted() {
+    let mut stream = Stream::open().await;
+    for key in 0..6 {
+        stream.put(&format!("w/{key}"), vec![0; 1 << 20]).await;
+    }
+    let delete = DeleteRangeRequest { key: bytes("w/"), range_end: bytes("w0"), ..DeleteRangeRequest::default() };
+    let deleted = stream.kv.delete_range(delete).await.unwrap().into_inner().header.unwrap().revision;
+    stream.responses = {
+        // As etcd's own clients, which take any size.
+        let channel = stream.world.raw(1).channel;
+        let (requests, receiver) = mpsc::unbounded_channel();
+        stream.requests = requests;
+        let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
+        client.watch(UnboundedReceiverStream::new(receiver)).await.unwrap().into_inner()
+    };
+    for fragment in [false, true] {
+        stream.create(WatchCreateRequest { prev_kv: true, fragment, ..all(deleted) }).await;
+        let mut events = Vec::new();
+        let mut messages = 0;
+        loop {
+            let response = stream.next().await;
+            messages += 1;
+            events.extend(told(&response));
+            if !response.fragment {
+                break;
+            }
+        }
+        let expected = (0..6).map(|key| (EventType::Delete, format!("w/{key}"), Some(1 << 20)));
+        assert_eq!(events, expected.collect::<Vec<_>>());
+        assert_eq!(messages, if fragment { 6 } else { 1 });
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_needs_a_leader_is_told_when_there_is_none() {
+    let world = TestCluster::start(3).await;
+    // A leader without followers learns it last.
+    let leader = world.leader().await;
+    let mut client = WatchClient::new(world.raw(leader).channel);
+    let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(all(0))) };
+    let (requests, receiver) = mpsc::unbounded_channel();
+    requests.send(create).unwrap();
+    let mut request = tonic::Request::new(UnboundedReceiverStream::new(receiver));
+    request.metadata_mut().insert("hasleader", "true".parse().unwrap());
+    let mut responses = within("a stream", client.watch(request)).await.unwrap().into_inner();
+    assert!(within("the watch", responses.message()).await.unwrap().unwrap().created);
+    for other in world.ids().into_iter().filter(|id| *id != leader) {
+        world.node(other).kill().await.unwrap();
+    }
+    let told = within("the end of the watch", responses.message()).await.unwrap_err();
+    assert_eq!((told.code(), told.message()), (tonic::Code::Unavailable, "etcdserver: no leader"));
+}
+
+#[tokio::test]
+async fn a_member_with_an_empty_disk_cancels_no_watch() {
+    let world = TestCluster::prepare(ringfence_cluster::Cluster::builder().nodes(3));
+    world.node(1).spawn().unwrap();
+    until("the member to answer", async || world.raw(1).status().await).await;
+    let mut client = WatchClient::new(world.raw(1).channel);
+    let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(all(5))) };
+    let mut responses = within("a stream", client.watch(tokio_stream::iter([create]))).await.unwrap().into_inner();
+    let told = within("the end of the stream", responses.message()).await.unwrap_err();
+    assert_eq!(told.code(), tonic::Code::Unavailable);
+    assert_ne!(told.message(), "etcdserver: no leader", "Go's client would give the watch up");
+}

@@ -1,0 +1,166 @@
+//! Members that lose their disks and are started again under their old numbers, as Kubernetes does by itself. Nothing that was
+//! acknowledged is lost while a majority keeps its disks, and the members come back without help.
+
+use ringfence_cluster::Cluster;
+use ringfence_harness::{TestCluster, cli::Cli, http, load::Load, wait::until};
+
+/// Turns that show that the cluster works.
+const TURNS: u64 = 10;
+
+/// Ends a member, and starts it again with an empty disk.
+async fn lose_disk(world: &TestCluster, id: u64) {
+    if world.node(id).process().is_some() {
+        world.node(id).kill().await.unwrap();
+    }
+    std::fs::remove_dir_all(world.node(id).data()).unwrap();
+    world.node(id).spawn().unwrap();
+}
+
+/// What a member says that it waits for.
+async fn waits_for(world: &TestCluster, id: u64) -> String {
+    world.raw(id).status().await.map(|status| status.waits_for).unwrap_or_default()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_member_loses_its_disk_while_clients_work() {
+    let world = TestCluster::start(3).await;
+    let load = Load::start(&world, 4).await;
+    load.progress(TURNS).await;
+    for id in [world.follower().await, world.leader().await] {
+        lose_disk(&world, id).await;
+        world.wait_node(id).await.unwrap();
+        load.progress(TURNS).await;
+    }
+    load.check(&world).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_lone_founder_of_a_grown_cluster_founds_no_second_one() {
+    let mut world = TestCluster::of(TestCluster::steady(1)).await;
+    let cli = Cli::of(&world);
+    world.raw(1).put("k", "acknowledged").await.unwrap();
+    for _ in 0..2 {
+        let id = world.make_joining().unwrap();
+        let (node, number) = (world.node(id), id.to_string());
+        node.spawn().unwrap();
+        cli.text(&["cluster", "add", &number, "--client", node.client_address(), "--peer", node.peer_address()]).await;
+        until("its promotion", async || {
+            let promoted = cli.run(&["cluster", "promote", &number]).await;
+            if promoted.status.success() { Ok(()) } else { Err(promoted) }
+        })
+        .await;
+    }
+    // The others are silent for a while, as they are until they miss their leader.
+    for id in [2, 3] {
+        world.raw(id).get("k").await.unwrap();
+    }
+    for id in [2, 3] {
+        world.node(id).pause().await.unwrap();
+    }
+    lose_disk(&world, 1).await;
+    until("the founder to answer", async || world.raw(1).status().await).await;
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    for id in [2, 3] {
+        world.node(id).resume().await.unwrap();
+    }
+    let value = until("the founder to take part", async || world.raw(1).get("k").await).await;
+    assert_eq!(value.as_deref(), Some("acknowledged"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_disk_and_a_member_that_missed_a_write_are_no_majority() {
+    let world = TestCluster::start(3).await;
+    let mut client = world.raw(world.leader().await);
+    let session = client.open(3_600_000).await.unwrap();
+    let leader = world.leader().await;
+    let others: Vec<u64> = world.ids().into_iter().filter(|id| *id != leader).collect();
+    let (late, empty) = (others[0], others[1]);
+    world.node(late).kill().await.unwrap();
+    client.put("k", "acknowledged").await.unwrap();
+    let held = client.try_lock("l", session).await.unwrap();
+
+    world.node(leader).kill().await.unwrap();
+    lose_disk(&world, empty).await;
+    world.node(late).spawn().unwrap();
+    until("the empty member to name the one that is missing", async || {
+        let waits_for = waits_for(&world, empty).await;
+        if waits_for.contains(&format!("member {leader} ")) { Ok(()) } else { Err(waits_for) }
+    })
+    .await;
+    for id in [late, empty] {
+        assert!(world.raw(id).put("k", "another").await.is_err(), "two of three, of which one knows nothing");
+    }
+
+    world.revive(leader).await;
+    for id in [late, empty] {
+        world.wait_node(id).await.unwrap();
+    }
+    for id in world.ids() {
+        let mut node = world.raw(id);
+        assert_eq!(node.get("k").await.unwrap().as_deref(), Some("acknowledged"));
+        assert!(node.owns("l", held.token).await.unwrap());
+        assert_eq!(waits_for(&world, id).await, "");
+    }
+    client = world.raw(empty);
+    let other = client.open(60_000).await.unwrap();
+    assert!(client.try_lock("l", other).await.is_err(), "it is held");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_is_founded_when_all_founders_have_run() {
+    let world = TestCluster::prepare(Cluster::builder().nodes(3).http());
+    for id in [1, 2] {
+        world.node(id).spawn().unwrap();
+    }
+    let cli = Cli::of(&world);
+    for id in [1, 2] {
+        until("the missing founder to be named", async || {
+            let ready = http::ask(world.node(id).http_address().unwrap(), "GET", "/readyz").await;
+            let ready = ready.map_err(|error| error.to_string())?;
+            let named = ready.code == 503 && ready.body.contains("member 3 ");
+            if named { Ok(()) } else { Err(format!("{ready:?}")) }
+        })
+        .await;
+    }
+    for command in [&["kv", "put", "a", "b"][..], &["watch", "a"]] {
+        let refused = cli.fails(69, &[&["--timeout", "3s"], command].concat()).await;
+        let message = refused["message"].as_str().unwrap();
+        assert!(message.contains("member 3 ") && !message.contains("no majority"), "{refused}");
+    }
+    let renewal =
+        crate::http::api::send(world.node(1).client_address(), "POST /v3/lease/keepalive", r#"{"ID":1}"#).await;
+    assert!(renewal.body.contains("member 3 "), "{renewal:?}");
+    for call in ["cluster/member/list", "auth/status", "auth/authenticate", "auth/role/add"] {
+        let answer =
+            crate::http::api::send(world.node(1).client_address(), &format!("POST /v3/{call}"), r#"{"name":"a"}"#)
+                .await;
+        assert!(answer.code == 503 && answer.body.contains("member 3 "), "{call}: {answer:?}");
+    }
+    world.node(3).spawn().unwrap();
+    world.wait_ready().await.unwrap();
+    world.raw(1).put("a", "b").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_operator_founds_a_cluster_without_a_member_that_comes_later() {
+    let world = TestCluster::prepare(Cluster::builder().nodes(3).setting("found_without", "3"));
+    for id in [1, 2] {
+        world.node(id).spawn().unwrap();
+    }
+    until("two to found the cluster", async || world.raw(1).put("a", "b").await).await;
+    world.node(3).spawn().unwrap();
+    world.wait_node(3).await.unwrap();
+    assert_eq!(world.raw(3).get("a").await.unwrap().as_deref(), Some("b"));
+}
+
+#[tokio::test]
+async fn an_empty_member_that_reaches_nobody_advises_no_founding() {
+    let world = TestCluster::prepare(Cluster::builder().nodes(3));
+    world.node(1).spawn().unwrap();
+    let told = until("the others to be named", async || {
+        let told = waits_for(&world, 1).await;
+        if told.contains("member 3 ") { Ok(told) } else { Err(told) }
+    })
+    .await;
+    assert!(told.contains("lost its disk") && !told.contains("--found-without"), "{told}");
+}

@@ -1,0 +1,8 @@
+//! Failures of disks, members, networks and clients.
+
+pub mod abuse;
+mod failing_disk;
+mod lost_disks;
+mod overloaded;
+mod under_load;
+mod unreachable;

@@ -1,0 +1,71 @@
+//! Too much of one kind: everybody else goes on.
+
+use futures::future::join_all;
+use ringfence_cluster::Cluster;
+use ringfence_harness::{
+    TestCluster,
+    overload::{self, Kind, Size},
+    raw::{delete, refusal},
+};
+use tonic::Code;
+
+async fn bear(kind: Kind) {
+    let world = TestCluster::start(3).await;
+    let report = overload::run(&world, kind, Size::small(kind)).await.unwrap();
+    assert_eq!(report.broken, Vec::<String>::new(), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn connections_that_say_nothing() {
+    bear(Kind::IdleConnections).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn watches_that_nobody_reads() {
+    bear(Kind::SilentWatchers).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_without_pause() {
+    bear(Kind::Flood).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reads_of_everything() {
+    bear(Kind::RangeLoop).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sessions_that_expire_together() {
+    bear(Kind::ExpiryStorm).await;
+}
+
+#[tokio::test]
+async fn writers_who_never_end_are_refused_at_every_member_until_there_is_room() {
+    let most = 16 << 20;
+    let world = TestCluster::of(Cluster::builder().nodes(3).setting("state_bytes_max", i64::from(most))).await;
+    // Each asks another member, of which two forward what they are asked.
+    let write = async |id: u64| {
+        let mut node = world.raw(id);
+        for number in 0.. {
+            let written = node.put(&format!("{id}/{number}"), &"v".repeat(100_000)).await;
+            if written.is_err() {
+                return refusal(written);
+            }
+        }
+        unreachable!("it takes everything")
+    };
+    let refused = join_all(world.ids().into_iter().map(write)).await;
+    assert_eq!(refused, vec![(Code::ResourceExhausted, "STATE_FULL".to_owned()); 3]);
+    let mut node = world.raw(world.follower().await);
+    let status = node.status().await.unwrap();
+    let taken = status.state_memory_bytes;
+    assert!(taken <= status.state_bytes_max && taken > status.state_bytes_max / 2, "{status:?}");
+    assert_eq!(status.state_bytes_max, u64::try_from(most).unwrap());
+
+    let session = node.open(60_000).await.unwrap();
+    node.try_lock("lock", session).await.unwrap();
+    node.put("1/0", "shorter").await.unwrap();
+    node.kv.delete(delete("1/1")).await.unwrap();
+    node.put("new", &"v".repeat(100_000)).await.unwrap();
+}

@@ -1,0 +1,122 @@
+//! A lock that opens its own session costs one log entry, through each protocol.
+
+use std::time::Duration;
+
+use ringfence_cluster::Cluster;
+use ringfence_etcd::proto::v3lockpb::{LockRequest, lock_client::LockClient};
+use ringfence_harness::{
+    TestCluster,
+    cli::{Cli, next},
+    http,
+    raw::bytes,
+    wait::{until, within},
+};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+
+/// So long that no renewal enters the log during the test.
+const TTL: Duration = Duration::from_secs(3600);
+
+/// The log entries with requests so far. The leader's ticks don't count.
+async fn entries(world: &TestCluster) -> u64 {
+    let metrics = http::ask(world.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
+    metrics.lines().find_map(|line| line.strip_prefix("ringfence_entry_requests_count ")).unwrap().parse().unwrap()
+}
+
+/// Waits until a lock has so many owners and waiters together.
+async fn claims(world: &TestCluster, name: &str, number: u64) {
+    until("the number of claims", async || {
+        let queue = world.raw(1).queue(name).await.unwrap();
+        if queue.owner_count + queue.waiting == number { Ok(()) } else { Err(queue) }
+    })
+    .await;
+}
+
+/// The entries that `take` costs, which gets a new name each time. It is the least of several
+/// rounds, since a client repeats a call that a busy machine answers late.
+async fn cost<T>(world: &TestCluster, kind: &str, take: impl AsyncFn(&str) -> T) -> u64 {
+    let (mut least, mut held) = (u64::MAX, Vec::new());
+    let names = Vec::from_iter((0..5).map(|round| format!("{kind}-{round}")));
+    for name in &names {
+        let before = entries(world).await;
+        held.push(within("the lock", take(name)).await);
+        least = least.min(entries(world).await - before);
+        claims(world, name, 1).await;
+    }
+    // Releases would count for the next kind.
+    std::mem::forget(held);
+    least
+}
+
+#[tokio::test]
+async fn a_lock_with_a_session_of_its_own_costs_one_entry() {
+    let world = TestCluster::of(Cluster::builder().nodes(1).http()).await;
+    world.level().await;
+    let (client, address) = (world.client().await, world.node(1).client_address().to_string());
+
+    let etcd = async |name: &str| {
+        let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
+        LockClient::new(channel).lock(LockRequest { name: bytes(name), lease: 0 }).await.unwrap()
+    };
+    assert_eq!(cost(&world, "etcd", etcd).await, 1);
+
+    let curl = async |name: &str| {
+        let (mut stream, mut status) = (TcpStream::connect(&address).await.unwrap(), [0; 12]);
+        let request = format!("POST /v1/locks/{name}/hold?ttl=1h HTTP/1.1\r\nHost: {address}\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        stream.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+        stream
+    };
+    assert_eq!(cost(&world, "http", curl).await, 1);
+
+    let acquire = async |name: &str| client.lock(name).ttl(TTL).acquire().await.unwrap();
+    assert_eq!(cost(&world, "free", &acquire).await, 1);
+    assert_eq!(cost(&world, "try", async |name| client.lock(name).ttl(TTL).try_acquire().await.unwrap()).await, 1);
+
+    let cli = Cli::of(&world);
+    for verb in ["acquire", "try"] {
+        let command = async |name: &str| cli.text(&["lock", verb, name, "--ttl", "1h", "--detach"]).await;
+        assert_eq!(cost(&world, &format!("cli-{verb}"), command).await, 1);
+    }
+
+    let contended = async |name: &str| {
+        let owner = acquire(name).await;
+        let release = async {
+            claims(&world, name, 2).await;
+            owner.release().await.unwrap();
+        };
+        tokio::join!(acquire(name), release).0
+    };
+    assert_eq!(cost(&world, "contended", contended).await, 3, "two claims and a release");
+
+    let contended = async |name: &str| {
+        let owner = acquire(name).await;
+        let release = async {
+            claims(&world, name, 2).await;
+            owner.release().await.unwrap();
+        };
+        tokio::join!(curl(name), release).0
+    };
+    assert_eq!(cost(&world, "contended-http", contended).await, 3, "two claims and a release");
+}
+
+#[tokio::test]
+async fn a_command_that_gets_no_lock_leaves_no_session() {
+    let world = TestCluster::start(1).await;
+    let cli = Cli::of(&world);
+    let (_owner, mut lines) = cli.start(&["lock", "acquire", "l", "--ttl", "1h"]);
+    next(&mut lines).await;
+    // A busy machine may leave a session to its TTL, so one clean round is the proof.
+    for (wait, reason) in [("0s", "LOCK_HELD"), ("100ms", "WAIT_TIMEOUT")] {
+        until("a refusal that leaves no session", async || {
+            let before = cli.objects(&["session", "list"]).await.len();
+            assert_eq!(cli.fails(74, &["lock", "acquire", "l", "--ttl", "1h", "--wait", wait]).await["error"], reason);
+            let after = cli.objects(&["session", "list"]).await.len();
+            if after == before { Ok(()) } else { Err(after) }
+        })
+        .await;
+    }
+}

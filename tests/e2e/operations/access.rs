@@ -1,0 +1,288 @@
+//! Access with real programs: roles are switched on, hold, and are switched off again.
+
+use std::{path::Path, time::Duration};
+
+use ringfence_client::{Client, Credentials, Error, Keys, Rights, Role, Rule, WatchOptions};
+use ringfence_cluster::Cluster;
+use ringfence_etcd::proto::etcdserverpb::{self, kv_client};
+use ringfence_harness::{
+    TestCluster,
+    cli::{Cli, next},
+    http,
+    wait::{until, within},
+};
+
+/// A command line with a home of its own, where its tokens are.
+fn person(world: &TestCluster, home: &Path, name: &str) -> Cli {
+    let home = home.join(name);
+    std::fs::create_dir_all(&home).unwrap();
+    Cli::of(world).at_home(&home)
+}
+
+/// The bytes of all files below a directory.
+fn gather(directory: &Path, bytes: &mut Vec<u8>) {
+    for entry in std::fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            gather(&path, bytes);
+        } else {
+            // One that was there a moment ago may be gone.
+            bytes.extend(std::fs::read(&path).unwrap_or_default());
+        }
+    }
+}
+
+#[tokio::test]
+async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_machine() {
+    let world = TestCluster::start(3).await;
+    let place = tempfile::tempdir().unwrap();
+    let password = |name: &str, text: &str| {
+        let file = place.path().join(name);
+        std::fs::write(&file, format!("{text}\n")).unwrap();
+        file.display().to_string()
+    };
+    let (of_alice, of_bob) = (password("alice.txt", "wonderland"), password("bob.txt", "builder"));
+    let [alice, bob, nobody] = ["alice", "bob", "nobody"].map(|name| person(&world, place.path(), name));
+
+    nobody.text(&["kv", "put", "other", "1"]).await;
+    nobody.text(&["role", "put", "app", "--read", "app/*", "--write", "app/*", "--lock", "app/*"]).await;
+    nobody.text(&["user", "add", "bob", "--role", "app", "--password-file", &of_bob]).await;
+    assert_eq!(nobody.fails(3, &["can", "bob", "write", "other"]).await, serde_json::Value::Null);
+    nobody.text(&["can", "bob", "write", "app/*"]).await;
+    nobody.fails(2, &["access", "on"]).await;
+    alice.text(&["access", "on", "--admin", "alice", "--password-file", &of_alice]).await;
+    let me = alice.object(&["whoami"]).await;
+    assert_eq!((&me["principal"], &me["admin"], &me["enforced"]), (&"alice".into(), &true.into(), &true.into()));
+
+    // On each member at once, over gRPC and over links.
+    assert_eq!(nobody.fails(1, &["kv", "put", "app/a", "1"]).await["error"], "FORBIDDEN");
+    for endpoint in world.endpoints() {
+        let refused = Client::connect([endpoint]).await.unwrap().kv().put("app/a", "1").await;
+        assert!(matches!(&refused, Err(Error::Refused { reason, .. }) if reason == "FORBIDDEN"), "{refused:?}");
+    }
+    let refused = http::ask(world.node(1).client_address(), "GET", "/v1/kv/app/a").await.unwrap();
+    assert!(refused.code == 403 && refused.body.contains("nobody is logged in"), "{refused:?}");
+    assert_eq!(bob.fails(1, &["login", "bob", "--password-file", &of_alice]).await["error"], "UNIDENTIFIED");
+    bob.text(&["login", "bob", "--password-file", &of_bob]).await;
+    bob.text(&["kv", "put", "app/a", "1"]).await;
+    assert_eq!(bob.text(&["lock", "run", "app/l", "--", "echo", "held"]).await, "held\n");
+    for refused in [
+        &["kv", "put", "other", "2"][..],
+        &["kv", "list"],
+        &["kv", "txn", "--if", "exists(other)", "--then", "put app/a 2"],
+        &["lock", "run", "l", "--", "true"],
+        &["session", "list"],
+        &["user", "list"],
+        &["access", "off"],
+        &["cluster", "transfer-leader"],
+        &["backup", &place.path().join("stolen").display().to_string()],
+    ] {
+        assert_eq!(bob.fails(1, refused).await["error"], "FORBIDDEN", "{refused:?}");
+    }
+    assert_eq!(alice.fails(1, &["user", "revoke", "alice", "admin"]).await["error"], "LOCKS_OUT");
+
+    // A session's id gives no right.
+    let (mut holder, mut lines) = alice.start(&["lock", "acquire", "app/held"]);
+    let held = next(&mut lines).await;
+    let session = held["session"].as_str().unwrap();
+    assert_eq!(bob.fails(1, &["session", "close", session]).await["error"], "SESSION_FOREIGN");
+    assert_eq!(bob.fails(1, &["kv", "put", "app/b", "1", "--session", session]).await["error"], "SESSION_FOREIGN");
+    holder.kill().await.unwrap();
+
+    // No secret is in the replicated log, which backups are made of, or in the servers' output.
+    let token = bob.text(&["login", "bob", "--password-file", &of_bob, "--out", "-"]).await;
+    let mut written = Vec::new();
+    for node in world.nodes() {
+        written.extend(node.log_tail(10_000).into_bytes());
+        gather(node.data(), &mut written);
+    }
+    let is_written = |text: &str| written.windows(text.len()).any(|part| part == text.as_bytes());
+    assert!(is_written("argon2id"), "the log is read");
+    for secret in ["wonderland", "builder", token.trim()] {
+        assert!(!is_written(secret), "{secret}");
+    }
+
+    // A watch ends with its right, and a token with its password.
+    let own = Client::builder(world.endpoints()).credentials(Credentials::token(&token)).build().unwrap();
+    let mut watcher = own.watch(WatchOptions::prefix("app/")).await.unwrap();
+    alice.text(&["user", "revoke", "bob", "app"]).await;
+    let ended = async {
+        loop {
+            match watcher.next().await {
+                Some(Ok(_)) => {}
+                ended => break ended.map(|item| item.map(drop)),
+            }
+        }
+    };
+    let ended = within("the end of the watch", ended).await;
+    assert!(matches!(&ended, Some(Err(Error::Refused { .. }))), "{ended:?}");
+    alice.text(&["user", "grant", "bob", "app"]).await;
+    own.kv().put("app/a", "2").await.unwrap();
+    alice.text(&["user", "password", "bob", "--password-file", &of_alice]).await;
+    until("the end of the token", async || {
+        let refused = own.kv().put("app/a", "3").await;
+        matches!(&refused, Err(Error::Refused { reason, .. }) if reason == "UNIDENTIFIED").then_some(()).ok_or(refused)
+    })
+    .await;
+
+    // The way back in.
+    let machine = world.node(1).data().join(".machine-token").display().to_string();
+    let there = Cli::plain(world.node(1).client_address()).at_home(place.path());
+    assert_eq!(there.object(&["whoami", "--credentials", &machine]).await["machine"], true);
+    there.text(&["access", "off", "--credentials", &machine]).await;
+    nobody.text(&["kv", "put", "other", "3"]).await;
+}
+
+#[tokio::test]
+async fn whoever_asks_for_more_than_each_may_is_refused_by_name_and_shown() {
+    let cluster = Cluster::builder().nodes(1);
+    let world = TestCluster::of(cluster.setting("requests_per_second_each", 2).setting("watches_each", 1)).await;
+    let address = world.node(1).client_address();
+    let refused = async |path: &str| {
+        until(path, async || {
+            let answer = http::ask(address, "GET", path).await.unwrap();
+            if answer.code == 429 { Ok(answer.body) } else { Err(answer.code) }
+        })
+        .await
+    };
+    assert!(refused("/v1/kv/a").await.contains("the anonymous user may have 2 requests a second"));
+    let status = Cli::of(&world).object(&["cluster", "status"]).await;
+    assert_eq!(status["members"][0]["bounded"][0], "(no name): 2 requests a second");
+}
+
+#[tokio::test]
+async fn at_the_bound_on_keys_each_door_refuses_more_and_takes_the_rest() {
+    let world = TestCluster::of(Cluster::builder().nodes(3).setting("keys_each", 2)).await;
+    let (home, client) = (tempfile::tempdir().unwrap(), world.client().await);
+    let rule = |prefix: &'static str, rights| Rule { keys: Keys::Prefix(prefix.into()), rights };
+    let write = Rights { write: true, ..Rights::default() };
+    for (role, user, rule) in [("all", "alice", rule("", Rights::ALL)), ("app", "bob", rule("app/", write))] {
+        client.access().put_role(Role { name: role.to_owned(), rules: vec![rule] }).await.unwrap();
+        client.access().add_user(user, Some("secret"), &[role.to_owned()]).await.unwrap();
+    }
+    let token = async |user| client.access().login(user, "secret", Duration::ZERO).await.unwrap();
+    let (of_alice, of_bob) = (token("alice").await, token("bob").await);
+    let by = |token: &str| Client::builder(world.endpoints()).credentials(Credentials::token(token)).build().unwrap();
+    let (alice, bob) = (by(&of_alice), by(&of_bob));
+    alice.access().enforce(true).await.unwrap();
+    for key in ["app/1", "app/2", "other/1", "other/2", "other/3"] {
+        alice.kv().put(key, "v").await.unwrap();
+    }
+
+    // Each member counts for itself, soon after rules are enforced.
+    for id in world.ids() {
+        let address = world.node(id).client_address();
+        let head =
+            format!("Host: {address}\r\nConnection: close\r\nContent-Length: 0\r\nAuthorization: Bearer {of_bob}");
+        until("a refusal", async || {
+            let put = format!("PUT /v1/kv/app/3 HTTP/1.1\r\n{head}\r\n\r\n");
+            let answer = http::exchange(address, put.as_bytes()).await.unwrap();
+            if answer.code != 507 {
+                alice.kv().delete("app/3").await.unwrap();
+                return Err(answer);
+            }
+            assert!(
+                answer.body.contains("bob may have 2 keys") && answer.body.contains("raise keys_each"),
+                "{answer:?}"
+            );
+            Ok(())
+        })
+        .await;
+        let mut put = tonic::Request::new(etcdserverpb::PutRequest { key: "app/3".into(), ..Default::default() });
+        put.metadata_mut().insert("token", of_bob.parse().unwrap());
+        let refused = kv_client::KvClient::new(world.raw(id).channel).put(put).await.unwrap_err();
+        assert_eq!(refused.code(), tonic::Code::ResourceExhausted);
+        assert!(refused.message().starts_with("etcdserver: mvcc: database space exceeded: bob may"), "{refused:?}");
+    }
+    let refused = bob.kv().put("app/3", "v").await;
+    assert!(matches!(&refused, Err(Error::Refused { reason, .. }) if reason == "STATE_FULL"), "{refused:?}");
+    let status = Cli::of(&world).at_home(home.path()).object(&["cluster", "status"]).await;
+    assert_eq!(status["members"][0]["bounded"][0], "bob: 2 keys");
+
+    bob.kv().put("app/1", "a longer value").await.unwrap();
+    bob.kv().delete("app/1").await.unwrap();
+    bob.kv().put("app/3", "v").await.unwrap();
+    alice.kv().put("app/4", "v").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_token_of_a_former_cluster_locks_nobody_out_of_a_new_one() {
+    let (former, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
+    let place = tempfile::tempdir().unwrap();
+    let password = place.path().join("password").display().to_string();
+    std::fs::write(&password, "wonderland").unwrap();
+    let switch_on = ["access", "on", "--admin", "alice", "--password-file", &password];
+    person(&former, place.path(), "alice").text(&switch_on).await;
+    // As if the new cluster had taken over the address.
+    let kept =
+        |world: &TestCluster| place.path().join("alice/.config/ringfence/tokens").join(world.node(1).client_address());
+    std::fs::rename(kept(&former), kept(&new)).unwrap();
+
+    let alice = person(&new, place.path(), "alice");
+    assert_eq!(alice.fails(1, &["whoami"]).await["error"], "UNIDENTIFIED");
+    alice.text(&switch_on).await;
+    let me = alice.object(&["whoami"]).await;
+    assert_eq!((&me["principal"], &me["admin"], &me["enforced"]), (&"alice".into(), &true.into(), &true.into()));
+    alice.text(&["login", "alice", "--password-file", &password]).await;
+}
+
+#[tokio::test]
+async fn users_change_their_own_passwords_by_the_present_one() {
+    let world = TestCluster::start(1).await;
+    let place = tempfile::tempdir().unwrap();
+    let password = |name: &str| {
+        let file = place.path().join(name);
+        std::fs::write(&file, name).unwrap();
+        file.display().to_string()
+    };
+    let [of_alice, of_bob, new] = ["wonderland", "builder", "cement"].map(password);
+    let [alice, bob] = ["alice", "bob"].map(|name| person(&world, place.path(), name));
+    alice.text(&["role", "put", "app", "--write", "app/*"]).await;
+    alice.text(&["user", "add", "bob", "--role", "app", "--password-file", &of_bob]).await;
+    alice.text(&["access", "on", "--admin", "alice", "--password-file", &of_alice]).await;
+    bob.text(&["login", "bob", "--password-file", &of_bob]).await;
+
+    let change = ["user", "password", "bob", "--password-file", &new];
+    bob.fails(2, &change).await;
+    let by = |present| [&change[..], &["--present-password-file", present]].concat();
+    assert_eq!(bob.fails(1, &by(&of_alice)).await["error"], "UNIDENTIFIED");
+    bob.text(&by(&of_bob)).await;
+    // The token of the present password is no good any more, and he has another one.
+    bob.text(&["kv", "put", "app/a", "1"]).await;
+    assert_eq!(bob.fails(1, &["login", "bob", "--password-file", &of_bob]).await["error"], "UNIDENTIFIED");
+    alice.text(&["user", "password", "bob", "--password-file", &of_bob]).await;
+    bob.text(&["login", "bob", "--password-file", &of_bob]).await;
+}
+
+#[tokio::test]
+async fn a_member_that_is_open_to_others_says_so_with_the_cure() {
+    let world = TestCluster::prepare(Cluster::builder().nodes(1));
+    let config = std::fs::read_to_string(world.node(1).config()).unwrap();
+    let own = format!("client_listen = \"{}\"", world.node(1).client_address());
+    assert!(config.contains(&own), "{config}");
+    std::fs::write(world.node(1).config(), config.replace(&own, &own.replace("127.0.0.1", "0.0.0.0"))).unwrap();
+    Cluster::start(&world).await.unwrap();
+    let lines = until("the line about it", async || {
+        let log = world.node(1).log_tail(1000);
+        let lines: Vec<_> =
+            log.lines().filter(|line| line.contains("beyond this machine")).map(str::to_owned).collect();
+        if lines.is_empty() { Err(log) } else { Ok(lines) }
+    });
+    let [line] = &lines.await[..] else { panic!("more than one") };
+    assert!(line.contains("client_tls_cert") && line.contains("ringfence access on"), "{line}");
+}
+
+#[tokio::test]
+async fn a_certificate_says_who_it_is_on_links_too() {
+    let world = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
+    let home = tempfile::tempdir().unwrap();
+    let cli = Cli::of(&world).at_home(home.path());
+    let name = cli.object(&["whoami"]).await["principal"].as_str().unwrap().to_owned();
+    assert_eq!(name, "Ringfence client");
+    cli.text(&["access", "on"]).await;
+    let client = world.client().await;
+    client.kv().put("a", "1").await.unwrap();
+    client.lock("l").acquire().await.unwrap().release().await.unwrap();
+    cli.text(&["role", "put", "some", "--read", "a"]).await;
+    assert_eq!(cli.fails(1, &["user", "delete", &name]).await["error"], "LOCKS_OUT");
+}

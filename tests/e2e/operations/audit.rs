@@ -1,0 +1,123 @@
+//! The audit trail of real members: each thing that happens has its line, whoever leads.
+
+use std::{collections::BTreeMap, path::Path};
+
+use ringfence_cluster::Cluster;
+use ringfence_harness::{
+    TestCluster,
+    cli::{Cli, next},
+    http,
+    wait::until,
+};
+use serde_json::Value;
+
+/// The whole lines of a file; the last one may be half written.
+fn lines(path: &Path) -> Vec<Value> {
+    let text = std::fs::read_to_string(path).unwrap_or_default();
+    let whole = text.rfind('\n').map_or("", |end| &text[..end]);
+    let line = |line: &str| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"));
+    whole.lines().filter(|line| !line.is_empty()).map(line).collect()
+}
+
+/// How often each token of a lock was told to be taken, and to be released.
+fn turns(path: &Path, lock: &str) -> BTreeMap<u64, [usize; 2]> {
+    let mut turns = BTreeMap::<u64, [usize; 2]>::new();
+    for line in lines(path).iter().filter(|line| line["lock"] == lock) {
+        let turn = turns.entry(line["token"].as_u64().unwrap()).or_default();
+        turn[0] += usize::from(line["event"] == "lock.taken");
+        turn[1] += usize::from(line["event"] == "lock.released");
+    }
+    turns
+}
+
+#[tokio::test]
+async fn each_turn_of_a_lock_has_its_lines_whoever_leads() {
+    const TURNS: usize = 6;
+    let place = tempfile::tempdir().unwrap();
+    // Members on machines of their own have a file each.
+    let log = place.path().join("audit.log");
+    let world = TestCluster::of(TestCluster::steady(3).setting("audit_log", log.display().to_string())).await;
+    let cli = Cli::of(&world);
+    let hold = async |lock: &str| assert_eq!(cli.text(&["lock", "run", lock, "--", "echo", "held"]).await, "held\n");
+    for _ in 0..TURNS {
+        hold("handed over").await;
+        cli.text(&["cluster", "transfer-leader"]).await;
+    }
+    let told = async |lock: &str| {
+        until("all turns in the trail", async || {
+            let turns = turns(&log, lock);
+            let all = turns.len() == TURNS && turns.values().all(|[taken, released]| *taken > 0 && *released > 0);
+            all.then_some(turns.clone()).ok_or(turns)
+        })
+        .await
+    };
+    assert!(told("handed over").await.values().all(|turn| *turn == [1, 1]));
+    // A member answers before its line is written.
+    let transfers = until("all transfers in the trail", async || {
+        let transfers = lines(&log).iter().filter(|line| line["event"] == "leader.transferred").count();
+        if transfers >= TURNS { Ok(transfers) } else { Err(transfers) }
+    })
+    .await;
+    assert_eq!(transfers, TURNS);
+
+    // What a member that dies had no time to tell, it tells when it is back.
+    for _ in 0..TURNS {
+        let leader = world.leader().await;
+        hold("killed").await;
+        world.node(leader).kill().await.unwrap();
+        world.restart(leader).await.unwrap();
+    }
+    told("killed").await;
+}
+
+#[tokio::test]
+async fn who_waits_loses_changes_and_is_refused_is_in_the_file_that_is_there() {
+    let place = tempfile::tempdir().unwrap();
+    let [log, old] = ["audit.log", "audit.log.1"].map(|name| place.path().join(name));
+    let world = TestCluster::of(Cluster::builder().nodes(1).setting("audit_log", log.display().to_string())).await;
+    let cli = Cli::of(&world).at_home(place.path());
+    let line = async |event: &str| {
+        until(event, async || {
+            let all = lines(&log);
+            all.iter().find(|line| line["event"] == event).cloned().ok_or(all)
+        })
+        .await
+    };
+
+    cli.text(&["kv", "put", "l/value", "a secret"]).await;
+    let (mut first, mut said) = cli.start(&["lock", "acquire", "l"]);
+    let held = next(&mut said).await;
+    let (mut second, mut waits) = cli.start(&["lock", "acquire", "l"]);
+    let waiting = line("lock.waits").await;
+    let token = held["token"].to_string();
+    cli.text(&["lock", "release", "l", "--token", &token, "--force", "--reason", "it hangs"]).await;
+    let granted = next(&mut waits).await;
+    assert_eq!(granted["token"], waiting["token"]);
+    let lost = line("lock.lost").await;
+    assert_eq!((&lost["token"], &lost["why"], &lost["session"]), (&held["token"], &"forced".into(), &held["session"]));
+    assert_eq!(line("lock.forced").await["what"], "it hangs");
+    assert_eq!(line("lock.forced").await["token"], held["token"]);
+    assert_eq!(line("lock.granted").await["token"], waiting["token"]);
+    first.kill().await.unwrap();
+    second.kill().await.unwrap();
+
+    // Moved away, as logrotate does it.
+    std::fs::rename(&log, &old).unwrap();
+    let password = place.path().join("password");
+    std::fs::write(&password, "wonderland").unwrap();
+    cli.text(&["access", "on", "--admin", "alice", "--password-file", &password.display().to_string()]).await;
+    line("access.on").await;
+    assert_eq!(line("user.put").await["name"], "alice");
+    let address = world.node(1).client_address();
+    let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
+    let head = format!("Host: {address}\r\nConnection: close\r\ntraceparent: 00-{trace}-00f067aa0ba902b7-01");
+    let answer = http::exchange(address, format!("GET /v1/kv/other HTTP/1.1\r\n{head}\r\n\r\n").as_bytes()).await;
+    assert_eq!(answer.unwrap().code, 403);
+    let refused = line("refused").await;
+    assert_eq!((&refused["trace"], &refused["why"]), (&trace.into(), &"forbidden".into()));
+
+    for path in [&log, &old] {
+        let text = std::fs::read_to_string(path).unwrap();
+        assert!(!text.contains("secret") && !text.contains("wonderland") && !text.contains("argon2"), "{text}");
+    }
+}

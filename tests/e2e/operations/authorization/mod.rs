@@ -1,0 +1,235 @@
+//! The same verdict through every door: random roles, and random requests by gRPC, links, HTTP and etcd's API. What one
+//! door allows, each allows that can say it; and so does a model that fits on a page.
+
+mod protocols;
+
+use std::time::Duration;
+
+use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use ringfence_client::{Client, Credentials, Keys, Rights, Role, Rule};
+use ringfence_cluster::{
+    Cluster,
+    certs::{Authority, Use, Validity},
+};
+use ringfence_harness::{TestCluster, tls};
+use ringfence_tls::Source;
+
+use self::protocols::Way;
+
+/// Roles that are tried.
+const ROLES: usize = 20;
+/// Requests by each of them.
+const REQUESTS: usize = 8;
+/// Whose role it is.
+const ROLE: &str = "some";
+
+/// Keys, and names of locks.
+const NAMES: [&str; 5] = ["a", "a/a", "a/b", "b", "b/a"];
+const PREFIXES: [&str; 5] = ["a", "a/", "a/a", "b", "b/"];
+/// All that rules and requests begin and end with, in order.
+const EDGES: [&str; 12] = ["a", "a/", "a/a", "a/b", "a/c", "a0", "b", "b/", "b/a", "b/b", "b0", "c"];
+
+/// What somebody asks for.
+#[derive(Clone, Debug)]
+pub enum Ask {
+    Read(Keys),
+    History(&'static str),
+    Watch(Keys),
+    Put(&'static str),
+    /// A put that tells what was there.
+    Replace(&'static str),
+    /// A put if there is no such key.
+    Create(&'static str),
+    Delete(Keys),
+    /// If the first key exists, write the second one, else delete the third.
+    Txn([&'static str; 3]),
+    OpenSession,
+    Sessions,
+    Lock(&'static str),
+    Campaign(&'static str),
+    /// Who has a lock.
+    Holder(&'static str),
+    ForceRelease(&'static str),
+    Compact,
+    Users,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Right {
+    Read,
+    Write,
+    Lock,
+    Admin,
+}
+
+fn one(key: &str) -> Keys {
+    Keys::One(key.to_owned().into())
+}
+
+fn holds(keys: &Keys, key: &str) -> bool {
+    match keys {
+        Keys::One(one) => one == key,
+        Keys::Prefix(prefix) => key.as_bytes().starts_with(prefix),
+        Keys::Range(start, end) => *start <= key && key < end,
+    }
+}
+
+/// The model: each key that is touched must be allowed by some rule. Between two edges all keys are alike, so that the
+/// edges and what follows each stand for all.
+fn model(rules: &[Rule], ask: &Ask) -> bool {
+    let all = || Keys::Prefix("".into());
+    let touched = match ask {
+        Ask::Read(keys) | Ask::Watch(keys) => vec![(Right::Read, keys.clone())],
+        Ask::History(key) => vec![(Right::Read, one(key))],
+        Ask::Put(key) => vec![(Right::Write, one(key))],
+        Ask::Replace(key) | Ask::Create(key) => vec![(Right::Read, one(key)), (Right::Write, one(key))],
+        Ask::Delete(keys) => vec![(Right::Write, keys.clone())],
+        Ask::Txn([compared, put, deleted]) => {
+            vec![(Right::Read, one(compared)), (Right::Write, one(put)), (Right::Write, one(deleted))]
+        }
+        Ask::OpenSession => Vec::new(),
+        Ask::Sessions => vec![(Right::Read, all())],
+        Ask::Lock(name) | Ask::Campaign(name) => vec![(Right::Lock, one(name))],
+        Ask::Holder(name) => {
+            return [Right::Read, Right::Lock].iter().any(|right| allows(rules, *right, name));
+        }
+        Ask::ForceRelease(_) | Ask::Compact | Ask::Users => vec![(Right::Admin, all())],
+    };
+    let samples = EDGES.iter().flat_map(|edge| [(*edge).to_owned(), format!("{edge}\0")]);
+    samples
+        .chain(["\0".to_owned()])
+        .all(|key| touched.iter().filter(|(_, keys)| holds(keys, &key)).all(|(right, _)| allows(rules, *right, &key)))
+}
+
+fn allows(rules: &[Rule], right: Right, key: &str) -> bool {
+    rules.iter().filter(|rule| holds(&rule.keys, key)).any(|rule| match right {
+        Right::Read => rule.rights.read,
+        Right::Write => rule.rights.write,
+        Right::Lock => rule.rights.lock,
+        // One rule for everything: a part of the cluster can't be administered.
+        Right::Admin => rule.rights.admin && rule.keys == Keys::Prefix("".into()),
+    })
+}
+
+fn random_keys(random: &mut SmallRng) -> Keys {
+    match random.random_range(0..5) {
+        0 | 1 => one(pick(random, &NAMES)),
+        2 | 3 => Keys::Prefix(pick(random, &PREFIXES).into()),
+        _ => {
+            let start = random.random_range(0..EDGES.len() - 1);
+            let end = random.random_range(start + 1..EDGES.len());
+            Keys::Range(EDGES[start].into(), EDGES[end].into())
+        }
+    }
+}
+
+fn pick(random: &mut SmallRng, from: &[&'static str]) -> &'static str {
+    from.choose(random).expect("some")
+}
+
+fn random_rule(random: &mut SmallRng) -> Rule {
+    let keys = if random.random_ratio(1, 8) { Keys::Prefix("".into()) } else { random_keys(random) };
+    let [read, write, lock] = [(); 3].map(|()| random.random());
+    Rule { keys, rights: Rights { read, write, lock, admin: random.random_ratio(1, 8) } }
+}
+
+fn random_ask(random: &mut SmallRng) -> Ask {
+    let name = pick(random, &NAMES);
+    match random.random_range(0..20) {
+        0 | 1 => Ask::Read(random_keys(random)),
+        2 => Ask::Read(Keys::Prefix("".into())),
+        3 => Ask::History(name),
+        4 | 5 => Ask::Watch(random_keys(random)),
+        6 => Ask::Put(name),
+        7 => Ask::Replace(name),
+        8 => Ask::Create(name),
+        9 | 10 => Ask::Delete(random_keys(random)),
+        11 | 12 => Ask::Txn([name, pick(random, &NAMES[..3]), pick(random, &NAMES[3..])]),
+        13 => Ask::OpenSession,
+        14 => Ask::Sessions,
+        15 => Ask::Lock(name),
+        16 => Ask::Campaign(name),
+        17 => Ask::Holder(name),
+        18 => Ask::ForceRelease(name),
+        _ => {
+            if random.random() {
+                Ask::Compact
+            } else {
+                Ask::Users
+            }
+        }
+    }
+}
+
+/// Tries random roles of whoever has these ways in.
+async fn check(admin: &Client, ways: &[Way]) {
+    let seed = std::env::var("VERDICTS_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().expect("a number"));
+    println!("run it again with VERDICTS_SEED={seed}");
+    let (mut random, mut said, mut allowed) = (SmallRng::seed_from_u64(seed), 0, 0);
+    for _ in 0..ROLES {
+        let rules: Vec<Rule> = (0..random.random_range(0..6)).map(|_| random_rule(&mut random)).collect();
+        admin.access().put_role(Role { name: ROLE.to_owned(), rules: rules.clone() }).await.unwrap();
+        for _ in 0..REQUESTS {
+            let ask = random_ask(&mut random);
+            let expected = model(&rules, &ask);
+            for way in ways {
+                let Some(verdict) = way.ask(&ask).await else { continue };
+                let verdicts = format!("{way} {ask:?} is allowed: {verdict}; by the model: {expected}");
+                assert!(verdict == expected, "{verdicts}. The rules: {rules:?}");
+                said += 1;
+            }
+            allowed += usize::from(expected);
+        }
+    }
+    assert!(said > ROLES * REQUESTS, "{said} requests by {} ways", ways.len());
+    assert!((1..ROLES * REQUESTS).contains(&allowed), "{allowed} allowed says little");
+}
+
+/// Makes the roles, and an admin of this name.
+async fn add_admin(client: &Client, name: &str) {
+    let everything = Rule { keys: Keys::Prefix("".into()), rights: Rights::ALL };
+    client.access().put_role(Role { name: "admin".to_owned(), rules: vec![everything] }).await.unwrap();
+    client.access().put_role(Role { name: ROLE.to_owned(), rules: Vec::new() }).await.unwrap();
+    match client.access().who_am_i().await.unwrap().principal {
+        own if own == name => client.access().add_user(name, None, &["admin".to_owned()]).await.unwrap(),
+        _ => client.access().add_user(name, Some("wonderland"), &["admin".to_owned()]).await.unwrap(),
+    }
+}
+
+#[tokio::test]
+async fn whoever_has_a_certificate_or_a_token_may_do_the_same_through_every_door() {
+    let world = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
+    let admin = world.client().await;
+    add_admin(&admin, "Ringfence client").await;
+    admin.access().add_user("Ringfence alice", Some("builder"), &[ROLE.to_owned()]).await.unwrap();
+    let token = admin.access().login("Ringfence alice", "builder", Duration::ZERO).await.unwrap();
+    admin.access().enforce(true).await.unwrap();
+
+    let alice = Authority::open(&world.certs()).unwrap().sign("alice", &[], Use::Client, Validity::Days(1)).unwrap();
+    let own = (Source::File(alice.cert.clone()), Source::File(alice.key.clone()));
+    let own = ringfence_tls::Group { identity: Some(own), ..tls::group(&world.certs()) };
+    let options = ringfence_client::TlsOptions::new().ca_file(world.certs().join("ca.pem"));
+    let client = Client::builder(world.endpoints()).tls(options.identity_files(alice.cert, alice.key)).build().unwrap();
+    let address = world.node(1).client_address();
+    let by_certificate = tls::channel(address, own);
+    // The certificate of the connection is an admin's: a token goes before it.
+    let by_token = tls::channel(address, tls::group(&world.certs()));
+    let mut ways = Way::all(&by_certificate, None, &admin);
+    ways.push(Way::links(client));
+    ways.extend(Way::all(&by_token, Some(&token), &admin));
+    check(&admin, &ways).await;
+}
+
+#[tokio::test]
+async fn whoever_says_no_name_may_do_the_same_through_every_door() {
+    let world = TestCluster::start(1).await;
+    let nobody = world.client().await;
+    add_admin(&nobody, "root").await;
+    nobody.access().add_user("", None, &[ROLE.to_owned()]).await.unwrap();
+    let token = nobody.access().login("root", "wonderland", Duration::ZERO).await.unwrap();
+    let admin = Client::builder(world.endpoints()).credentials(Credentials::token(&token)).build().unwrap();
+    admin.access().enforce(true).await.unwrap();
+    let mut ways = Way::all(&world.raw(1).channel, None, &admin);
+    ways.push(Way::links(nobody));
+    check(&admin, &ways).await;
+}

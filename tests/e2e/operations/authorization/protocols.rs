@@ -1,0 +1,408 @@
+//! The ways in, and how each says what is asked for.
+
+use std::{fmt, future::poll_fn};
+
+use bytes::Bytes;
+use ringfence_client::{
+    Client, DeleteOptions, Error, GetOptions, Keys, Op, PutOptions, SessionOptions, Txn, WatchOptions,
+};
+use ringfence_etcd::proto::{
+    etcdserverpb::{
+        self as etcd, auth_client::AuthClient, compare::TargetUnion, kv_client::KvClient, lease_client::LeaseClient,
+        request_op, watch_client::WatchClient, watch_request::RequestUnion,
+    },
+    v3electionpb::{CampaignRequest, election_client::ElectionClient},
+    v3lockpb::{LockRequest, lock_client::LockClient},
+};
+use ringfence_harness::{
+    raw::{Raw, campaign, delete, put, refusal, then_put, try_acquire},
+    wait::within,
+};
+use ringfence_proto::v1::{self, access_client::AccessClient, compare::Target, watch_request, watch_response};
+use tokio_stream::StreamExt as _;
+use tonic::{
+    Code, Request, Status,
+    codegen::{Service, http},
+    transport::Channel,
+};
+
+use super::Ask;
+
+/// Of sessions that nobody renews.
+const TTL_MS: u64 = 60_000;
+
+/// A door, and by what it knows who asks.
+pub struct Way {
+    door: Door,
+    /// Shown with each request, before the connection's certificate.
+    token: Option<String>,
+}
+
+enum Door {
+    Grpc(Channel, Client),
+    Links(Client),
+    Http(Channel),
+    Etcd(Channel, Client),
+}
+
+impl fmt::Display for Way {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let door = match self.door {
+            Door::Grpc(..) => "gRPC",
+            Door::Links(_) => "a link",
+            Door::Http(_) => "HTTP",
+            Door::Etcd(..) => "etcd's API",
+        };
+        write!(f, "through {door}, {}:", if self.token.is_some() { "by a token" } else { "by the connection" })
+    }
+}
+
+impl Way {
+    /// The doors of one connection. The admin ends the sessions that are opened there.
+    pub fn all(channel: &Channel, token: Option<&str>, admin: &Client) -> Vec<Self> {
+        let channel = || channel.clone();
+        let doors = [Door::Grpc(channel(), admin.clone()), Door::Http(channel()), Door::Etcd(channel(), admin.clone())];
+        doors.into_iter().map(|door| Self { door, token: token.map(str::to_owned) }).collect()
+    }
+
+    /// Where the Rust client makes its calls, unless it has a token.
+    pub fn links(client: Client) -> Self {
+        Self { door: Door::Links(client), token: None }
+    }
+
+    /// Whether this is allowed; `None` if it can't be said here.
+    pub async fn ask(&self, ask: &Ask) -> Option<bool> {
+        let verdict = async {
+            match &self.door {
+                Door::Grpc(channel, admin) => Some(self.by_grpc(Raw::on(channel.clone()), admin, ask).await),
+                Door::Links(client) => by_client(client, ask).await,
+                Door::Http(channel) => self.by_http(channel.clone(), ask).await,
+                Door::Etcd(channel, admin) => self.by_etcd(channel, admin, ask).await,
+            }
+        };
+        within("a verdict", verdict).await
+    }
+
+    fn show<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(token) = &self.token {
+            request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().expect("a header"));
+        }
+        request
+    }
+
+    async fn by_grpc(&self, mut raw: Raw, admin: &Client, ask: &Ask) -> bool {
+        let name = |name: &str| Bytes::copy_from_slice(name.as_bytes());
+        let done = match ask {
+            Ask::Read(keys) => {
+                let (key, range_end, prefix) = native(keys);
+                let range = v1::RangeRequest { key, range_end, prefix, ..Default::default() };
+                raw.kv.range(self.show(range)).await.map(drop)
+            }
+            Ask::History(key) => {
+                let history = v1::HistoryRequest { key: name(key), ..Default::default() };
+                raw.kv.history(self.show(history)).await.map(drop)
+            }
+            Ask::Watch(keys) => return self.watch(raw, keys).await,
+            Ask::Put(key) => raw.kv.put(self.show(put(key, "v"))).await.map(drop),
+            Ask::Replace(key) => {
+                raw.kv.put(self.show(v1::PutRequest { prev_kv: true, ..put(key, "v") })).await.map(drop)
+            }
+            Ask::Create(key) => {
+                let compare =
+                    vec![v1::Compare { key: name(key), target: Some(Target::Version(0)), ..Default::default() }];
+                let txn = v1::TxnRequest { compare, then: vec![then_put(put(key, "v"))], ..Default::default() };
+                raw.kv.txn(self.show(txn)).await.map(drop)
+            }
+            Ask::Delete(keys) => {
+                let (key, range_end, prefix) = native(keys);
+                let delete = v1::DeleteRequest { key, range_end, prefix, ..Default::default() };
+                raw.kv.delete(self.show(delete)).await.map(drop)
+            }
+            Ask::Txn([compared, written, deleted]) => {
+                let exists = v1::Compare {
+                    op: v1::compare::Op::Greater.into(),
+                    key: name(compared),
+                    target: Some(Target::Version(0)),
+                    ..Default::default()
+                };
+                let delete = v1::TxnOp { op: Some(v1::txn_op::Op::Delete(delete(deleted))) };
+                let then = vec![then_put(put(written, "v"))];
+                let txn = v1::TxnRequest { compare: vec![exists], then, r#else: vec![delete], request_id: None };
+                raw.kv.txn(self.show(txn)).await.map(drop)
+            }
+            Ask::OpenSession => self.open(&mut raw).await.map(drop),
+            Ask::Sessions => raw.session.list(self.show(v1::SessionListRequest::default())).await.map(drop),
+            Ask::Lock(_) | Ask::Campaign(_) => match self.open(&mut raw).await {
+                Ok(id) => {
+                    let claimed = match ask {
+                        Ask::Lock(name) => raw.lock.try_acquire(self.show(try_acquire(name, id))).await.map(drop),
+                        Ask::Campaign(name) => raw.election.campaign(self.show(campaign(name, id))).await.map(drop),
+                        _ => unreachable!("as above"),
+                    };
+                    admin.sessions().close(id).await.expect("an end of the session");
+                    claimed
+                }
+                Err(status) => Err(status),
+            },
+            Ask::Holder(lock) => {
+                let describe = v1::LockDescribeRequest { name: name(lock), ..Default::default() };
+                raw.lock.describe(self.show(describe)).await.map(drop)
+            }
+            Ask::ForceRelease(lock) => {
+                let release = v1::LockForceReleaseRequest { name: name(lock), token: 1, reason: String::new() };
+                raw.lock.force_release(self.show(release)).await.map(drop)
+            }
+            Ask::Compact => raw.kv.compact(self.show(v1::CompactRequest { revision: 1 })).await.map(drop),
+            Ask::Users => AccessClient::new(raw.channel).show(self.show(v1::AccessShowRequest {})).await.map(drop),
+        };
+        let Err(status) = done else { return true };
+        match refusal(Err::<(), _>(status)) {
+            (Code::PermissionDenied, reason) if reason == "FORBIDDEN" => false,
+            // Let through, and refused for what it is.
+            (Code::FailedPrecondition | Code::OutOfRange, _) => true,
+            other => panic!("{ask:?}: {other:?}"),
+        }
+    }
+
+    async fn open(&self, raw: &mut Raw) -> Result<u64, Status> {
+        let open = v1::SessionOpenRequest { ttl_ms: TTL_MS, owner: String::new(), claim: None };
+        Ok(raw.session.open(self.show(open)).await?.into_inner().session_id)
+    }
+
+    async fn watch(&self, mut raw: Raw, keys: &Keys) -> bool {
+        let (key, range_end, prefix) = native(keys);
+        let create = v1::WatchCreate { watch_id: 1, key, range_end, prefix, ..Default::default() };
+        let create = v1::WatchRequest { request: Some(watch_request::Request::Create(create)) };
+        let requests = tokio_stream::once(create).chain(tokio_stream::pending());
+        let mut told = raw.watch.watch(self.show(requests)).await.expect("a stream").into_inner();
+        match told.message().await.expect("an answer").and_then(|told| told.response) {
+            Some(watch_response::Response::Created(_)) => true,
+            Some(watch_response::Response::Canceled(why)) if why.message.contains("may not read") => false,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    async fn by_http(&self, mut channel: Channel, ask: &Ask) -> Option<bool> {
+        let below = |keys: &Keys| match keys {
+            Keys::One(key) => Some(format!("/v1/kv/{}?", key.escape_ascii())),
+            Keys::Prefix(prefix) => Some(format!("/v1/kv?prefix={}&", prefix.escape_ascii())),
+            Keys::Range(..) => None,
+        };
+        let (method, path) = match ask {
+            Ask::Read(keys) => ("GET", below(keys)?),
+            Ask::History(key) => ("GET", format!("/v1/kv/{key}?history")),
+            Ask::Watch(keys) => ("GET", format!("{}watch", below(keys)?)),
+            Ask::Put(key) | Ask::Create(key) => ("PUT", format!("/v1/kv/{key}")),
+            Ask::Delete(Keys::One(key)) => ("DELETE", format!("/v1/kv/{}", key.escape_ascii())),
+            Ask::Delete(Keys::Prefix(prefix)) if prefix.ends_with(b"/") => {
+                ("DELETE", format!("/v1/kv/{}?all", prefix.escape_ascii()))
+            }
+            Ask::OpenSession => ("POST", "/v1/sessions".to_owned()),
+            Ask::Sessions => ("GET", "/v1/sessions".to_owned()),
+            Ask::Lock(name) => ("POST", format!("/v1/locks/{name}/hold")),
+            Ask::Campaign(name) => ("POST", format!("/v1/elections/{name}/hold")),
+            Ask::Holder(name) => ("GET", format!("/v1/locks/{name}")),
+            Ask::ForceRelease(name) => ("DELETE", format!("/v1/locks/{name}?token=1")),
+            Ask::Replace(_) | Ask::Delete(_) | Ask::Txn(_) | Ask::Compact | Ask::Users => return None,
+        };
+        let mut request = http::Request::builder().method(method).uri(&path);
+        if let Some(token) = &self.token {
+            request = request.header("authorization", format!("Bearer {token}"));
+        }
+        if matches!(ask, Ask::Create(_)) {
+            request = request.header("if-none-match", "*");
+        }
+        let request = request.body(tonic::body::Body::empty()).expect("a request");
+        poll_fn(|context| channel.poll_ready(context)).await.expect("a connection");
+        // Whoever doesn't read the answer gives up what it holds.
+        let answer = channel.call(request).await.expect("an answer");
+        match answer.status().as_u16() {
+            403 => Some(false),
+            200 | 404 | 409 | 412 => Some(true),
+            _ => panic!("{method} {path}: {answer:?}"),
+        }
+    }
+
+    async fn by_etcd(&self, channel: &Channel, admin: &Client, ask: &Ask) -> Option<bool> {
+        let name = |name: &str| Bytes::copy_from_slice(name.as_bytes());
+        let put = |key: &str| etcd::PutRequest { key: name(key), value: "v".into(), ..Default::default() };
+        let op = |request| etcd::RequestOp { request: Some(request) };
+        let mut kv = KvClient::new(channel.clone());
+        let done = match ask {
+            Ask::Read(keys) => {
+                let (key, range_end) = of_etcd(keys);
+                kv.range(self.show(etcd::RangeRequest { key, range_end, ..Default::default() })).await.map(drop)
+            }
+            Ask::Watch(keys) => return Some(self.watch_etcd(channel, keys).await),
+            Ask::Put(key) => kv.put(self.show(put(key))).await.map(drop),
+            Ask::Replace(key) => kv.put(self.show(etcd::PutRequest { prev_kv: true, ..put(key) })).await.map(drop),
+            Ask::Create(key) => {
+                let absent = etcd::Compare { key: name(key), ..Default::default() };
+                let success = vec![op(request_op::Request::RequestPut(put(key)))];
+                let txn = etcd::TxnRequest { compare: vec![absent], success, failure: Vec::new() };
+                kv.txn(self.show(txn)).await.map(drop)
+            }
+            Ask::Delete(keys) => {
+                let (key, range_end) = of_etcd(keys);
+                kv.delete_range(self.show(etcd::DeleteRangeRequest { key, range_end, prev_kv: false })).await.map(drop)
+            }
+            Ask::Txn([compared, written, deleted]) => {
+                let exists = etcd::Compare {
+                    result: etcd::compare::CompareResult::Greater.into(),
+                    key: name(compared),
+                    target_union: Some(TargetUnion::Version(0)),
+                    ..Default::default()
+                };
+                let delete = etcd::DeleteRangeRequest { key: name(deleted), ..Default::default() };
+                let success = vec![op(request_op::Request::RequestPut(put(written)))];
+                let failure = vec![op(request_op::Request::RequestDeleteRange(delete))];
+                kv.txn(self.show(etcd::TxnRequest { compare: vec![exists], success, failure })).await.map(drop)
+            }
+            Ask::OpenSession => self.grant(channel).await.map(drop),
+            Ask::Lock(_) | Ask::Campaign(_) => match self.grant(channel).await {
+                Ok(lease) => {
+                    let claimed = match ask {
+                        Ask::Lock(lock) => {
+                            let lock = LockRequest { name: name(lock), lease };
+                            LockClient::new(channel.clone()).lock(self.show(lock)).await.map(drop)
+                        }
+                        Ask::Campaign(election) => {
+                            let campaign = CampaignRequest { name: name(election), lease, value: Bytes::new() };
+                            ElectionClient::new(channel.clone()).campaign(self.show(campaign)).await.map(drop)
+                        }
+                        _ => unreachable!("as above"),
+                    };
+                    admin.sessions().close(lease.unsigned_abs()).await.expect("an end of the lease");
+                    claimed
+                }
+                Err(status) => Err(status),
+            },
+            Ask::Compact => {
+                kv.compact(self.show(etcd::CompactionRequest { revision: 1, physical: false })).await.map(drop)
+            }
+            Ask::Users => {
+                AuthClient::new(channel.clone()).user_list(self.show(etcd::AuthUserListRequest {})).await.map(drop)
+            }
+            // Its list of leases tells their ids alone, which a login is enough for.
+            Ask::Sessions | Ask::History(_) | Ask::Holder(_) | Ask::ForceRelease(_) => return None,
+        };
+        let Err(status) = done else { return Some(true) };
+        match status.code() {
+            _ if is_forbidden(status.message()) => Some(false),
+            Code::OutOfRange | Code::FailedPrecondition => Some(true),
+            _ => panic!("{ask:?}: {status:?}"),
+        }
+    }
+
+    async fn grant(&self, channel: &Channel) -> Result<i64, Status> {
+        let grant = etcd::LeaseGrantRequest { ttl: 60, id: 0 };
+        Ok(LeaseClient::new(channel.clone()).lease_grant(self.show(grant)).await?.into_inner().id)
+    }
+
+    async fn watch_etcd(&self, channel: &Channel, keys: &Keys) -> bool {
+        let (key, range_end) = of_etcd(keys);
+        let create = etcd::WatchCreateRequest { key, range_end, ..Default::default() };
+        let create = etcd::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let requests = tokio_stream::once(create).chain(tokio_stream::pending());
+        let told = WatchClient::new(channel.clone()).watch(self.show(requests)).await;
+        let told = told.expect("a stream").into_inner().message().await.expect("an answer").expect("an answer");
+        assert_eq!(told.canceled, is_forbidden(&told.cancel_reason), "{told:?}");
+        !told.canceled
+    }
+}
+
+/// What clients of etcd are told; the second, where they haven't said who they are.
+fn is_forbidden(message: &str) -> bool {
+    ["permission denied", "user name is empty"].iter().any(|words| message.ends_with(words))
+}
+
+fn native(keys: &Keys) -> (Bytes, Bytes, bool) {
+    match keys.clone() {
+        Keys::One(key) => (key, Bytes::new(), false),
+        Keys::Prefix(prefix) => (prefix, Bytes::new(), true),
+        Keys::Range(start, end) => (start, end, false),
+    }
+}
+
+fn of_etcd(keys: &Keys) -> (Bytes, Bytes) {
+    match keys.clone() {
+        Keys::One(key) => (key, Bytes::new()),
+        Keys::Prefix(prefix) if prefix.is_empty() => ("\0".into(), "\0".into()),
+        Keys::Prefix(prefix) => {
+            let mut end = prefix.to_vec();
+            *end.last_mut().expect("a letter") += 1;
+            (prefix, end.into())
+        }
+        Keys::Range(start, end) => (start, end),
+    }
+}
+
+async fn by_client(client: &Client, ask: &Ask) -> Option<bool> {
+    let kv = client.kv();
+    let done = match ask {
+        Ask::Read(keys) => {
+            kv.get_with(selected(keys, GetOptions::key, GetOptions::prefix, GetOptions::range)).await.map(drop)
+        }
+        Ask::History(key) => kv.history(key, 1).await.map(drop),
+        Ask::Watch(keys) => {
+            let options = selected(keys, WatchOptions::key, WatchOptions::prefix, WatchOptions::range);
+            client.watch(options).await.map(drop)
+        }
+        Ask::Put(key) => kv.put(key, "v").await.map(drop),
+        Ask::Replace(key) => kv.put_with(key, "v", PutOptions::new().prev()).await.map(drop),
+        Ask::Create(key) => {
+            let txn = Txn::new().when(ringfence_client::Compare::absent(key)).then(Op::put(key, "v"));
+            kv.txn(txn).await.map(drop)
+        }
+        Ask::Delete(keys) => {
+            let options = selected(keys, DeleteOptions::key, DeleteOptions::prefix, DeleteOptions::range);
+            kv.delete_with(options).await.map(drop)
+        }
+        Ask::Txn([compared, written, deleted]) => {
+            let txn = Txn::new().when(ringfence_client::Compare::exists(compared));
+            kv.txn(txn.then(Op::put(written, "v")).otherwise(Op::delete(deleted))).await.map(drop)
+        }
+        Ask::OpenSession => client.open_session(SessionOptions::default()).await.map(drop),
+        Ask::Sessions => client.sessions().list(0, 1).await.map(drop),
+        Ask::Lock(name) => match client.lock(name).acquire().await {
+            Ok(guard) => guard.release().await,
+            Err(error) => Err(error),
+        },
+        Ask::Campaign(name) => {
+            let latch = client.latch(name).start();
+            match latch.wait_for_leadership().await {
+                Ok(_) => latch.close().await,
+                Err(error) => Err(error),
+            }
+        }
+        Ask::Holder(name) => client.locks().describe(name, 1).await.map(drop),
+        Ask::ForceRelease(name) => client.locks().force_release(name, 1).await.map(drop),
+        Ask::Compact => kv.compact(1).await.map(drop),
+        Ask::Users => client.access().show().await.map(drop),
+    };
+    Some(match done {
+        Ok(()) | Err(Error::NotHeld { .. } | Error::Compacted { .. }) => true,
+        // A watch says it in words alone.
+        Err(Error::Refused { reason, message, .. }) => {
+            let is_forbidden = reason == "FORBIDDEN" || message.contains("may not read");
+            assert!(is_forbidden || reason == "KEY_IS_CLAIM", "{ask:?}: {reason}: {message}");
+            !is_forbidden
+        }
+        Err(error) => panic!("{ask:?}: {error:?}"),
+    })
+}
+
+/// These keys, as the client's options have them.
+fn selected<T>(
+    keys: &Keys,
+    one: impl FnOnce(Bytes) -> T,
+    prefix: impl FnOnce(Bytes) -> T,
+    range: impl FnOnce(Bytes, Bytes) -> T,
+) -> T {
+    match keys.clone() {
+        Keys::One(key) => one(key),
+        Keys::Prefix(start) => prefix(start),
+        Keys::Range(start, end) => range(start, end),
+    }
+}

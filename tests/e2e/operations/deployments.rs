@@ -1,0 +1,84 @@
+//! The files for containers: their settings are ones that the server takes, and their health check tells who is ready.
+
+use std::{fs, path::PathBuf};
+
+use ringfence_cluster::Cluster;
+use ringfence_harness::{TestCluster, binaries, wait::within};
+use tokio::process::Command;
+
+fn file(name: &str) -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../cluster").join(name)
+}
+
+/// What stands there for each variable of the server, `NAME: value` or `{name: NAME, value: "value"}`. The first time counts.
+fn variables(name: &str) -> Vec<(String, String)> {
+    // A text goes on in the next line after a backslash.
+    let text =
+        fs::read_to_string(file(name)).unwrap().replace("\\\n", "\u{0}").replace("\n              value:", " value:");
+    let mut found: Vec<(String, String)> = Vec::new();
+    for line in text.lines().map(str::trim).filter(|line| !line.starts_with('#')) {
+        let Some(at) = line.find("RINGFENCE_") else { continue };
+        let (name, value) = line[at..].split_once([':', ',', ' ']).unwrap_or_default();
+        let value = value.trim().trim_start_matches("value:").trim_matches([' ', '"', '}']);
+        let value: String = value.split('\u{0}').map(str::trim_start).collect();
+        if !name.is_empty()
+            && name.chars().all(|c| c == '_' || c.is_ascii_uppercase())
+            && found.iter().all(|(there, _)| there != name)
+        {
+            found.push((name.to_owned(), value));
+        }
+    }
+    found
+}
+
+#[tokio::test]
+async fn the_server_takes_their_settings() {
+    let own = [("NODE_ID", "1"), ("CLIENT_ADDRESS", "CLIENT"), ("PEER_ADDRESS", "PEER")];
+    for (name, host) in
+        [("compose/compose.yaml", "node1"), ("kubernetes/ringfence.yaml", "ringfence-0.ringfence-members")]
+    {
+        let variables = variables(name);
+        assert!(variables.len() >= 7, "{variables:?}");
+        let mut command = Command::new(binaries::server());
+        command.env_clear().arg("--check-config").envs(variables.iter().cloned());
+        for (key, value) in own {
+            let value = value.replace("CLIENT", &format!("{host}:7601")).replace("PEER", &format!("{host}:7611"));
+            command.env(format!("RINGFENCE_{key}"), value);
+        }
+        let output = within("the check to end", command.output()).await.unwrap();
+        assert!(output.status.success(), "{name}: {variables:?}: {output:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_pod_knows_its_number_and_its_names() {
+    let text = fs::read_to_string(file("kubernetes/ringfence.yaml")).unwrap();
+    let (_, script) = text.split_once("            - |\n").unwrap();
+    let script: Vec<&str> =
+        script.lines().take_while(|line| line.starts_with("              ")).map(str::trim).collect();
+    let script = script.join("\n").replace("exec ringfenced", "exec \"$SERVER\" --check-config");
+    let mut command = Command::new("/bin/sh");
+    command.env_clear().envs(variables("kubernetes/ringfence.yaml")).env("SERVER", binaries::server());
+    command.args(["-c", &script]).env("HOSTNAME", "ringfence-1").env("NAMESPACE", "prod");
+    let output = within("the check to end", command.output()).await.unwrap();
+    let told = String::from_utf8_lossy(&output.stdout);
+    for known in ["node_id = 2 ", "ringfence.prod,", "ringfence.prod.svc.cluster.local,", "ringfence-page.prod.svc,"] {
+        assert!(told.contains(known), "{known}: {output:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_health_check_tells_who_is_ready() {
+    let world = TestCluster::of(Cluster::builder().nodes(1).http()).await;
+    let address = world.node(1).http_address().unwrap().to_owned();
+    let healthy = async |listen: &str| {
+        let mut command = Command::new("bash");
+        command.arg(file("compose/healthy")).env("RINGFENCE_HTTP_LISTEN", listen);
+        within("the health check", command.output()).await.unwrap().status.success()
+    };
+    assert!(healthy(&address).await);
+    assert!(healthy(&address.replace("127.0.0.1", "0.0.0.0")).await);
+    world.node(1).stop().await.unwrap();
+    assert!(!healthy(&address).await);
+    assert!(healthy("").await, "there is nothing to ask");
+}

@@ -1,0 +1,105 @@
+//! Data directories as machines have them: new volumes with something in them, and owners who aren't root.
+
+use std::{
+    fs::{self, File, Permissions},
+    os::unix::fs::{MetadataExt, PermissionsExt, chown},
+    path::Path,
+    process::{Output, Stdio},
+};
+
+use ringfence_cluster::Cluster;
+use ringfence_harness::{TestCluster, binaries, raw::text, wait::within};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::Command,
+};
+
+/// The user of a service, where the test may become one.
+const SERVICE: u32 = 7601;
+
+const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/released/628441e/cluster.backup");
+
+fn new_cluster() -> TestCluster {
+    TestCluster::prepare(Cluster::builder().name("restored").nodes(1))
+}
+
+async fn restore(world: &TestCluster, backup: &str, input: Stdio) -> Output {
+    let mut command = Command::new(binaries::server());
+    command.args(["restore", backup, "--config"]).arg(world.node(1).config()).stdin(input).kill_on_drop(true);
+    // Only the server will have them.
+    command.args(["--client-tls-cert", "/nowhere/cert", "--client-tls-key", "/nowhere/key"]);
+    within("the restore to end", command.output()).await.unwrap()
+}
+
+#[tokio::test]
+async fn the_root_of_a_new_volume_is_empty() {
+    let world = new_cluster();
+    let data = world.node(1).data();
+    for name in ["lost+found", ".snapshot"] {
+        fs::create_dir_all(data.join(name)).unwrap();
+    }
+    let from_a_pipe = restore(&world, "-", File::open(BACKUP).unwrap().into()).await;
+    assert!(from_a_pipe.status.success(), "{from_a_pipe:?}");
+    world.revive(1).await;
+    assert_eq!(world.raw(1).get("config/colour").await.unwrap().as_deref(), Some("green"));
+    let again = restore(&world, BACKUP, Stdio::null()).await;
+    assert!(again.status.code() == Some(3) && text(&again.stderr).contains("is not empty"), "{again:?}");
+}
+
+#[tokio::test]
+async fn a_restore_that_was_cut_off_starts_no_server() {
+    let world = new_cluster();
+    let data = world.node(1).data();
+    fs::create_dir_all(data).unwrap();
+    fs::write(data.join("restoring"), "").unwrap();
+    let config = world.node(1).config().to_str().unwrap();
+    let (code, said) = binaries::run_server(&["--config", config]).await;
+    assert!(code == Some(3) && said.contains("cut off"), "{said}");
+    // It had written nothing yet.
+    let restored = restore(&world, BACKUP, Stdio::null()).await;
+    assert!(restored.status.success(), "{restored:?}");
+    fs::write(data.join("restoring"), "").unwrap();
+    let refused = restore(&world, BACKUP, Stdio::null()).await;
+    assert!(refused.status.code() == Some(3) && text(&refused.stderr).contains("cut off"), "{refused:?}");
+}
+
+/// Everything below, with whom it belongs to.
+fn owners(path: &Path, found: &mut Vec<(String, u32)>) {
+    for entry in fs::read_dir(path).unwrap() {
+        let path = entry.unwrap().path();
+        found.push((path.display().to_string(), fs::metadata(&path).unwrap().uid()));
+        if path.is_dir() {
+            owners(&path, found);
+        }
+    }
+}
+
+#[tokio::test]
+async fn what_root_restored_serves_the_owner_of_the_directory() {
+    let world = new_cluster();
+    let (data, home) = (world.node(1).data(), world.node(1).data().parent().unwrap());
+    let is_root = rustix::process::geteuid().is_root();
+    let service = if is_root { SERVICE } else { rustix::process::geteuid().as_raw() };
+    chown(home, Some(service), None).unwrap();
+    fs::set_permissions(world.directory(), Permissions::from_mode(0o755)).unwrap();
+    let restored = restore(&world, BACKUP, Stdio::null()).await;
+    assert!(restored.status.success(), "{restored:?}");
+    let mut found = vec![("the data directory".to_owned(), fs::metadata(data).unwrap().uid())];
+    owners(data, &mut found);
+    assert!(found.len() > 7 && found.iter().all(|(_, uid)| *uid == service), "{found:?}");
+
+    // The program may stand where that user can't go.
+    let program = world.directory().join("ringfenced");
+    fs::hard_link(binaries::server(), &program).or_else(|_| fs::copy(binaries::server(), &program).map(drop)).unwrap();
+    let mut command = Command::new(&program);
+    if is_root {
+        command.uid(service).gid(service);
+    }
+    command.arg("--config").arg(world.node(1).config()).current_dir("/");
+    let mut server = command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
+    let ready = within("the server to be ready", lines.next_line()).await.unwrap();
+    assert!(ready.is_some_and(|line| line.contains("is ready")));
+    assert_eq!(world.raw(1).get("config/colour").await.unwrap().as_deref(), Some("green"));
+    server.kill().await.unwrap();
+}

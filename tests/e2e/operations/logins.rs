@@ -1,0 +1,157 @@
+//! Logins by password, and what users may do with the leases of others, by each protocol.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use futures::future::try_join_all;
+use ringfence_client::{Keys, Rights, Role, Rule};
+use ringfence_etcd::proto::{
+    etcdserverpb::{
+        self as etcd, AuthenticateRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest,
+        LeaseRevokeRequest, LeaseTimeToLiveRequest, auth_client::AuthClient, kv_client::KvClient,
+        lease_client::LeaseClient,
+    },
+    v3lockpb::{LockRequest, lock_client::LockClient},
+};
+use ringfence_harness::{
+    TestCluster, http,
+    raw::{Raw, describe, put, refusal, try_acquire},
+};
+use ringfence_proto::v1::{self, access_client::AccessClient};
+use tonic::{Code, Request, Status, transport::Channel};
+
+/// Of everybody in these tests.
+const PASSWORD: &str = "secret";
+const LEASE: i64 = 0x77;
+
+/// Enforces rules: each user may do everything with keys that begin with its name and a slash, and
+/// `root` may do everything.
+async fn enforce(world: &TestCluster, users: &[&str]) {
+    let access = world.client().await.access();
+    for name in [&["root"], users].concat() {
+        let prefix = if name == "root" { String::new() } else { format!("{name}/") };
+        let rights = Rights { admin: name == "root", ..Rights::ALL };
+        let rule = Rule { keys: Keys::Prefix(prefix.into()), rights };
+        access.put_role(Role { name: name.to_owned(), rules: vec![rule] }).await.unwrap();
+        access.add_user(name, Some(PASSWORD), &[name.to_owned()]).await.unwrap();
+    }
+    let mut auth = AuthClient::new(world.raw(1).channel);
+    auth.auth_enable(etcd::AuthEnableRequest {}).await.unwrap();
+}
+
+async fn login(channel: &Channel, name: &str) -> Result<String, Status> {
+    let request = AuthenticateRequest { name: name.to_owned(), password: PASSWORD.to_owned() };
+    Ok(AuthClient::new(channel.clone()).authenticate(request).await?.into_inner().token)
+}
+
+fn by<T>(token: &str, message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    if !token.is_empty() {
+        request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
+    }
+    request
+}
+
+/// The TTL after a renewal.
+async fn renew(channel: &Channel, token: &str) -> Result<i64, Status> {
+    let requests = tokio_stream::once(LeaseKeepAliveRequest { id: LEASE });
+    let mut answers = LeaseClient::new(channel.clone()).lease_keep_alive(by(token, requests)).await?.into_inner();
+    Ok(answers.message().await?.unwrap().ttl)
+}
+
+fn is_denied<T: std::fmt::Debug>(answer: Result<T, Status>) {
+    let status = answer.unwrap_err();
+    assert_eq!((status.code(), status.message()), (Code::PermissionDenied, "etcdserver: permission denied"));
+}
+
+#[tokio::test]
+async fn no_protocol_binds_anything_to_the_lease_of_another_user() {
+    let world = TestCluster::start(1).await;
+    enforce(&world, &["alice", "bob"]).await;
+    let (address, Raw { channel, mut kv, mut session, mut lock, .. }) = (world.node(1).client_address(), world.raw(1));
+    let (alice, bob) = (login(&channel, "alice").await.unwrap(), login(&channel, "bob").await.unwrap());
+    let mut leases = LeaseClient::new(channel.clone());
+    let mut etcd_kv = KvClient::new(channel.clone());
+    let bound = |key: &str| etcd::PutRequest { key: key.to_owned().into(), lease: LEASE, ..Default::default() };
+    leases.lease_grant(by(&alice, LeaseGrantRequest { ttl: 60, id: LEASE })).await.unwrap();
+
+    // Before and after she has bound a key to it.
+    for _ in 0..2 {
+        is_denied(etcd_kv.put(by(&bob, bound("bob/x"))).await);
+        let success = vec![etcd::RequestOp { request: Some(etcd::request_op::Request::RequestPut(bound("bob/x"))) }];
+        is_denied(etcd_kv.txn(by(&bob, etcd::TxnRequest { success, ..Default::default() })).await);
+        let claim = LockRequest { name: "bob/l".into(), lease: LEASE };
+        is_denied(LockClient::new(channel.clone()).lock(by(&bob, claim)).await);
+        let foreign = (Code::PermissionDenied, "SESSION_FOREIGN".to_owned());
+        let id = LEASE.unsigned_abs();
+        let native = v1::PutRequest { session_id: id, ..put("bob/x", "") };
+        assert_eq!(refusal(kv.put(by(&bob, native)).await), foreign);
+        assert_eq!(refusal(lock.try_acquire(by(&bob, try_acquire("bob/l", id))).await), foreign);
+        let head = format!("Host: {address}\r\nConnection: close\r\nContent-Length: 0\r\nAuthorization: Bearer {bob}");
+        let acquire = format!("POST /v1/locks/bob%2Fl/acquire?session={id:016x} HTTP/1.1\r\n{head}\r\n\r\n");
+        let refused = http::exchange(address, acquire.as_bytes()).await.unwrap();
+        assert!(refused.code == 403 && refused.body.contains("SESSION_FOREIGN"), "{refused:?}");
+        assert_eq!(renew(&channel, &alice).await.unwrap(), 60);
+        etcd_kv.put(by(&alice, bound("alice/service"))).await.unwrap();
+    }
+
+    // A login is enough to see when it ends; its keys are for those who may read them.
+    let term = |keys| LeaseTimeToLiveRequest { id: LEASE, keys };
+    let seen = leases.lease_time_to_live(by(&bob, term(false))).await.unwrap().into_inner();
+    assert!(seen.granted_ttl == 60 && seen.ttl > 0 && seen.keys.is_empty(), "{seen:?}");
+    is_denied(leases.lease_time_to_live(by(&bob, term(true))).await);
+    assert_eq!(leases.lease_time_to_live(by(&alice, term(true))).await.unwrap().into_inner().keys, ["alice/service"]);
+    assert_eq!(session.describe(by(&alice, describe(0x77))).await.unwrap().into_inner().keys, ["alice/service"]);
+    assert_eq!(leases.lease_leases(by(&bob, LeaseLeasesRequest {})).await.unwrap().into_inner().leases.len(), 1);
+
+    // Without a login nobody can do anything with one, also if it has no keys. By this answer etcd's clients log in.
+    leases.lease_revoke(by(&alice, LeaseRevokeRequest { id: LEASE })).await.unwrap();
+    leases.lease_grant(by(&alice, LeaseGrantRequest { ttl: 60, id: LEASE })).await.unwrap();
+    let revoked = leases.lease_revoke(LeaseRevokeRequest { id: LEASE }).await.map(drop);
+    let told = leases.lease_time_to_live(term(false)).await.map(drop);
+    let listed = leases.lease_leases(LeaseLeasesRequest {}).await.map(drop);
+    for answer in [renew(&channel, "").await.map(drop), revoked, told, listed] {
+        assert_eq!(answer.unwrap_err().message(), "etcdserver: user name is empty");
+    }
+    assert_eq!(renew(&channel, &alice).await.unwrap(), 60);
+}
+
+/// After a restart each of etcd's clients logs in for each of its streams. One that is refused may give up its watches.
+#[tokio::test]
+async fn clients_that_log_in_together_all_get_a_token() {
+    let world = TestCluster::start(1).await;
+    enforce(&world, &["alice", "bob"]).await;
+    let connections: Vec<Channel> = (0..10).map(|_| world.raw(1).channel).collect();
+    let names = ["alice", "bob"].into_iter().cycle();
+    let logins = connections.iter().cycle().zip(names).take(1000).map(|(channel, name)| login(channel, name));
+    let tokens = try_join_all(logins).await.unwrap();
+    for token in [&tokens[0], &tokens[999]] {
+        let mut kv = KvClient::new(connections[0].clone());
+        let own = ["alice/a", "bob/a"].map(|key| etcd::PutRequest { key: key.into(), ..Default::default() });
+        let [of_alice, of_bob] = own.map(|put| by(token, put));
+        let done = [kv.put(of_alice).await.is_ok(), kv.put(of_bob).await.is_ok()];
+        assert_eq!(done, [token == &tokens[0], token == &tokens[999]]);
+    }
+}
+
+#[tokio::test]
+async fn a_user_is_told_when_its_token_ends() {
+    let world = TestCluster::start(1).await;
+    enforce(&world, &["alice"]).await;
+    let mut access = AccessClient::new(world.raw(1).channel);
+    let now_ms = || u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap();
+    let hour = Duration::from_secs(3600);
+    for (life_ms, life) in [(0, hour * 24 * 30), (3_600_000, hour), (u64::MAX, hour * 24 * 366)] {
+        let (before, user, password) = (now_ms(), "alice".to_owned(), PASSWORD.to_owned());
+        let request = v1::AccessLoginRequest { user, password, life_ms };
+        let token = access.login(request).await.unwrap().into_inner().token;
+        let me = access.who_am_i(by(&token, v1::AccessWhoAmIRequest {})).await.unwrap().into_inner();
+        assert_eq!(me.principal, "alice");
+        let life = u64::try_from(life.as_millis()).unwrap();
+        // Tokens count in whole seconds.
+        let expected = before + life - 1000..=now_ms() + life;
+        let told = me.until_wall_ms.unwrap();
+        assert!(expected.contains(&told), "a life of {life_ms} ms: {told}, not in {expected:?}");
+    }
+    let nobody = access.who_am_i(v1::AccessWhoAmIRequest {}).await.unwrap().into_inner();
+    assert_eq!(nobody.until_wall_ms, None);
+}

@@ -1,0 +1,21 @@
+//! Tasks of operators: start, stop, secure, monitor, resize, back up and restore.
+
+mod access;
+mod audit;
+mod authorization;
+mod backups;
+mod certificates;
+mod checks;
+mod deployments;
+mod directories;
+mod logins;
+mod monitoring;
+mod released;
+mod resizing;
+mod rolling;
+mod startup;
+mod stop;
+mod tls;
+mod tls_renewed;
+mod traces;
+mod versions;

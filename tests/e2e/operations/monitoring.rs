@@ -1,0 +1,466 @@
+//! The HTTP side, as whatever watches over processes uses it: alive, ready, figures.
+
+use std::{collections::BTreeSet, fs, process::Command, time::Duration};
+
+use ringfence_cluster::Cluster;
+use ringfence_etcd::proto::etcdserverpb::{PutRequest, RangeRequest, kv_client::KvClient};
+use ringfence_harness::{TestCluster, http, raw, wait::until};
+
+async fn get(world: &TestCluster, id: u64, path: &str) -> http::Answer {
+    http::ask(world.node(id).http_address().unwrap(), "GET", path).await.unwrap()
+}
+
+/// Waits until a node says so of its readiness.
+async fn says(world: &TestCluster, id: u64, code: u16) -> http::Answer {
+    until(&format!("/readyz of node {id} to say {code}"), async || {
+        let answer = get(world, id, "/readyz").await;
+        if answer.code == code { Ok(answer) } else { Err(answer) }
+    })
+    .await
+}
+
+/// It is alive, it isn't ready, and it says why.
+async fn without_a_leader(world: &TestCluster, id: u64) {
+    let answer = says(world, id, 503).await;
+    assert!(answer.body.contains("no leader"), "{answer:?}");
+    assert_eq!(get(world, id, "/livez").await.code, 200, "it is alive all the same");
+    assert_eq!(sample(&get(world, id, "/metrics").await.body, "ringfence_leader"), Some(0.0));
+}
+
+/// Three nodes, of which each says that it is ready, and their leader.
+async fn ready() -> (TestCluster, u64) {
+    let world = TestCluster::of(TestCluster::steady(3).http()).await;
+    for id in world.ids() {
+        says(&world, id, 200).await;
+    }
+    let leader = world.leader().await;
+    (world, leader)
+}
+
+#[tokio::test]
+async fn a_leader_is_ready_while_it_has_a_majority() {
+    let (world, leader) = ready().await;
+    let others: Vec<u64> = world.ids().into_iter().filter(|id| *id != leader).collect();
+    for id in &others {
+        world.node(*id).kill().await.unwrap();
+    }
+    without_a_leader(&world, leader).await;
+    for id in others {
+        world.revive(id).await;
+    }
+    for id in world.ids() {
+        says(&world, id, 200).await;
+    }
+}
+
+#[tokio::test]
+async fn a_follower_is_ready_while_somebody_leads() {
+    let (world, leader) = ready().await;
+    let [left, other] = [1, 2].map(|step| (leader - 1 + step) % 3 + 1);
+    world.node(other).kill().await.unwrap();
+    says(&world, left, 200).await;
+    world.node(leader).kill().await.unwrap();
+    without_a_leader(&world, left).await;
+    world.revive(other).await;
+    says(&world, left, 200).await;
+}
+
+#[tokio::test]
+async fn one_that_starts_alone_is_not_ready() {
+    let (world, _) = ready().await;
+    world.kill_all().await.unwrap();
+    world.node(1).spawn().unwrap();
+    let address = world.node(1).http_address().unwrap().to_owned();
+    until("the HTTP side to be there", async || http::ask(&address, "GET", "/livez").await).await;
+    // Its last vote names a leader, and nobody is there whom it could follow.
+    without_a_leader(&world, 1).await;
+}
+
+/// Counters that go on after a restart.
+const LASTING: [&str; 7] = [
+    "ringfence_raft_term",
+    "ringfence_raft_committed_index",
+    "ringfence_raft_applied_index",
+    "ringfence_raft_purged_index",
+    "ringfence_raft_snapshot_index",
+    "ringfence_revision",
+    "ringfence_compacted_revision",
+];
+
+#[tokio::test]
+async fn one_that_was_restarted_is_ready_once_it_has_caught_up_and_its_counters_never_fall() {
+    let (world, leader) = ready().await;
+    let (mut writer, restarted) = (world.raw(leader), leader % 3 + 1);
+    let mut write = async |prefix| {
+        for number in 0..20 {
+            writer.put(&format!("{prefix}{number}"), &"v".repeat(1 << 20)).await.unwrap();
+        }
+        writer.status().await.unwrap().committed_index
+    };
+    write("a").await;
+    let before = get(&world, restarted, "/metrics").await.body;
+    world.node(restarted).kill().await.unwrap();
+    let committed = write("b").await;
+
+    world.node(restarted).spawn().unwrap();
+    let address = world.node(restarted).http_address().unwrap().to_owned();
+    until("it to be ready", async || {
+        let ask = async |path| http::ask(&address, "GET", path).await.map_err(|error| error.to_string());
+        let figures = ask("/metrics").await?.body;
+        for name in LASTING {
+            let (was, is) = (sample(&before, name), sample(&figures, name));
+            assert!(is.is_none() || is >= was, "{name} was {was:?} and is {is:?}");
+        }
+        assert_eq!(sample(&figures, "ringfence_keys").unwrap_or(40.0), 40.0);
+        let answer = ask("/readyz").await?;
+        if answer.code == 200 { Ok(()) } else { Err(answer.body) }
+    })
+    .await;
+    let status = world.raw(restarted).status().await.unwrap();
+    assert!(status.applied_index >= committed && status.caught_up(), "{status:?}");
+}
+
+/// The value of a metric without labels.
+fn sample(text: &str, name: &str) -> Option<f64> {
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+}
+
+/// The families of a text, each checked to be as Prometheus' text format says: help, type, samples.
+fn families(text: &str) -> BTreeSet<&str> {
+    assert!(text.ends_with('\n'), "{text}");
+    let mut names = BTreeSet::new();
+    for block in text.split("# HELP ").skip(1) {
+        let (help, rest) = block.split_once('\n').unwrap();
+        let (name, words) = help.split_once(' ').unwrap();
+        assert!(name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_') && !words.is_empty(), "{help:?}");
+        let (kind, samples) = rest.split_once('\n').unwrap();
+        let kind = kind.strip_prefix(&format!("# TYPE {name} "));
+        let ends: &[&str] = match kind {
+            Some("gauge") => &[""],
+            Some("counter") if name.ends_with("_total") => &[""],
+            Some("histogram") => &["_bucket", "_sum", "_count"],
+            _ => panic!("{kind:?} after the help of {name}"),
+        };
+        assert!(!samples.is_empty(), "{name} has no sample");
+        for sample in samples.lines() {
+            let (series, value) = sample.rsplit_once(' ').unwrap();
+            let end = series.split('{').next().and_then(|own| own.strip_prefix(name));
+            assert!(end.is_some_and(|end| ends.contains(&end)), "{sample:?} in {name}");
+            assert!(value.parse::<f64>().is_ok_and(f64::is_finite), "{sample:?}");
+        }
+        assert!(names.insert(name), "{name} is there twice");
+    }
+    names
+}
+
+/// The names that the manual lists: in the first column of a table, between backquotes.
+fn documented() -> BTreeSet<String> {
+    let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring.md")).unwrap();
+    let names = manual.lines().filter_map(|line| line.strip_prefix("| `ringfence_")?.split_once('`'));
+    names.map(|(name, _)| format!("ringfence_{name}")).collect()
+}
+
+/// A cluster in which something of everything was measured: what its leader tells.
+async fn busy() -> (TestCluster, String) {
+    let world = TestCluster::of(TestCluster::steady(3).http().tls()).await;
+    let leader = world.leader().await;
+    let mut raw = world.raw(leader);
+    let (session, other) = (raw.open(10_000).await.unwrap(), raw.open(10_000).await.unwrap());
+    let claim = raw.try_lock("nightly", session).await.unwrap();
+    raw.try_lock("nightly", other).await.unwrap_err();
+    let held = raw::release("nightly", session, claim.token);
+    raw.lock.release(held).await.unwrap();
+    let address = world.node(leader).http_address().unwrap().to_owned();
+    let figures = until("the other members to be followed", async || {
+        let figures = http::ask(&address, "GET", "/metrics").await.unwrap().body;
+        if figures.contains("follower_lag_entries") { Ok(figures) } else { Err(figures) }
+    });
+    let figures = figures.await;
+    (world, figures)
+}
+
+#[tokio::test]
+async fn the_figures_are_those_that_the_manual_names() {
+    let world = TestCluster::of(Cluster::builder().nodes(1).http()).await;
+    says(&world, 1, 200).await;
+    let before = get(&world, 1, "/metrics").await;
+    world.raw(1).put("k", "v").await.unwrap();
+    let after = get(&world, 1, "/metrics").await;
+    assert_eq!(after.code, 200);
+    assert!(after.head.iter().any(|line| line.starts_with("content-type: text/plain; version=0.0.4")), "{after:?}");
+    for (name, was, is) in
+        [("ringfence_revision", 1.0, 2.0), ("ringfence_keys", 0.0, 1.0), ("ringfence_is_leader", 1.0, 1.0)]
+    {
+        assert_eq!((sample(&before.body, name), sample(&after.body, name)), (Some(was), Some(is)), "{name}");
+    }
+    let (_world, figures) = busy().await;
+    assert_eq!(families(&figures), documented().iter().map(String::as_str).collect());
+}
+
+/// A file of `cluster/monitoring`.
+fn monitoring(name: &str) -> String {
+    fs::read_to_string(format!("{}/../../cluster/monitoring/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+}
+
+/// The metrics that a text names, without what a histogram's series have at their ends.
+fn named(text: &str) -> BTreeSet<&str> {
+    let names = text.match_indices("ringfence_").map(|(at, _)| {
+        let name = &text[at..];
+        let name = &name[..name.find(|c: char| !c.is_ascii_lowercase() && c != '_').unwrap_or(name.len())];
+        ["_bucket", "_sum", "_count"].iter().find_map(|end| name.strip_suffix(end)).unwrap_or(name)
+    });
+    names.collect()
+}
+
+#[tokio::test]
+async fn the_dashboard_and_the_alerts_name_what_members_have() {
+    let (_world, figures) = busy().await;
+    let there = families(&figures);
+    for file in ["dashboard.json", "alerts.yaml"] {
+        let text = monitoring(file);
+        let named = named(&text);
+        assert!(named.len() > 5, "{file}: {named:?}");
+        let unknown: Vec<_> = named.difference(&there).collect();
+        assert!(unknown.is_empty(), "{file} names {unknown:?}");
+    }
+    let dashboard: serde_json::Value = serde_json::from_str(&monitoring("dashboard.json")).unwrap();
+    assert!(dashboard["panels"].as_array().is_some_and(|panels| !panels.is_empty()));
+}
+
+#[test]
+fn the_manual_says_what_to_do_about_each_alert() {
+    let alerts = monitoring("alerts.yaml");
+    let alerts: BTreeSet<&str> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
+    let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring.md")).unwrap();
+    let told = manual.lines().filter_map(|line| line.strip_prefix("| `Ringfence")?.split_once("` | "));
+    let told: BTreeSet<String> = told.map(|(name, _)| format!("Ringfence{name}")).collect();
+    assert!(!alerts.is_empty());
+    assert_eq!(alerts, told.iter().map(String::as_str).collect());
+}
+
+#[test]
+fn the_alerts_fire_when_they_should() {
+    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster/monitoring/alerts_test.yaml");
+    match Command::new("promtool").args(["test", "rules", tests]).output() {
+        Ok(output) => assert!(output.status.success(), "{output:?}"),
+        Err(error) => eprintln!("skipped: promtool, which comes with Prometheus, doesn't run here: {error}"),
+    }
+}
+
+#[tokio::test]
+async fn the_leader_tells_which_members_it_can_not_reach() {
+    let (world, leader) = ready().await;
+    let other = leader % 3 + 1;
+    let reachable = async |wanted: &str| {
+        until("the leader to say it", async || {
+            let figures = get(&world, leader, "/metrics").await.body;
+            let line = format!("ringfence_member_reachable{{member=\"{other}\"}} {wanted}\n");
+            if figures.contains(&line) { Ok(()) } else { Err(figures) }
+        })
+        .await;
+    };
+    reachable("1").await;
+    world.node(other).kill().await.unwrap();
+    reachable("0").await;
+    let follower = (1..=3).find(|id| ![leader, other].contains(id)).unwrap();
+    let figures = get(&world, follower, "/metrics").await.body;
+    assert!(!figures.contains("ringfence_member_reachable"), "that is the leader's to say: {figures}");
+    world.revive(other).await;
+    reachable("1").await;
+}
+
+/// Asks a node's client port, as monitors of etcd do.
+async fn ask_etcd(world: &TestCluster, id: u64, path: &str) -> (u16, String) {
+    let answer = http::ask(world.node(id).client_address(), "GET", path).await.unwrap();
+    (answer.code, answer.body)
+}
+
+#[tokio::test]
+async fn a_member_without_a_leader_is_unhealthy_and_alive() {
+    let (world, leader) = ready().await;
+    let healthy = (200, r#"{"health":"true","reason":""}"#.to_owned());
+    assert_eq!(ask_etcd(&world, leader, "/health").await, healthy);
+    for id in world.ids().into_iter().filter(|id| *id != leader) {
+        world.node(id).kill().await.unwrap();
+    }
+    until("the last member to know no leader", async || match ask_etcd(&world, leader, "/health").await {
+        (503, body) if body == r#"{"health":"false","reason":"RAFT NO LEADER"}"# => Ok(()),
+        other => Err(other),
+    })
+    .await;
+    // A probe that restarts members that aren't alive must leave this one alone.
+    assert_eq!(ask_etcd(&world, leader, "/health?serializable=true").await, healthy);
+}
+
+#[tokio::test]
+async fn livez_and_readyz_run_the_checks_of_etcd() {
+    let (world, leader) = ready().await;
+    let asked = async |path: &str| ask_etcd(&world, leader, path).await;
+    let well = (200, "ok\n".to_owned());
+    for path in ["/livez", "/readyz", "/livez/serializable_read", "/readyz/linearizable_read", "/readyz/non_learner"] {
+        assert_eq!(asked(path).await, well, "{path}");
+    }
+    let lines = ["data_corruption", "serializable_read", "linearizable_read", "non_learner"];
+    let lines = lines.map(|check| format!("[+]{check} ok\n"));
+    assert_eq!(asked("/readyz?verbose").await, (200, format!("{}ok\n", lines.concat())));
+    assert_eq!(asked("/readyz?verbose&exclude=data_corruption").await, (200, format!("{}ok\n", lines[1..].concat())));
+    assert_eq!(asked("/livez/linearizable_read").await.0, 404);
+
+    for id in world.ids().into_iter().filter(|id| *id != leader) {
+        world.node(id).kill().await.unwrap();
+    }
+    let reasons = until("the last member not to be ready", async || match asked("/readyz").await {
+        (503, reasons) => Ok(reasons),
+        other => Err(other),
+    });
+    let reasons = reasons.await;
+    assert!(reasons.contains("[+]serializable_read ok\n[-]linearizable_read failed: "), "{reasons}");
+    assert_eq!(asked("/livez").await, well);
+    assert_eq!(asked("/readyz?exclude=linearizable_read").await, well);
+    assert_eq!(asked("/readyz/linearizable_read").await.0, 503);
+}
+
+/// The series that the alerts in etcd's own repository compare.
+const ETCD_ALERTS: [&str; 12] = [
+    "etcd_server_has_leader",
+    "etcd_server_leader_changes_seen_total",
+    "etcd_server_proposals_failed_total",
+    "etcd_disk_wal_fsync_duration_seconds_bucket",
+    "etcd_disk_backend_commit_duration_seconds_bucket",
+    "etcd_mvcc_db_total_size_in_bytes",
+    "etcd_mvcc_db_total_size_in_use_in_bytes",
+    "etcd_server_quota_backend_bytes",
+    "grpc_server_handled_total",
+    "grpc_server_handling_seconds_bucket",
+    "process_resident_memory_bytes",
+    "process_open_fds",
+];
+
+#[tokio::test]
+async fn alerts_for_etcd_find_their_series_with_true_values() {
+    let world = TestCluster::of(Cluster::builder().nodes(1)).await;
+    let mut kv = KvClient::connect(world.node(1).endpoint()).await.unwrap();
+    for _ in 0..5 {
+        kv.put(PutRequest { key: "k".into(), value: "v".into(), ..PutRequest::default() }).await.unwrap();
+    }
+    let future = RangeRequest { key: "k".into(), revision: 1_000_000, ..RangeRequest::default() };
+    kv.range(future).await.unwrap_err();
+    let (code, figures) = ask_etcd(&world, 1, "/metrics").await;
+    assert_eq!(code, 200);
+    for name in ETCD_ALERTS {
+        let is_there =
+            figures.lines().any(|line| line.strip_prefix(name).is_some_and(|rest| rest.starts_with([' ', '{'])));
+        assert!(is_there || !cfg!(target_os = "linux"), "{name} is missing: {figures}");
+    }
+    let calls = |code: &str, method: &str, count: u64| {
+        let labels = format!("grpc_code=\"{code}\",grpc_method=\"{method}\",grpc_service=\"etcdserverpb.KV\"");
+        let line = format!("grpc_server_handled_total{{{labels},grpc_type=\"unary\"}} {count}\n");
+        assert!(figures.contains(&line), "{line} is missing: {figures}");
+    };
+    calls("OK", "Put", 5);
+    calls("Unavailable", "Put", 0);
+    calls("OutOfRange", "Range", 1);
+    assert_eq!(sample(&figures, "etcd_server_leader_changes_seen_total"), Some(1.0));
+    let synced = sample(&figures, "etcd_disk_wal_fsync_duration_seconds_count").unwrap();
+    assert!(synced >= 5.0, "each put was synced: {synced}");
+}
+
+#[tokio::test]
+async fn slow_writes_are_logged_with_where_their_time_went() {
+    // Two followers could commit the write before the leader's own sync has a time.
+    let world = TestCluster::of(TestCluster::steady(2).setting("slow_request_ms", 20)).await;
+    let leader = world.leader().await;
+    let others: Vec<_> = world.ids().into_iter().filter(|id| *id != leader).map(|id| world.node(id)).collect();
+    until("a write to be slow", async || {
+        let mut writer = world.raw(leader);
+        for node in &others {
+            node.pause().await.unwrap();
+        }
+        let written = tokio::spawn(async move { writer.put("config/\u{1b}colour", "blue").await });
+        tokio::time::sleep(Duration::from_millis(60)).await;
+        for node in &others {
+            node.resume().await.unwrap();
+        }
+        written.await.unwrap().map_err(|status| status.to_string())?;
+        let log = fs::read_to_string(world.node(leader).log()).unwrap();
+        let line = log.lines().find(|line| line.contains("a slow write") && line.contains("put")).map(str::to_owned);
+        line.filter(|line| line.contains("colour")).ok_or(log)
+    })
+    .await;
+    let log = fs::read_to_string(world.node(leader).log()).unwrap();
+    let line = log.lines().find(|line| line.contains("colour")).unwrap();
+    for part in ["took_ms", "queue_ms", "commit_ms", "sync_ms", "apply_ms", "left_out"] {
+        assert!(line.contains(part), "{part} in {line}");
+    }
+    assert!(!line.contains("config/\u{1b}"), "names are escaped: {line:?}");
+}
+
+#[tokio::test]
+async fn requests_are_counted_by_door_and_by_how_they_end() {
+    let (world, leader) = ready().await;
+    let client = world.client().await;
+    client.kv().put("secret", "v").await.unwrap();
+    let mut raw = world.raw(leader);
+    raw.put("secret", "v").await.unwrap();
+    raw.put("", "v").await.unwrap_err();
+    let address = world.node(leader).client_address().to_owned();
+    for path in ["/v1/kv/secret", "/v1/kv/secret/none", "/secret", "/v3/secret", "/page/secret"] {
+        http::ask(&address, "GET", path).await.unwrap();
+    }
+    let mut told = String::new();
+    for id in world.ids() {
+        told.push_str(&get(&world, id, "/metrics").await.body);
+    }
+    for (door, method, outcome, reason) in [
+        ("link", "Kv/Put", "ok", ""),
+        ("grpc", "Kv/Put", "ok", ""),
+        ("grpc", "Kv/Put", "refused", "INVALID_KEY"),
+        ("http", "GET /v1/kv/{key}", "ok", ""),
+        ("http", "GET /v1/kv/{key}", "refused", "NO_SUCH_KEY"),
+        ("http", "other", "refused", "NO_SUCH_PATH"),
+    ] {
+        let labels = format!("{{door=\"{door}\",method=\"{method}\",outcome=\"{outcome}\"}}");
+        let count = sample(&told, &format!("ringfence_requests_total{labels}"));
+        assert!(count.is_some_and(|count| count >= 1.0), "{labels}: {count:?} in {told}");
+        let refusals = format!("ringfence_refusals_total{{reason=\"{reason}\"}}");
+        assert!(reason.is_empty() || told.contains(&refusals), "{reason}");
+    }
+    assert!(!told.contains("secret"), "what users write is no label: {told}");
+}
+
+#[tokio::test]
+async fn it_answers_nothing_else() {
+    let world = TestCluster::of(Cluster::builder().nodes(1).http()).await;
+    let address = world.node(1).http_address().unwrap();
+    for path in ["/", "/metrics/", "/v1/kv", "/livez/..", "/%00"] {
+        assert_eq!(http::ask(address, "GET", path).await.unwrap().code, 404, "{path}");
+    }
+    for method in ["POST", "PUT", "DELETE"] {
+        assert_eq!(http::ask(address, method, "/metrics").await.unwrap().code, 405, "{method}");
+    }
+    assert_eq!(get(&world, 1, "/livez").await.body, "ok\n");
+}
+
+/// How many ports a process listens on, by the kernel's own tables.
+fn listening(pid: i32) -> usize {
+    let links = fs::read_dir(format!("/proc/{pid}/fd")).unwrap();
+    let open: BTreeSet<String> = links
+        .filter_map(|link| fs::read_link(link.ok()?.path()).ok())
+        .filter_map(|to| Some(to.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.to_owned()))
+        .collect();
+    let tables =
+        ["tcp", "tcp6"].map(|table| fs::read_to_string(format!("/proc/{pid}/net/{table}")).unwrap_or_default());
+    let sockets = tables.iter().flat_map(|table| table.lines().skip(1));
+    sockets
+        .map(|line| line.split_whitespace().collect::<Vec<_>>())
+        .filter(|fields| fields.get(3) == Some(&"0A") && fields.get(9).is_some_and(|inode| open.contains(*inode)))
+        .count()
+}
+
+#[tokio::test]
+async fn nobody_who_did_not_ask_for_it_has_it() {
+    let without = TestCluster::start(1).await;
+    let with = TestCluster::of(Cluster::builder().nodes(1).http()).await;
+    assert_eq!(listening(without.pid(1)), 2, "clients and peers");
+    assert_eq!(listening(with.pid(1)), 3, "and the HTTP side");
+}

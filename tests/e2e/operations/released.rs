@@ -1,0 +1,102 @@
+//! This version opens the data directories and backups of released versions, and loses nothing.
+
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use ringfence_cluster::Cluster;
+use ringfence_harness::{TestCluster, binaries, cli::Cli, raw::text};
+use serde_json::Value;
+
+const DAY_MS: u64 = 86_400_000;
+
+const LEVEL_1: &str = "628441e";
+const LEVEL_2: &str = "72fe5b4";
+
+fn stored(commit: &str, name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../data/released").join(commit).join(name)
+}
+
+fn one_node(name: &str) -> TestCluster {
+    TestCluster::prepare(Cluster::builder().name(name).nodes(1).setting("snapshot_entries", 100))
+}
+
+async fn started_on_directory(commit: &str) -> TestCluster {
+    let world = one_node("released");
+    let home = world.node(1).data().parent().unwrap();
+    let mut unpack = Command::new("python3");
+    let unpacked =
+        unpack.args(["-m", "tarfile", "-e"]).arg(stored(commit, "member.tar.gz")).arg(home).output().unwrap();
+    assert!(unpacked.status.success(), "{unpacked:?}");
+    world.revive(1).await;
+    world
+}
+
+async fn restored(commit: &str) -> TestCluster {
+    let world = one_node("restored");
+    let backup = stored(commit, "cluster.backup");
+    let arguments = ["restore", backup.to_str().unwrap(), "--config", world.node(1).config().to_str().unwrap()];
+    let (code, said) = binaries::run_server(&arguments).await;
+    assert_eq!(code, Some(0), "{}", text(said.as_bytes()));
+    world.revive(1).await;
+    world
+}
+
+fn assert_same_keys(commit: &str, keys: &[Value]) {
+    let expected = std::fs::read_to_string(stored(commit, "keys.jsonl")).unwrap();
+    let expected: Vec<Value> = expected.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert_eq!(keys.len(), expected.len());
+    for (key, expected) in keys.iter().zip(&expected) {
+        for (field, value) in expected.as_object().unwrap() {
+            assert_eq!(&key[field], value, "{field} of {key}");
+        }
+    }
+}
+
+/// Checks the sample of level 1. New tokens must be greater than `revision`.
+async fn answers_with_the_same(world: &TestCluster, revision: u64) {
+    let cli = Cli::of(world);
+    let keys = cli.objects(&["kv", "list"]).await;
+    assert_same_keys(LEVEL_1, &keys);
+    let sessions = cli.objects(&["session", "list"]).await;
+    assert_eq!(sessions.len(), 4);
+    assert!(sessions.iter().all(|session| session["ttl_ms"] == DAY_MS), "{sessions:?}");
+    let mut node = world.raw(1);
+    for (name, token) in [("held", 70), ("chief", 71), ("pool", 72)] {
+        assert!(node.owns(name, token).await.unwrap(), "{name}");
+    }
+    assert_eq!(cli.object(&["elect", "leader", "chief"]).await["leader"]["value"], "anna");
+    let session = node.open(60_000).await.unwrap();
+    assert!(node.try_lock("fresh", session).await.unwrap().token > revision);
+}
+
+#[tokio::test]
+async fn a_members_directory() {
+    let world = started_on_directory(LEVEL_1).await;
+    assert_eq!(world.raw(1).versions_since_compaction("config/colour").await, ["green", "blue"]);
+    answers_with_the_same(&world, 174).await;
+}
+
+#[tokio::test]
+async fn a_backup() {
+    let world = restored(LEVEL_1).await;
+    answers_with_the_same(&world, 1_000_000_174).await;
+}
+
+#[tokio::test]
+async fn a_directory_and_a_backup_of_level_2() {
+    for world in [started_on_directory(LEVEL_2).await, restored(LEVEL_2).await] {
+        let (cli, token) = (Cli::of(&world), world.node(1).data().join(".machine-token"));
+        let ask =
+            async |words: &[&str]| cli.objects(&[&["--credentials", token.to_str().unwrap()], words].concat()).await;
+        assert_same_keys(LEVEL_2, &ask(&["kv", "list"]).await);
+        assert_eq!(ask(&["session", "list"]).await.len(), 4);
+        let pool = &ask(&["lock", "show", "pool"]).await[0];
+        assert!(pool["permits"] == 3 && pool["owners"][0]["token"] == 159 && pool["owning"] == 2, "{pool}");
+        assert_eq!(ask(&["elect", "leader", "chief"]).await[0]["leader"]["value"], "anna");
+        let users = ask(&["user", "list"]).await;
+        assert!(users[0]["user"] == "alice" && users[1]["roles"][0] == "app", "{users:?}");
+        assert!(world.raw(1).get("config/colour").await.is_err(), "the rules are still enforced");
+    }
+}

@@ -1,0 +1,269 @@
+//! Traces as a collector gets them: real members send to a service that is generated from OTLP's
+//! protocol files.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+
+use opentelemetry_proto::tonic::{
+    collector::trace::v1::{
+        ExportTraceServiceRequest, ExportTraceServiceResponse,
+        trace_service_server::{TraceService, TraceServiceServer},
+    },
+    common::v1::{KeyValue, any_value::Value},
+    trace::v1::Span,
+};
+use ringfence_client::{Client, Lock};
+use ringfence_cluster::Cluster;
+use ringfence_harness::{TestCluster, http, wait::until};
+use tokio::net::TcpListener;
+use tokio_stream::wrappers::TcpListenerStream;
+use tonic::{Request, Response, Status, transport::Server};
+
+/// A span, with the member that told it.
+#[derive(Clone, Debug)]
+struct Told {
+    member: String,
+    span: Span,
+    fields: BTreeMap<String, String>,
+    resource: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Default)]
+struct Collector(Arc<Mutex<Vec<Told>>>);
+
+fn fields(attributes: &[KeyValue]) -> BTreeMap<String, String> {
+    let text = |value: &Value| match value {
+        Value::StringValue(text) => text.clone(),
+        Value::IntValue(number) => number.to_string(),
+        other => format!("{other:?}"),
+    };
+    let value = |field: &KeyValue| field.value.as_ref().and_then(|value| value.value.as_ref()).map(text);
+    attributes.iter().map(|field| (field.key.clone(), value(field).unwrap_or_default())).collect()
+}
+
+#[tonic::async_trait]
+impl TraceService for Collector {
+    async fn export(
+        &self,
+        request: Request<ExportTraceServiceRequest>,
+    ) -> Result<Response<ExportTraceServiceResponse>, Status> {
+        for group in request.into_inner().resource_spans {
+            let resource = fields(&group.resource.unwrap_or_default().attributes);
+            let spans = group.scope_spans.into_iter().flat_map(|scope| scope.spans);
+            let member = resource["service.instance.id"].clone();
+            let told = spans.map(|span| Told {
+                member: member.clone(),
+                fields: fields(&span.attributes),
+                resource: resource.clone(),
+                span,
+            });
+            self.0.lock().unwrap().extend(told);
+        }
+        Ok(Response::new(ExportTraceServiceResponse::default()))
+    }
+}
+
+impl Collector {
+    /// Listens; gives its address.
+    async fn start(&self) -> String {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let service = TraceServiceServer::new(self.clone());
+        tokio::spawn(Server::builder().add_service(service).serve_with_incoming(TcpListenerStream::new(listener)));
+        format!("http://{address}")
+    }
+
+    /// The spans of a trace, once one of them has this name and those below it are there.
+    async fn trace(&self, trace: &str, complete: impl Fn(&[Told]) -> bool) -> Vec<Told> {
+        until("the spans of a trace", async || {
+            let all = self.0.lock().unwrap().clone();
+            let own = |told: &Told| told.span.trace_id == bytes(trace);
+            let spans: Vec<Told> = all.into_iter().filter(own).collect();
+            if complete(&spans) { Ok(spans) } else { Err(names(&spans)) }
+        })
+        .await
+    }
+}
+
+fn bytes(hex: &str) -> Vec<u8> {
+    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
+}
+
+fn names(spans: &[Told]) -> Vec<String> {
+    spans.iter().map(|told| format!("{} of {}", told.span.name, told.member)).collect()
+}
+
+/// The only span of this name below another one.
+#[track_caller]
+fn below<'a>(spans: &'a [Told], parent: &[u8], name: &str) -> &'a Told {
+    let mut found = spans.iter().filter(|told| told.span.parent_span_id == parent && told.span.name == name);
+    match (found.next(), found.next()) {
+        (Some(only), None) => only,
+        _ => panic!("one {name} is wanted there: {spans:#?}"),
+    }
+}
+
+const CALLER: &str = "00f067aa0ba902b7";
+
+/// The header's value for a request of this trace.
+fn header(trace: &str, sampled: bool) -> String {
+    format!("00-{trace}-{CALLER}-0{}", u8::from(sampled))
+}
+
+async fn world(collector: &Collector) -> TestCluster {
+    let endpoint = collector.start().await;
+    TestCluster::of(TestCluster::steady(3).http().environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint)).await
+}
+
+async fn put(address: &str, trace: &str) {
+    put_with(address, &format!("traceparent: {trace}")).await;
+}
+
+async fn put_with(address: &str, headers: &str) {
+    let head = format!("PUT /v1/kv/traced HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Length: 1");
+    let answer = http::exchange(address, format!("{head}\r\n{headers}\r\n\r\nv").as_bytes()).await;
+    assert_eq!(answer.unwrap().code, 200);
+}
+
+#[tokio::test]
+async fn a_write_is_followed_from_its_caller_to_the_member_that_applies_it() {
+    const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+    const UNSAMPLED: &str = "4bf92f3577b34da6a3ce929d0e0e4737";
+    let collector = Collector::default();
+    let world = world(&collector).await;
+    let (leader, follower) = (world.leader().await.to_string(), world.follower().await);
+    let address = world.node(follower).client_address().to_owned();
+    put(&address, &header(UNSAMPLED, false)).await;
+    put(&address, &header(TRACE, true)).await;
+
+    let is_whole = |spans: &[Told]| {
+        spans.iter().any(|told| told.fields.contains_key("door")) && spans.iter().any(|told| told.span.name == "apply")
+    };
+    let spans = collector.trace(TRACE, is_whole).await;
+    let request = below(&spans, &bytes(CALLER), "PUT /v1/kv/{key}");
+    assert_eq!((&*request.fields["door"], &*request.fields["outcome"]), ("http", "ok"));
+    let write = below(&spans, &request.span.span_id, "write");
+    below(&spans, &write.span.span_id, "queue");
+    let forward = below(&spans, &write.span.span_id, "forward");
+    assert_eq!((&forward.member, &forward.fields["leader"]), (&follower.to_string(), &leader));
+    let there = below(&spans, &forward.span.span_id, "write");
+    let [queue, commit, apply] = ["queue", "commit", "apply"].map(|name| below(&spans, &there.span.span_id, name));
+    assert!([there, queue, commit, apply].iter().all(|told| told.member == leader), "{spans:#?}");
+    assert_eq!(commit.fields["entry"], apply.fields["entry"]);
+    for told in &spans {
+        assert_eq!(told.resource["service.name"], "ringfence");
+        assert!(told.span.start_time_unix_nano <= told.span.end_time_unix_nano, "{told:#?}");
+    }
+    // It was sent before.
+    let all = collector.0.lock().unwrap();
+    assert!(all.iter().all(|told| told.span.trace_id == bytes(TRACE)), "who isn't sampled leaves none: {all:#?}");
+}
+
+async fn client(world: &TestCluster, trace: &'static str) -> Client {
+    let builder = Client::builder([world.node(1).endpoint()]).traceparent(|| Some(header(trace, true)));
+    builder.build().unwrap()
+}
+
+#[tokio::test]
+async fn a_wait_names_the_token_in_front_by_which_the_other_trace_is_found() {
+    const HOLDS: &str = "0af7651916cd43dd8448eb211c80319c";
+    const WAITS: &str = "0af7651916cd43dd8448eb211c80319d";
+    let collector = Collector::default();
+    let world = world(&collector).await;
+    let held = client(&world, HOLDS).await.lock("jobs/nightly").acquire().await.unwrap();
+    let waiting = tokio::spawn(Lock::acquire(client(&world, WAITS).await.lock("jobs/nightly")));
+    let mut raw = world.raw(1);
+    until("the other to wait", async || {
+        let queue = raw.queue("jobs/nightly").await.map_err(|status| status.to_string())?;
+        if queue.waiters.is_empty() { Err("nobody waits".to_owned()) } else { Ok(()) }
+    })
+    .await;
+    let token = held.token().to_string();
+    held.release().await.unwrap();
+    let next = waiting.await.unwrap().unwrap();
+
+    let lock = async |trace| {
+        let has_lock = |spans: &[Told]| spans.iter().any(|told| told.span.name == "lock");
+        let spans = collector.trace(trace, has_lock).await;
+        spans.into_iter().find(|told| told.span.name == "lock").unwrap().fields
+    };
+    let (first, second) = (lock(HOLDS).await, lock(WAITS).await);
+    assert_eq!((&first["token"], first.get("behind")), (&token, None));
+    assert_eq!((&second["lock"], &second["behind"]), (&"jobs/nightly".to_owned(), &token));
+    assert_eq!(second["token"], next.token().to_string());
+}
+
+#[tokio::test]
+async fn a_collector_that_is_gone_holds_nothing_up() {
+    let nobody = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = nobody.local_addr().unwrap().to_string();
+    drop(nobody);
+    let world = TestCluster::of(Cluster::builder().nodes(1).http().setting("otlp_endpoint", endpoint)).await;
+    world.leader().await;
+    put(world.node(1).client_address(), &header("4bf92f3577b34da6a3ce929d0e0e4736", true)).await;
+    until("the spans to be given up", async || {
+        let figures = http::ask(world.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
+        let dropped = figures.lines().find_map(|line| line.strip_prefix("ringfence_spans_total{outcome=\"dropped\"} "));
+        if dropped.is_some_and(|count| count != "0") { Ok(()) } else { Err(figures) }
+    })
+    .await;
+    assert!(std::fs::read_to_string(world.node(1).log()).unwrap().contains("the collector takes no traces"));
+}
+
+#[tokio::test]
+async fn the_state_of_a_trace_is_on_all_its_spans_on_every_member() {
+    const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+    let collector = Collector::default();
+    let world = world(&collector).await;
+    world.leader().await;
+    let address = world.node(world.follower().await).client_address().to_owned();
+    let states = "tracestate: vendor=a-b \r\ntracestate: other=1";
+    put_with(&address, &format!("traceparent: {}\r\n{states}", header(TRACE, true))).await;
+    let is_whole = |spans: &[Told]| {
+        spans.iter().any(|told| told.fields.contains_key("door")) && spans.iter().any(|told| told.span.name == "apply")
+    };
+    for told in collector.trace(TRACE, is_whole).await {
+        assert_eq!(told.span.trace_state, "vendor=a-b,other=1", "{told:#?}");
+    }
+}
+
+#[tokio::test]
+async fn the_environment_names_the_service_and_its_attributes() {
+    const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+    let collector = Collector::default();
+    let builder = Cluster::builder().nodes(1).environment("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.start().await);
+    let builder = builder.environment("OTEL_RESOURCE_ATTRIBUTES", "service.name=locks%20of%20a,team=b");
+    let world = TestCluster::of(builder).await;
+    put(world.node(1).client_address(), &header(TRACE, true)).await;
+    let spans = collector.trace(TRACE, |spans| !spans.is_empty()).await;
+    let resource = &spans[0].resource;
+    assert_eq!((&*resource["service.name"], &*resource["team"]), ("locks of a", "b"), "{resource:?}");
+}
+
+#[tokio::test]
+async fn traces_are_switched_off_and_a_protocol_that_is_not_there_is_told() {
+    const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+    let collector = Collector::default();
+    let endpoint = collector.start().await;
+    for (name, value, said) in [
+        ("OTEL_SDK_DISABLED", "true", None),
+        ("OTEL_TRACES_EXPORTER", "none", None),
+        ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf", Some("no traces are sent: OTEL_EXPORTER_OTLP_PROTOCOL is")),
+    ] {
+        let builder = Cluster::builder().nodes(1).http().environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint);
+        let world = TestCluster::of(builder.environment(name, value)).await;
+        put(world.node(1).client_address(), &header(TRACE, true)).await;
+        // A span that is counted nowhere was never made, and so can't come later.
+        let figures = http::ask(world.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
+        for outcome in ["sent", "dropped"] {
+            let line = format!("ringfence_spans_total{{outcome=\"{outcome}\"}} 0\n");
+            assert!(figures.contains(&line), "{name}: {figures}");
+        }
+        let log = std::fs::read_to_string(world.node(1).log()).unwrap();
+        assert_eq!(log.contains("no traces are sent"), said.is_some(), "{log}");
+        assert!(said.is_none_or(|said| log.contains(said)), "{log}");
+    }
+    assert!(collector.0.lock().unwrap().is_empty());
+}

@@ -1,0 +1,5 @@
+//! ZooKeeper's protocol.
+
+mod native_api;
+mod nodes;
+mod sessions;

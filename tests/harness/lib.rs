@@ -1,0 +1,27 @@
+//! The harness for tests of the real programs, over real sockets and real disks.
+//!
+//! [`TestCluster`] starts the members, and [`raw`] calls them as a generated gRPC client would.
+//! [`load`] keeps clients busy during faults, and checks their history with the simulation's
+//! checkers. [`overload`] and [`snapshots`] are larger workloads that tests and benchmarks share.
+//!
+//! No test asserts a duration, or sleeps to stay in step. Tests [`wait`] for a condition, and name
+//! it if it doesn't come.
+
+pub mod apart;
+pub mod binaries;
+pub mod cli;
+pub mod etcd;
+pub mod http;
+mod judge;
+pub mod load;
+pub mod overload;
+pub mod raw;
+pub mod real_etcd;
+pub mod refused;
+pub mod snapshots;
+mod test_cluster;
+pub mod tls;
+pub mod wait;
+pub mod zookeeper;
+
+pub use test_cluster::TestCluster;

@@ -1,0 +1,189 @@
+//! A cluster of real processes for one test.
+
+use std::{
+    collections::BTreeSet,
+    ops::{Deref, DerefMut},
+    path::Path,
+};
+
+use ringfence_client::Client;
+use ringfence_cluster::{Builder, Cluster, Node};
+use ringfence_simulation::history::{Applied, Recorder};
+
+use super::{binaries, judge::judge, raw::Raw, tls, wait::until};
+
+/// Nodes that run, each with a disk of its own, and end with this value.
+#[derive(Debug)]
+pub struct TestCluster {
+    cluster: Cluster,
+}
+
+impl Deref for TestCluster {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.cluster
+    }
+}
+
+impl DerefMut for TestCluster {
+    fn deref_mut(&mut self) -> &mut Cluster {
+        &mut self.cluster
+    }
+}
+
+impl TestCluster {
+    /// Starts this many nodes with the default settings, and waits until they have a leader.
+    ///
+    /// # Panics
+    /// If they can't be started.
+    pub async fn start(nodes: usize) -> Self {
+        Self::of(Cluster::builder().nodes(nodes)).await
+    }
+
+    /// Describes nodes for a test that relies on one member staying leader or being fit to lead.
+    /// With the default timeouts, a busy machine or one slow sync rightly changes either.
+    #[must_use]
+    pub fn steady(nodes: usize) -> Builder {
+        let builder = Cluster::builder().nodes(nodes).setting("election_timeout_ms_min", 1500);
+        builder.setting("election_timeout_ms_max", 2000)
+    }
+
+    /// Starts the cluster described.
+    ///
+    /// # Panics
+    /// If it can't be started.
+    pub async fn of(builder: Builder) -> Self {
+        Self::of_program(builder, binaries::server()).await
+    }
+
+    /// Writes the files of the cluster described; nothing runs yet.
+    ///
+    /// # Panics
+    /// If they can't be written.
+    #[must_use]
+    pub fn prepare(builder: Builder) -> Self {
+        let cluster = builder.binary(binaries::server()).build();
+        Self { cluster: cluster.unwrap_or_else(|error| panic!("{error}")) }
+    }
+
+    /// Starts the cluster described with this program, which must become the server. The cluster
+    /// has then made its first revision, so clients' writes begin with the second.
+    ///
+    /// # Panics
+    /// If it can't be started.
+    pub async fn of_program(builder: Builder, program: &Path) -> Self {
+        let cluster = builder.binary(program).start().await;
+        let world = Self { cluster: cluster.unwrap_or_else(|error| panic!("{error}")) };
+        world.level().await;
+        world
+    }
+
+    /// Ids of all nodes.
+    #[must_use]
+    pub fn ids(&self) -> Vec<u64> {
+        self.nodes().iter().map(Node::id).collect()
+    }
+
+    /// One node.
+    ///
+    /// # Panics
+    /// If there is none of this id.
+    #[must_use]
+    pub fn node(&self, id: u64) -> &Node {
+        self.cluster.node(id).unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    /// One node's process id.
+    ///
+    /// # Panics
+    /// If it doesn't run.
+    #[must_use]
+    pub fn pid(&self, id: u64) -> i32 {
+        self.node(id).process().expect("a process").pid()
+    }
+
+    /// A connection to one node.
+    #[must_use]
+    pub fn raw(&self, id: u64) -> Raw {
+        let address = self.node(id).client_address();
+        if self.has_tls() { Raw::on(tls::channel(address, tls::group(&self.certs()))) } else { Raw::at(address) }
+    }
+
+    /// The node that leads, once a majority follows it.
+    ///
+    /// # Panics
+    /// If none does for a long time.
+    pub async fn leader(&self) -> u64 {
+        self.cluster.leader().await.unwrap_or_else(|error| panic!("{error}"))
+    }
+
+    /// A node that follows.
+    ///
+    /// # Panics
+    /// If nobody leads for a long time, or there is one node only.
+    pub async fn follower(&self) -> u64 {
+        let leader = self.leader().await;
+        self.ids().into_iter().find(|id| *id != leader).expect("a second node")
+    }
+
+    /// Starts a node that was killed or stopped, and waits until it follows a leader.
+    ///
+    /// # Panics
+    /// If it doesn't.
+    pub async fn revive(&self, id: u64) {
+        self.start_node(id).await.unwrap_or_else(|error| panic!("{error}"));
+    }
+
+    /// A client that knows all nodes.
+    ///
+    /// # Panics
+    /// If no node answers.
+    pub async fn client(&self) -> Client {
+        if !self.has_tls() {
+            return Client::connect(self.endpoints()).await.unwrap_or_else(|error| panic!("{error}"));
+        }
+        let client = self.client_builder().build().unwrap_or_else(|error| panic!("{error}"));
+        client.cluster().members().await.unwrap_or_else(|error| panic!("{error}"));
+        client
+    }
+
+    /// Waits until all members have applied the same entries, and checks that their states are
+    /// equal. No client may be writing, and no session may be open.
+    ///
+    /// # Panics
+    /// If they never get there, or their states differ.
+    pub async fn settle(&self) {
+        // Which of them said it first doesn't matter here.
+        let recorder = Recorder::new(|| 0);
+        until("all members to have applied the same entries", async || {
+            let mut indexes = BTreeSet::new();
+            for server in self.ids() {
+                let status = self.raw(server).status().await.map_err(|status| format!("{status:?}"))?;
+                let (index, hash, revision) = (status.applied_index, status.state_hash, status.revision);
+                // The entries between two answers aren't seen, as if a snapshot had come.
+                recorder.applied(Applied { server, life: 1, at: 0, index, hash, revision, installed: true });
+                indexes.insert(index);
+            }
+            // The states seen along the way must agree, too.
+            recorder.read(judge);
+            if indexes.len() == 1 { Ok(()) } else { Err(format!("they are at {indexes:?}")) }
+        })
+        .await;
+    }
+
+    /// Waits until the cluster has raised its feature level. After that, the log grows by itself
+    /// only while a session is open.
+    ///
+    /// # Panics
+    /// If it never does.
+    pub async fn level(&self) {
+        for id in self.ids() {
+            until("the feature level to be raised", async || {
+                let status = self.raw(id).status().await.map_err(|status| format!("{status:?}"))?;
+                if status.cluster_level == status.level { Ok(()) } else { Err(format!("{status:?}")) }
+            })
+            .await;
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! The allowed dependencies between crates and modules.
+
+use std::collections::BTreeMap;
+
+use toml::{Table, Value};
+
+use crate::{
+    measure,
+    tree::{Source, manifests},
+};
+
+/// The groups of crates. A crate may depend on its own group, and on those that are listed for it.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("src/server/", &["src/protocols/", "src/engine/", "proto/", "src/common/"]),
+    ("src/protocols/", &["src/engine/", "proto/", "src/common/"]),
+    ("src/engine/", &["proto/", "src/common/"]),
+    ("src/tools/", &["src/sdk/", "proto/", "src/common/"]),
+    ("src/sdk/", &["proto/", "src/common/"]),
+    ("proto/", &["src/common/"]),
+    ("src/common/", &[]),
+    ("cluster/", &["src/", "proto/"]),
+    ("simulation/", &["src/", "proto/"]),
+    ("tests/", &["simulation/", "cluster/", "src/", "proto/"]),
+];
+
+/// Protocol and log storage crates, which crates of pure logic must not use.
+const PROTOCOLS_AND_LOGS: &[&str] =
+    &["axum", "http", "hyper", "openraft", "openraft-rt", "ringfence-raft", "sled", "tonic", "tonic-types", "tower"];
+
+/// Dependencies that the groups would allow, and these folders still must not have.
+const NEVER: &[(&str, &[&str])] = &[
+    ("src/engine/core/", PROTOCOLS_AND_LOGS),
+    ("src/engine/codec/", PROTOCOLS_AND_LOGS),
+    ("src/engine/replica/", PROTOCOLS_AND_LOGS),
+    ("src/engine/consensus/", PROTOCOLS_AND_LOGS),
+    ("src/engine/service/", PROTOCOLS_AND_LOGS),
+    ("src/engine/raft/", &["ringfence-service"]),
+    // A protocol reaches Raft through the service, and knows no other protocol.
+    (
+        "src/protocols/",
+        &["ringfence-raft", "ringfence-grpc", "ringfence-etcd", "ringfence-http", "ringfence-zookeeper"],
+    ),
+    // The client is light, since applications link it.
+    ("src/sdk/client/", &["imbl", "openraft", "openraft-rt", "sled", "zstd"]),
+];
+/// All that the pure core may use from outside.
+const CORE_MAY_USE: &[&str] = &["bytes", "imbl", "thiserror", "xxhash-rust"];
+
+/// The services of the gRPC protocol; they share all other modules beside them.
+const SERVICES: &[&str] = &["access", "cluster", "election", "kv", "lock", "session", "watch"];
+
+/// The layers of the client, each above those that it may name.
+const CLIENT: &[&str] = &["wire", "call", "session", "api", "recipes", "environment"];
+
+/// The folder of each of our crates, with a final slash, by package name.
+fn folders() -> BTreeMap<String, String> {
+    let named = manifests().into_iter().filter_map(|manifest| {
+        let table: Table = toml::from_str(&manifest.text).expect("a manifest is TOML");
+        let name = table.get("package")?.get("name")?.as_str()?.to_owned();
+        Some((name, manifest.path.trim_end_matches("Cargo.toml").to_owned()))
+    });
+    named.collect()
+}
+
+/// Dependencies that break a rule, and crates outside of all groups.
+pub fn forbidden_dependencies() -> Vec<String> {
+    let folders = folders();
+    // The packages for Python and Node stand beside the groups: people install from their paths.
+    let ruled = manifests()
+        .into_iter()
+        .filter(|manifest| !["src/python/Cargo.toml", "src/node/Cargo.toml"].contains(&manifest.path.as_str()));
+    ruled
+        .flat_map(|manifest| forbidden_in(&folders, manifest.path.trim_end_matches("Cargo.toml"), &manifest.text))
+        .collect()
+}
+
+/// Crates whose folder is inside that of another crate.
+pub fn nested_crates() -> Vec<String> {
+    let folders = folders();
+    let is_nested = |inner: &&String| folders.values().any(|outer| outer != *inner && inner.starts_with(outer));
+    folders.values().filter(is_nested).cloned().collect()
+}
+
+fn forbidden_in(folders: &BTreeMap<String, String>, folder: &str, manifest: &str) -> Vec<String> {
+    let Some((group, below)) = GROUPS.iter().find(|(group, _)| folder.starts_with(group)) else {
+        return vec![format!("{folder} is in no group")];
+    };
+    let manifest: Table = toml::from_str(manifest).expect("a manifest is TOML");
+    let mut dependencies = Vec::new();
+    gather("", &manifest, &mut dependencies);
+    let forbidden = dependencies.into_iter().filter(|(table, name)| {
+        let for_tests = table.contains("dev-dependencies");
+        match (name.as_str(), folders.get(name)) {
+            (name, _) if NEVER.iter().any(|(path, never)| folder.starts_with(path) && never.contains(&name)) => true,
+            ("ringfence-client-fake", _) => !for_tests,
+            ("ringfence-probes", _) => folder != "simulation/" && !table.contains("cfg(madsim)"),
+            ("ringfence-proto", _) if folder == "src/common/link/" => !for_tests,
+            (name, _) if folder == "src/engine/core/" => !for_tests && !CORE_MAY_USE.contains(&name),
+            (_, Some(ours)) => !ours.starts_with(group) && !below.iter().any(|lower| ours.starts_with(lower)),
+            (_, None) => false,
+        }
+    });
+    forbidden.map(|(table, name)| format!("{folder}Cargo.toml: [{table}] {name}")).collect()
+}
+
+/// Lines of services that name another service.
+pub fn services_that_look_sideways(sources: &[Source]) -> Vec<String> {
+    let services = sources.iter().filter_map(|source| {
+        let path = source.path.strip_prefix("src/protocols/grpc/")?;
+        let own = path.split(['/', '.']).next()?;
+        SERVICES.contains(&own).then_some((source, own))
+    });
+    let found = services.flat_map(|(source, own)| {
+        let sideways = move |statement: &str| {
+            SERVICES.iter().filter(|service| **service != own).any(|service| {
+                let ways = ["crate", "super"].map(|root| format!("{root}::{service}::"));
+                ways.iter().any(|way| statement.contains(way))
+            })
+        };
+        let statements = measure::statements(&source.text).into_iter().filter(move |(_, line)| sideways(line));
+        statements.map(|(number, statement)| format!("{}:{number}: {statement}", source.path))
+    });
+    found.collect()
+}
+
+/// Layers of the client without a file, for which a rule would hold whatever the client does.
+pub fn empty_client_layers(sources: &[Source]) -> Vec<String> {
+    let is_empty =
+        |layer: &&&str| !sources.iter().any(|source| source.path.starts_with(&format!("src/sdk/client/{layer}/")));
+    CLIENT.iter().filter(is_empty).map(|layer| (*layer).to_owned()).collect()
+}
+
+/// Lines of the client that name a layer above their own, or what `lib.rs` makes of the layers.
+pub fn client_layers_that_look_up(sources: &[Source]) -> Vec<String> {
+    let layers = sources.iter().filter_map(|source| {
+        let path = source.path.strip_prefix("src/sdk/client/")?;
+        let height = CLIENT.iter().position(|layer| path.starts_with(&format!("{layer}/")))?;
+        Some((source, height))
+    });
+    let found = layers.flat_map(|(source, height)| {
+        let up = move |statement: &str| {
+            let above = CLIENT[height + 1..].iter().any(|layer| measure::names_module(statement, layer));
+            let mut named = statement.split("crate::").skip(1).filter(|rest| !rest.starts_with("{"));
+            above
+                || named.any(|rest| {
+                    let name = rest.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next();
+                    !CLIENT[..=height].iter().any(|layer| Some(*layer) == name)
+                })
+        };
+        let statements = measure::statements(&source.text).into_iter().filter(move |(_, line)| up(line));
+        statements.map(|(number, statement)| format!("{}:{number}: {statement}", source.path))
+    });
+    found.collect()
+}
+
+/// All dependencies of a manifest, each with the table that it stands in.
+fn gather(path: &str, table: &Table, found: &mut Vec<(String, String)>) {
+    for (key, value) in table {
+        let Value::Table(inner) = value else { continue };
+        let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+        if key.ends_with("dependencies") {
+            found.extend(inner.iter().map(|(name, spec)| (path.clone(), real_name(name, spec))));
+        } else if key != "features" {
+            gather(&path, inner, found);
+        }
+    }
+}
+
+/// The crate's own name, where it was renamed.
+fn real_name(name: &str, spec: &Value) -> String {
+    spec.get("package").and_then(Value::as_str).unwrap_or(name).to_owned()
+}
+
+#[test]
+fn a_dependency_upwards_is_found() {
+    let folders = folders();
+    let found = |folder, table: &str, line: &str| forbidden_in(&folders, folder, &format!("[{table}]\n{line}\n")).len();
+    let uses = |folder, name: &str| found(folder, "dependencies", &format!("{name}.workspace = true"));
+    assert_eq!(uses("src/engine/service/", "ringfence-core"), 0);
+    assert_eq!(uses("src/engine/service/", "ringfence-raft"), 1, "below it stands only a trait");
+    assert_eq!(uses("src/engine/service/", "ringfence-probes"), 1, "outside of the simulation");
+    assert_eq!(uses("src/engine/raft/", "ringfence-grpc"), 1);
+    assert_eq!(uses("src/common/listen/", "ringfence-replica"), 1);
+    assert_eq!(uses("src/protocols/etcd/", "ringfence-grpc"), 1);
+    assert_eq!(uses("src/tools/cli/", "ringfence-core"), 1);
+    assert_eq!(uses("src/sdk/client/", "ringfence-client-fake"), 1);
+    assert_eq!(uses("src/engine/core/", "rand"), 1);
+    assert_eq!(uses("src/stray/", "rand"), 1);
+    let renamed = "x = { package = \"tonic\", version = \"1\" }";
+    assert_eq!(found("src/engine/service/", "target.'cfg(unix)'.dependencies", renamed), 1);
+    assert_eq!(found("src/engine/service/", "target.'cfg(madsim)'.dependencies", "ringfence-probes = \"1\""), 0);
+    assert_eq!(found("src/sdk/client/", "dev-dependencies", "ringfence-client-fake = \"1\""), 0);
+}
+
+#[test]
+fn a_service_that_names_another_is_found() {
+    let source = |text: &str| [Source { path: "src/protocols/grpc/lock.rs".to_owned(), text: text.to_owned() }];
+    assert_eq!(
+        services_that_look_sideways(&source("use crate::{\n    kv::Kv,\n    errors,\n};\nuse crate::kv::Kv;\n")).len(),
+        1
+    );
+    assert_eq!(services_that_look_sideways(&source("use crate::convert;\nuse super::lock::Lock;\n")), [""; 0]);
+}
+
+#[test]
+fn a_client_layer_that_looks_up_is_found() {
+    let source = |text: &str| [Source { path: "src/sdk/client/call/route.rs".to_owned(), text: text.to_owned() }];
+    assert_eq!(client_layers_that_look_up(&source("use crate::wire::Dial;\nuse crate::call::Pool;\n")), [""; 0]);
+    assert_eq!(
+        client_layers_that_look_up(&source("use crate::session::Lease;\nlet a = crate::Client::new();\n")).len(),
+        2
+    );
+}

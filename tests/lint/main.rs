@@ -1,0 +1,225 @@
+//! Project rules that neither the compiler nor clippy checks: allowed dependencies, the lengths of
+//! files and functions, top-level entries, and forbidden words.
+//!
+//! Each test names every place that breaks its rule, not only the first.
+
+mod comments;
+mod crates;
+mod imports;
+mod measure;
+mod tree;
+
+use imports::Imports;
+use tree::{Source, root, sources};
+
+/// A file tells one story. Lines that are neither blank nor comment.
+const FILE_LINES_MAX: usize = 450;
+/// A function does one thing at one level. Counted in the same way, from its signature to its
+/// closing brace.
+const FUNCTION_LINES_MAX: usize = 90;
+
+/// Everything that may stand at the top level, apart from what git ignores.
+const TOP_LEVEL: &[&str] = &[
+    ".ci",
+    ".dockerignore",
+    ".git",
+    ".gitignore",
+    "Cargo.lock",
+    "Cargo.toml",
+    "LICENSE",
+    "README.md",
+    "clippy.toml",
+    "cluster",
+    "deny.toml",
+    "docs",
+    "proto",
+    "rust-toolchain.toml",
+    "rustfmt.toml",
+    "scripts",
+    "simulation",
+    "src",
+    "tests",
+];
+/// Top-level entries that programs create, and git ignores.
+const LEFT_BEHIND: &[&str] = &[".ringfence", "target"];
+
+/// Words forbidden in source files, each with its meaning. They are split in two, so that this file
+/// doesn't contain them.
+const FORBIDDEN: &[(&str, &str, &str)] = &[
+    ("todo", "!(", "a piece of work that stops the program"),
+    ("unimplemented", "!(", "a piece of work that stops the program"),
+    ("dbg", "!(", "output for whoever wrote it"),
+    ("#[ign", "ore", "a test that never runs"),
+];
+
+/// The paths that may name openraft: the raft crate, the replacement for a part of openraft, and
+/// tests of the log's files without a server.
+const KNOWS_OPENRAFT: &[&str] = &["src/engine/raft/", "src/common/base2histogram/", "tests/power/", "tests/lint"];
+/// The file of the engine, and crash tests, which open the database behind its back.
+const KNOWS_SLED: &[&str] = &["src/engine/raft/engine/sled.rs", "src/engine/raft/engine/sled_tests.rs", "tests/lint"];
+
+#[test]
+fn no_file_is_too_long() {
+    let long = sources().into_iter().filter_map(|source| {
+        let lines = measure::code_lines(&source.text);
+        (lines > FILE_LINES_MAX).then(|| format!("{}: {lines} lines of code", source.path))
+    });
+    none_of(long, &format!("A file has at most {FILE_LINES_MAX} lines of code; split it by what it tells."));
+}
+
+#[test]
+fn no_function_is_too_long() {
+    let all = sources();
+    let long = all.iter().flat_map(|source| {
+        let too_long =
+            measure::functions(&source.text).into_iter().filter(|function| function.lines > FUNCTION_LINES_MAX);
+        too_long.map(|function| format!("{}:{}: {} lines of code", source.path, function.begins, function.lines))
+    });
+    none_of(long, &format!("A function has at most {FUNCTION_LINES_MAX} lines of code."));
+}
+
+#[test]
+fn nothing_forbidden_stays() {
+    let all = sources();
+    let found = all.iter().flat_map(|source| {
+        measure::code(&source.text).flat_map(move |(number, line)| {
+            let words = FORBIDDEN.iter().filter(move |(first, second, _)| line.contains(&format!("{first}{second}")));
+            words.map(move |(first, second, why)| format!("{}:{number}: {first}{second}: {why}", source.path))
+        })
+    });
+    none_of(found, "These words don't stay in the code.");
+}
+
+#[test]
+fn the_top_level_is_fixed() {
+    let unknown = tree::names_in(&root())
+        .into_iter()
+        .filter(|name| !TOP_LEVEL.contains(&name.as_str()) && !LEFT_BEHIND.contains(&name.as_str()));
+    none_of(unknown, "The top level is fixed: put this into one of its folders.");
+}
+
+#[test]
+fn crates_depend_only_downwards() {
+    none_of(crates::forbidden_dependencies(), "The groups import only downwards; see docs/architecture.md.");
+}
+
+#[test]
+fn no_crate_is_inside_another() {
+    none_of(crates::nested_crates(), "A folder is a group or a crate, never both.");
+}
+
+#[test]
+fn one_crate_names_openraft() {
+    none_of(naming(&sources(), &["openraft", "openraft_rt"], KNOWS_OPENRAFT), "Only src/engine/raft names openraft.");
+}
+
+#[test]
+fn one_file_names_sled() {
+    none_of(naming(&sources(), &["sled"], KNOWS_SLED), "sled is known only to the log engine's file for it.");
+}
+
+#[test]
+fn services_do_not_name_each_other() {
+    none_of(crates::services_that_look_sideways(&sources()), "A service goes down through `ringfence_service`.");
+}
+
+#[test]
+fn the_clients_layers_look_down() {
+    none_of(
+        crates::empty_client_layers(&sources()),
+        "These layers of the client aren't where the rule looks for them.",
+    );
+    none_of(crates::client_layers_that_look_up(&sources()), "A layer of the client names only those below it.");
+}
+
+#[test]
+fn files_import_in_no_circle() {
+    let all = sources();
+    let core = &all.iter().find(|source| source.path == "src/engine/core/lib.rs").expect("the core has a root").text;
+    let is_public = |file: &str| core.contains(&format!("pub mod {};", file.trim_end_matches(".rs")));
+    let crates = [
+        ("service", Imports::of(&all, "src/engine/service/")),
+        ("client", Imports::of(&all, "src/sdk/client/")),
+        ("core", Imports::of(&all, "src/engine/core/").among(is_public)),
+        // The simulation's type of entries and the types that it is made of define each other.
+        ("raft", Imports::of(&all, "src/engine/raft/").among(|file| file != "one_step.rs")),
+    ];
+    let found = crates
+        .iter()
+        .flat_map(|(name, imports)| imports.circles().into_iter().map(move |import| format!("src/{name}: {import}")));
+    none_of(found, "These imports form circles. Move the shared part into a file below both.");
+}
+
+#[test]
+fn comments_are_plain() {
+    none_of(
+        comments::violations(&sources(), comments::NOT_YET_PLAIN),
+        "Comments wrap at 100 columns, and their sentences begin with the actor.",
+    );
+}
+
+#[test]
+fn the_core_is_pure() {
+    none_of(impure(&sources()), "The core knows no clock, file, thread or network.");
+}
+
+#[test]
+fn branches_of_a_select_have_an_order() {
+    none_of(
+        drawn_selects(&sources()),
+        "Write `biased;` first: tokio draws the order from a count of the process' threads, and a seed of the simulation would not give the same world again.",
+    );
+}
+
+/// Finds each `select!` that picks a branch at random in code that the simulation runs.
+fn drawn_selects(sources: &[Source]) -> Vec<String> {
+    let outside = ["src/tools/bench/", "src/sdk/client/examples/", "src/tools/cli/", "tests/"];
+    let inside = sources.iter().filter(|source| !outside.iter().any(|path| source.path.starts_with(path)));
+    let lines = inside.flat_map(|source| {
+        let lines: Vec<(usize, &str)> = measure::code(&source.text).collect();
+        let drawn = lines.windows(2).filter(|pair| pair[0].1.contains("select! {") && pair[1].1.trim() != "biased;");
+        drawn.map(|pair| format!("{}:{}", source.path, pair[0].0)).collect::<Vec<_>>()
+    });
+    lines.collect()
+}
+
+/// Finds lines that name one of `crates`, in files outside the path prefixes in `may`.
+fn naming(sources: &[Source], crates: &[&str], may: &[&str]) -> Vec<String> {
+    let others = sources.iter().filter(|source| !may.iter().any(|path| source.path.starts_with(path)));
+    let lines = others.flat_map(|source| {
+        let named = |line: &str| crates.iter().any(|name| measure::names_crate(line, name));
+        let lines = measure::statements(&source.text).into_iter().filter(move |(_, line)| named(line));
+        lines.map(|(number, line)| format!("{}:{number}: {line}", source.path))
+    });
+    lines.collect()
+}
+
+/// Lines of the core that reach for the world outside.
+fn impure(sources: &[Source]) -> Vec<String> {
+    let outside = ["std::fs", "std::net", "std::thread", "std::time", "std::env", "std::process"];
+    let core = sources.iter().filter(|source| source.path.starts_with("src/engine/core/") && !source.is_test());
+    let lines = core.flat_map(|source| {
+        let lines = measure::code(&source.text).filter(|(_, line)| outside.iter().any(|name| line.contains(name)));
+        lines.map(|(number, line)| format!("{}:{number}: {}", source.path, line.trim()))
+    });
+    lines.collect()
+}
+
+#[test]
+fn who_names_what_is_not_his_is_found() {
+    let of = |path: &str, text: &str| [Source { path: path.to_owned(), text: text.to_owned() }];
+    let openraft = "use openraft::Config;\n";
+    assert_eq!(naming(&of("src/engine/service/reader/mod.rs", openraft), &["openraft"], KNOWS_OPENRAFT).len(), 1);
+    assert_eq!(naming(&of("src/engine/raft/node/mod.rs", openraft), &["openraft"], KNOWS_OPENRAFT), [""; 0]);
+    assert_eq!(naming(&of("src/engine/raft/engine/disk.rs", "use sled::Db;\n"), &["sled"], KNOWS_SLED).len(), 1);
+    let select = |first: &str| of("src/engine/service/reader/mod.rs", &format!("tokio::select! {{\n    {first}\n}}\n"));
+    assert_eq!(drawn_selects(&select("() = one => {}")).len(), 1);
+    assert_eq!(drawn_selects(&select("biased;")), [""; 0]);
+    assert_eq!(impure(&of("src/engine/core/step.rs", "let now = std::time::Instant::now();\n")).len(), 1);
+}
+
+#[track_caller]
+fn none_of(found: impl IntoIterator<Item = String>, rule: &str) {
+    let found: Vec<String> = found.into_iter().collect();
+    assert!(found.is_empty(), "{rule}\n  {}", found.join("\n  "));
+}
