@@ -27,7 +27,8 @@ pub(crate) async fn status(node: &Node, local: bool) -> Result<ClusterStatusResp
         .map_err(|error| failed(error.to_string()))?
         .connect_timeout(CONNECT_LIMIT)
         .timeout(ANSWER_LIMIT);
-    // A paused node's system still accepts connections, so that only the limit ends the wait for its first words.
+    // A paused node's system still accepts connections, so that only the limit ends the wait for
+    // its first words.
     let asked = async {
         let connected = match connector(node)? {
             Some(connector) => endpoint.connect_with_connector(connector).await,

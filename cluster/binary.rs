@@ -7,8 +7,8 @@ use crate::error::ClusterError;
 /// The environment variable that names the server's binary.
 pub const VARIABLE: &str = "RINGFENCED";
 
-/// The binary of this name, `ringfenced` or `ringfence`: named by `variable`, or beside the running program, or one
-/// directory above it (where a test's own binary lies below the others').
+/// The binary of this name, `ringfenced` or `ringfence`: named by `variable`, or beside the running
+/// program, or one directory above it (where a test's own binary lies below the others').
 ///
 /// # Errors
 /// If there is none; names the places.

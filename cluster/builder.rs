@@ -40,8 +40,8 @@ pub enum Ports {
     },
 }
 
-/// Describes a cluster of processes on this machine. Three nodes on free ports, in a temporary directory, that end with
-/// the value, unless told otherwise.
+/// Describes a cluster of processes on this machine. Three nodes on free ports, in a temporary
+/// directory, that end with the value, unless told otherwise.
 #[derive(Debug)]
 pub struct Builder {
     name: String,
@@ -92,7 +92,8 @@ impl Builder {
         self
     }
 
-    /// Where configuration, data and logs go, instead of a temporary directory. It is never deleted by the cluster.
+    /// Where configuration, data and logs go, instead of a temporary directory. It is never deleted
+    /// by the cluster.
     #[must_use]
     pub fn directory(mut self, directory: impl Into<PathBuf>) -> Self {
         self.directory = Some(directory.into());
@@ -106,15 +107,16 @@ impl Builder {
         self
     }
 
-    /// These members, at their own addresses, instead of a number of them on the loopback address: for nodes in networks of their own.
+    /// These members, at their own addresses, instead of a number of them on the loopback address:
+    /// for nodes in networks of their own.
     #[must_use]
     pub fn members(mut self, members: Vec<MemberSettings>) -> Self {
         self.members = members;
         self
     }
 
-    /// Starts a node through this command, whose last argument is followed by the server's own: for a node in a network of its own. It must become
-    /// the server itself, under the same process id.
+    /// Starts a node through this command, whose last argument is followed by the server's own: for
+    /// a node in a network of its own. It must become the server itself, under the same process id.
     #[must_use]
     pub fn through(mut self, id: u64, command: Vec<String>) -> Self {
         self.through.insert(id, command);
@@ -156,7 +158,8 @@ impl Builder {
         self
     }
 
-    /// An environment variable of every node. Of the caller's own, those that begin with `RINGFENCE` don't reach the nodes.
+    /// An environment variable of every node. Of the caller's own, those that begin with
+    /// `RINGFENCE` don't reach the nodes.
     #[must_use]
     pub fn environment(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));

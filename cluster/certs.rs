@@ -1,7 +1,8 @@
 //! Certificates for trying things and for tests: a CA, certificates for nodes, and for clients.
 //!
-//! They stand in one directory, as PEM: `ca.pem` and `ca.key`, `node1.pem` and `node1.key`, …, `client.pem` and `client.key`. A CA that is
-//! there already signs the new ones, so that making them again renews them. The keys are nobody's but this machine's: anyone who can read the
+//! They stand in one directory, as PEM: `ca.pem` and `ca.key`, `node1.pem` and `node1.key`, …,
+//! `client.pem` and `client.key`. A CA that is there already signs the new ones, so that making
+//! them again renews them. The keys are nobody's but this machine's: anyone who can read the
 //! directory can sign.
 
 use std::{
@@ -97,7 +98,8 @@ impl Authority {
         self.directory.join("ca.pem")
     }
 
-    /// Makes a certificate of this name in the CA's directory, for these hosts and addresses; one that is there is replaced.
+    /// Makes a certificate of this name in the CA's directory, for these hosts and addresses; one
+    /// that is there is replaced.
     ///
     /// # Errors
     /// If a file can't be written, or a host is none.
@@ -166,8 +168,8 @@ pub fn of_name(directory: &Path, name: &str) -> Certificate {
     Certificate { cert: directory.join(format!("{name}.pem")), key: directory.join(format!("{name}.key")) }
 }
 
-/// The same for the same key, so that a CA that was made before is known again by its key alone. Each has a name of its own, by which
-/// those who verify tell them apart.
+/// The same for the same key, so that a CA that was made before is known again by its key alone.
+/// Each has a name of its own, by which those who verify tell them apart.
 fn authority(pair: &KeyPair) -> Result<CertificateParams, ClusterError> {
     let mut params = CertificateParams::new(Vec::new()).map_err(failed)?;
     let mark: String = pair.public_key_raw().iter().rev().take(4).map(|byte| format!("{byte:02x}")).collect();

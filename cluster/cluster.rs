@@ -23,8 +23,8 @@ use crate::{
     settings::member_on,
 };
 
-/// How long nodes may take to become ready. Far more than they need, so that a busy machine fails no test; a node that
-/// has died ends the wait at once.
+/// How long nodes may take to become ready. Far more than they need, so that a busy machine fails
+/// no test; a node that has died ends the wait at once.
 pub const READY_LIMIT: Duration = Duration::from_secs(60);
 /// How often a wait asks again.
 const POLL: Duration = Duration::from_millis(50);
@@ -33,8 +33,8 @@ const TAIL_LINES: usize = 15;
 
 /// A cluster of processes on this machine.
 ///
-/// One that was made by [`Cluster::builder`] ends with the value: its processes are killed, and a temporary directory is
-/// deleted, unless the thread is panicking; then it is kept, for its logs.
+/// One that was made by [`Cluster::builder`] ends with the value: its processes are killed, and a
+/// temporary directory is deleted, unless the thread is panicking; then it is kept, for its logs.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
@@ -109,11 +109,13 @@ impl Cluster {
         if self.has_tls() { builder.tls(certs::client_options(&self.certs())) } else { builder }
     }
 
-    /// Makes one node more, with free ports and the next number, that waits to be added to this cluster: its files only,
-    /// nothing runs yet. It has the first node's program and settings. Answers its id.
+    /// Makes one node more, with free ports and the next number, that waits to be added to this
+    /// cluster: its files only, nothing runs yet. It has the first node's program and settings.
+    /// Answers its id.
     ///
     /// # Errors
-    /// If there are no free ports, a file can't be written, or there is no node whose settings it could have.
+    /// If there are no free ports, a file can't be written, or there is no node whose settings it
+    /// could have.
     pub fn make_joining(&mut self) -> Result<u64, ClusterError> {
         let id = self.last_id + 1;
         let Some(like) = self.nodes.first() else {
@@ -167,7 +169,8 @@ impl Cluster {
         self.end_all(Node::kill).await
     }
 
-    /// Stops a node if it runs, kills it if it is paused, starts it again, and waits until it is ready.
+    /// Stops a node if it runs, kills it if it is paused, starts it again, and waits until it is
+    /// ready.
     ///
     /// # Errors
     /// As [`Node::stop`] and [`Cluster::start`].
@@ -190,7 +193,8 @@ impl Cluster {
         self.wait_node(id).await
     }
 
-    /// Waits until every node that runs and isn't paused answers, and all of them follow the same leader.
+    /// Waits until every node that runs and isn't paused answers, and all of them follow the same
+    /// leader.
     ///
     /// # Errors
     /// If one dies meanwhile, or that takes longer than [`READY_LIMIT`].
@@ -208,7 +212,8 @@ impl Cluster {
         .await
     }
 
-    /// Waits until a node answers, follows a leader, or leads, and has what was committed before it started.
+    /// Waits until a node answers, follows a leader, or leads, and has what was committed before it
+    /// started.
     ///
     /// # Errors
     /// If it dies meanwhile, or that takes longer than [`READY_LIMIT`].
@@ -255,7 +260,8 @@ impl Cluster {
         ask::status(self.node(id)?, true).await
     }
 
-    /// Asks again and again until the answer is good. The death of one of these nodes ends it at once.
+    /// Asks again and again until the answer is good. The death of one of these nodes ends it at
+    /// once.
     pub(crate) async fn until<T, F>(
         &self,
         what: &str,

@@ -1,9 +1,11 @@
 //! The lasting cluster that `scripts/cluster` works on.
 //!
-//! Its directory holds `node1`, `node2`, …, each with the node's `data`, `log` and `pid`. A new cluster is made from the files `node1.toml`,
-//! `node2.toml`, … of a directory, `cluster/local` unless another is named, which people may edit; any other shape gets files of its own in
-//! the nodes' directories. How many nodes there are is how many such directories there are, and their addresses are those of the beginning:
-//! neither can be changed later, since they would be another cluster.
+//! Its directory holds `node1`, `node2`, …, each with the node's `data`, `log` and `pid`. A new
+//! cluster is made from the files `node1.toml`, `node2.toml`, … of a directory, `cluster/local`
+//! unless another is named, which people may edit; any other shape gets files of its own in the
+//! nodes' directories. How many nodes there are is how many such directories there are, and their
+//! addresses are those of the beginning: neither can be changed later, since they would be another
+//! cluster.
 
 use std::{
     fs,
@@ -35,7 +37,8 @@ const NODES_DEFAULT: usize = 3;
 const CLUSTER: &str = "local";
 /// In a node's directory: the addresses with which it was founded.
 const FOUNDED: &str = "founded";
-/// In a node's directory, if it has a file of its own: the directory of the files that people wrote, which it was made from.
+/// In a node's directory, if it has a file of its own: the directory of the files that people
+/// wrote, which it was made from.
 const WRITTEN: &str = "written";
 
 /// In the cluster's directory: this program and the server, a path a line, for `scripts/cluster` in
@@ -47,8 +50,8 @@ const PROGRAMS: &str = "programs";
 pub struct Place {
     /// Data, logs and pids.
     pub directory: PathBuf,
-    /// The files of a new cluster, where somebody named a place for them: then they must be there, unless free ports are asked for.
-    /// Otherwise [`CONFIGURATION`].
+    /// The files of a new cluster, where somebody named a place for them: then they must be there,
+    /// unless free ports are asked for. Otherwise [`CONFIGURATION`].
     pub configuration: Option<PathBuf>,
 }
 
@@ -72,8 +75,9 @@ impl Place {
     /// The cluster that is there, or a new one of this shape. Nothing is started.
     ///
     /// # Errors
-    /// If there is one of another size or on other ports, or one without TLS where it is asked for; if the files for a new one contradict each
-    /// other or what is asked for; and as [`Place::open`].
+    /// If there is one of another size or on other ports, or one without TLS where it is asked for;
+    /// if the files for a new one contradict each other or what is asked for; and as
+    /// [`Place::open`].
     pub fn open_or_create(
         &self,
         nodes: Option<usize>,
@@ -114,7 +118,8 @@ impl Place {
         write().map_err(|error| ClusterError::io("write", &note, error))
     }
 
-    /// Kills what runs, and deletes the nodes' directories. Nothing else in the directory is touched.
+    /// Kills what runs, and deletes the nodes' directories. Nothing else in the directory is
+    /// touched.
     ///
     /// # Errors
     /// If a process can't be ended or a file can't be deleted.
@@ -170,7 +175,8 @@ impl Place {
             }
             let own = self.node_directory(settings.node_id);
             fs::create_dir_all(&own).map_err(|error| ClusterError::io("create", &own, error))?;
-            // People's own files are used where they are, so that what they change in them holds from the next start on.
+            // People's own files are used where they are, so that what they change in them holds
+            // from the next start on.
             let written = NodeSettings::load(&self.file(settings.node_id)).ok();
             let in_place = self.is_usual() && written.as_ref() == Some(&settings);
             if !in_place {
@@ -185,7 +191,8 @@ impl Place {
         Ok(())
     }
 
-    /// The settings of a new cluster's nodes: those that are written, unless another shape is asked for.
+    /// The settings of a new cluster's nodes: those that are written, unless another shape is asked
+    /// for.
     fn planned(&self, asked: Option<usize>, ports: Option<Ports>) -> Result<Vec<NodeSettings>, ClusterError> {
         let written = self.written(ports.is_none())?;
         let usual = members_from(NODES_DEFAULT, CLIENT_PORT_FIRST, PEER_PORT_FIRST);
@@ -198,7 +205,7 @@ impl Place {
             (None, asked) if !written.is_empty() && asked.is_none_or(|asked| asked == written.len()) => {
                 return Ok(written);
             }
-            // Who has changed no port wants the usual ones for any number of nodes.
+            // Without a changed port, any number of nodes gets the usual ports.
             (None, Some(asked)) if !written.is_empty() && written.iter().any(|node| node.members != usual) => {
                 return Err(ClusterError::OtherFiles { configuration: configuration(), written: written.len(), asked });
             }
@@ -219,8 +226,8 @@ impl Place {
         Ok(nodes)
     }
 
-    /// What stands in the files for a new cluster, with data in this directory. Nothing where there are none, unless a place for them
-    /// was named and they are needed.
+    /// What stands in the files for a new cluster, with data in this directory. Nothing where there
+    /// are none, unless a place for them was named and they are needed.
     fn written(&self, needed: bool) -> Result<Vec<NodeSettings>, ClusterError> {
         let mut written = Vec::new();
         for id in (1..).take(NODES_MAX) {
@@ -244,7 +251,8 @@ impl Place {
         Ok(written)
     }
 
-    /// Takes over what was changed in the files of a cluster that is there, except for addresses, which can't change.
+    /// Takes over what was changed in the files of a cluster that is there, except for addresses,
+    /// which can't change.
     pub(crate) fn take_over(&self) -> Result<(), ClusterError> {
         for id in (1..).take(self.size()) {
             let own = self.node_directory(id);
@@ -302,7 +310,8 @@ impl Place {
         Some(file_in(Path::new(&written), id)).filter(|file| file.exists())
     }
 
-    /// Notes from where a node's own file was made, so that what is changed there holds from the next start on.
+    /// Notes from where a node's own file was made, so that what is changed there holds from the
+    /// next start on.
     fn note_written(&self, own: &Path) -> Result<(), ClusterError> {
         let note = own.join(WRITTEN);
         std::path::absolute(self.configuration())

@@ -25,7 +25,8 @@ struct Arguments {
     /// Where data, logs and pids are.
     #[arg(long, default_value = DIRECTORY, global = true)]
     directory: PathBuf,
-    /// Where the files of a new cluster's nodes are, node1.toml and so on, with ports and settings [default: cluster/local].
+    /// Where the files of a new cluster's nodes are, node1.toml and so on, with ports and settings
+    /// [default: cluster/local].
     #[arg(long, global = true)]
     configuration: Option<PathBuf>,
     #[command(subcommand)]
@@ -34,9 +35,11 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Start every node that doesn't run, and wait until all are ready. What was stored before is still there.
+    /// Start every node that doesn't run, and wait until all are ready. What was stored before is
+    /// still there.
     Up {
-        /// How many nodes a new cluster gets [default: as many as there are files for, which are 3].
+        /// How many nodes a new cluster gets [default: as many as there are files for, which are
+        /// 3].
         #[arg(long, value_parser = clap::value_parser!(u8).range(1..=9))]
         nodes: Option<u8>,
         /// A new cluster listens on free ports, whatever its files say.
@@ -62,13 +65,15 @@ enum Task {
     Resume { node: u64 },
     /// Stop a node if it runs, start it, and wait until it is ready.
     Restart { node: u64 },
-    /// Restart all nodes, one after another, as for an upgrade, while a client writes and holds a lock; say how long it had to wait.
+    /// Restart all nodes, one after another, as for an upgrade, while a client writes and holds a
+    /// lock; say how long it had to wait.
     Roll {
         /// One JSON object a line, one line a node.
         #[arg(long)]
         json: bool,
     },
-    /// Make test certificates: a CA, unless one is there, and one certificate for each node and for a client.
+    /// Make test certificates: a CA, unless one is there, and one certificate for each node and for
+    /// a client.
     Certs {
         /// Where they go. The CA of another directory is another one.
         #[arg(default_value = ".ringfence/certs")]
@@ -190,7 +195,8 @@ fn tell_step(step: &Step, json: bool) {
     }
 }
 
-/// `scripts/cluster` goes to the repository's root first; people name a directory from where they are.
+/// `scripts/cluster` goes to the repository's root first; people name a directory from where they
+/// are.
 fn seen_by_caller(named: PathBuf) -> PathBuf {
     let seen = std::env::var_os("OLDPWD").map(|before| Path::new(&before).join(&named));
     seen.filter(|seen| !named.exists() && seen.exists()).unwrap_or(named)

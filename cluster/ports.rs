@@ -1,8 +1,9 @@
 //! Ports that stay free while a node is down.
 //!
-//! A port that the system hands out on request may be given to somebody else's outgoing connection while its node is
-//! killed and not yet restarted. So ports are taken from below the range for outgoing connections, and each is
-//! reserved among all processes that use this crate by a locked file, for as long as the cluster lives.
+//! A port that the system hands out on request may be given to somebody else's outgoing connection
+//! while its node is killed and not yet restarted. So ports are taken from below the range for
+//! outgoing connections, and each is reserved among all processes that use this crate by a locked
+//! file, for as long as the cluster lives.
 
 use std::{
     fs::{self, File},

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// The time within which so many of a thousand were over, by the nearest rank. `sorted`: the shortest first. Zero of none.
+/// The time within which so many of a thousand were over, by the nearest rank. `sorted`: the
+/// shortest first. Zero of none.
 #[must_use]
 pub fn within(sorted: &[Duration], permille: usize) -> Duration {
     let rank = (sorted.len() * permille).div_ceil(1000).saturating_sub(1);

@@ -1,11 +1,13 @@
 //! A backup file: its header, and its records one by one.
 //!
-//! It stands in [frames](crate::frames). The first holds a [`BackupHeader`], each further one some [`StateRecord`]s, each behind
-//! its length, the same as in a snapshot. This module checks that all records are there and unchanged. The reader who makes a state
-//! of them checks whether they fit together.
+//! It stands in [frames](crate::frames). The first holds a [`BackupHeader`], each further one some
+//! [`StateRecord`]s, each behind its length, the same as in a snapshot. This module checks that all
+//! records are there and unchanged. The reader who makes a state of them checks whether they fit
+//! together.
 //!
-//! A file that etcd's tools saved has two more parts: in front the keys, in a [database](ringfence_bolt) as etcd has them, whose
-//! records are missing in the frames; and behind all a SHA-256.
+//! A file that etcd's tools saved has two more parts: in front the keys, in a
+//! [database](ringfence_bolt) as etcd has them, whose records are missing in the frames; and behind
+//! all a SHA-256.
 
 use std::io::{self, Cursor, Read};
 
@@ -24,7 +26,8 @@ pub const FORMAT: u32 = 2;
 /// How a backup begins.
 pub const MAGIC: &[u8; 8] = b"RFBACK\r\n";
 
-/// etcd's tools save a backup only if it fills whole sectors of so many bytes, and has its SHA-256 behind them.
+/// etcd's tools save a backup only if it fills whole sectors of so many bytes, and has its SHA-256
+/// behind them.
 pub const SECTOR_BYTES: usize = 512;
 const DIGEST_BYTES: usize = 32;
 
@@ -47,8 +50,9 @@ impl<R: Read> BackupReader<R> {
     /// Reads the header.
     ///
     /// # Errors
-    /// [`io::ErrorKind::Unsupported`] for a format that isn't known here; [`io::ErrorKind::InvalidData`] or
-    /// [`io::ErrorKind::UnexpectedEof`] if it can't be a backup, with the place; else what the disk says.
+    /// [`io::ErrorKind::Unsupported`] for a format that isn't known here;
+    /// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if it can't be a backup,
+    /// with the place; else what the disk says.
     pub fn new(mut input: R) -> io::Result<Self> {
         let (begins, database) = pass_database(&mut input)?;
         let mut frames = FrameReader::new(Read::chain(Cursor::new(begins), input), MAGIC, "backup")?;
@@ -98,8 +102,8 @@ impl<R: Read> BackupReader<R> {
     }
 }
 
-/// Reads the database in front of a backup, if there is one. Returns the bytes that were read of the frames, and those of the
-/// database.
+/// Reads the database in front of a backup, if there is one. Returns the bytes that were read of
+/// the frames, and those of the database.
 fn pass_database(input: &mut impl Read) -> io::Result<(Vec<u8>, u64)> {
     let mut begins = Vec::new();
     input.take(1).read_to_end(&mut begins)?;

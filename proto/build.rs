@@ -1,4 +1,5 @@
-//! Compiles the .proto files without a protoc binary, and keeps their descriptors for gRPC reflection.
+//! Compiles the .proto files without a protoc binary, and keeps their descriptors for gRPC
+//! reflection.
 
 use std::{env, fs, path::PathBuf};
 

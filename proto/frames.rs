@@ -1,15 +1,17 @@
 //! Files in frames: what a snapshot and a backup have in common.
 //!
-//! Eight bytes of magic, then frames. A frame is the length of its data (4 bytes, big-endian), a checksum over its number and
-//! its data (4 bytes), and the data: zstd. The last frame is empty; after it the file ends. A file that was cut off, changed
-//! anywhere or put together from two is refused, with the place.
+//! Eight bytes of magic, then frames. A frame is the length of its data (4 bytes, big-endian), a
+//! checksum over its number and its data (4 bytes), and the data: zstd. The last frame is empty;
+//! after it the file ends. A file that was cut off, changed anywhere or put together from two is
+//! refused, with the place.
 
 use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 
-/// Bytes of a frame before compression, at most: what is gathered in one, and one of the largest records, a remembered
-/// reply. A frame that says that it is larger is damaged, and is refused before memory is taken for it.
+/// Bytes of a frame before compression, at most: what is gathered in one, and one of the largest
+/// records, a remembered reply. A frame that says that it is larger is damaged, and is refused
+/// before memory is taken for it.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
 /// Bytes of the magic.
 pub const MAGIC_BYTES: usize = 8;
@@ -80,8 +82,8 @@ impl<R: Read> FrameReader<R> {
     /// Begins with a file; `what` is what it should be, for the message if it isn't.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] if it begins with another magic, [`io::ErrorKind::UnexpectedEof`] if it is shorter than
-    /// that; else what the disk says.
+    /// [`io::ErrorKind::InvalidData`] if it begins with another magic,
+    /// [`io::ErrorKind::UnexpectedEof`] if it is shorter than that; else what the disk says.
     pub fn new(mut input: R, magic: &[u8; MAGIC_BYTES], what: &str) -> io::Result<Self> {
         let mut found = [0; MAGIC_BYTES];
         input.read_exact(&mut found).map_err(|error| cut_off(error, 0))?;
@@ -94,8 +96,8 @@ impl<R: Read> FrameReader<R> {
     /// What the next frame holds; `None` at the end.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if it can't be what was written; else what the disk
-    /// says.
+    /// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if it can't be what was
+    /// written; else what the disk says.
     pub fn next_frame(&mut self) -> io::Result<Option<Bytes>> {
         if self.ended {
             return Ok(None);
@@ -134,7 +136,8 @@ impl<R: Read> FrameReader<R> {
         self.expect_tail(0, |_, _| false)
     }
 
-    /// As [`FrameReader::expect_end`]. At most so many bytes may follow, if they are known at the place where they begin.
+    /// As [`FrameReader::expect_end`]. At most so many bytes may follow, if they are known at the
+    /// place where they begin.
     ///
     /// # Errors
     /// As there.

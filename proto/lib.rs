@@ -1,7 +1,8 @@
 //! The protobuf packages of Ringfence, compiled.
 //!
-//! [`v1`] is what clients speak. [`storage`] is what stands on disk, and [`peer`] what members say to each other. Whoever
-//! turns the feature `files` on gets the frames that snapshots and backups stand in, and the reading of a backup.
+//! [`v1`] is what clients speak. [`storage`] is what stands on disk, and [`peer`] what members say
+//! to each other. The feature `files` adds the frames of snapshots and backups, and a reader for
+//! backups.
 
 #[cfg(feature = "files")]
 pub mod backup;

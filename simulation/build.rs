@@ -1,5 +1,5 @@
-//! For the simulated world: how requests are read whose types the transport has forgotten. Written from the descriptors of the API, so that nobody
-//! keeps a list of calls.
+//! For the simulated world: how requests are read whose types the transport has forgotten. Written
+//! from the descriptors of the API, so that nobody keeps a list of calls.
 
 #[cfg(not(madsim))]
 fn main() {}

@@ -18,7 +18,8 @@ pub struct Difference {
     pub second: Option<String>,
 }
 
-/// Runs this program twice with the arguments of a seed, and compares the traces. Gives how many steps they have in common, if all.
+/// Runs this program twice with the arguments of a seed, and compares the traces. Gives how many
+/// steps they have in common, if all.
 ///
 /// # Errors
 /// If a process can't be run, or a trace can't be read.

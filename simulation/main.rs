@@ -1,4 +1,5 @@
-//! Runs worlds: one seed, many seeds, a schedule from a file; shrinks what fails, and proves that a seed is one world.
+//! Runs worlds: one seed, many seeds, a schedule from a file; shrinks what fails, and proves that a
+//! seed is one world.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -13,7 +14,8 @@ use ringfence_simulation::{
 #[cfg(madsim)]
 mod commands;
 
-/// The real server and the real client in one deterministic world, with everything going wrong that can.
+/// The real server and the real client in one deterministic world, with everything going wrong that
+/// can.
 #[derive(Debug, Parser)]
 #[command(
     name = "simulation",

@@ -5,7 +5,8 @@ use std::{
     thread,
 };
 
-/// Does `work` for each of these, `jobs` at a time, and tells each result as it comes, in whatever order.
+/// Does `work` for each of these, `jobs` at a time, and tells each result as it comes, in whatever
+/// order.
 pub fn several<Item: Send, T: Send>(
     items: impl IntoIterator<Item = Item, IntoIter: Send>,
     jobs: usize,

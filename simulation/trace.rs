@@ -1,6 +1,6 @@
-//! Everything that anybody in the world says through `tracing`, each line with the simulated time before it. Two runs
-//! with the same trace took the same steps: what the servers, the consensus and the client log at their debug level is far finer than
-//! what they promise.
+//! Everything that anybody in the world says through `tracing`, each line with the simulated time
+//! before it. Two runs with the same trace took the same steps: what the servers, the consensus and
+//! the client log at their debug level is far finer than what they promise.
 
 use std::{
     collections::BTreeMap,
@@ -58,8 +58,8 @@ struct Inner {
 }
 
 impl Trace {
-    /// An empty one. With `detail` it has everything that is said at the debug level; else what we say at the level of information and all
-    /// warnings, which takes a fraction of the time.
+    /// An empty one. With `detail` it has everything that is said at the debug level; else what we
+    /// say at the level of information and all warnings, which takes a fraction of the time.
     #[must_use]
     pub fn new(to: To, detail: bool) -> Self {
         let inner = Inner {
@@ -80,7 +80,8 @@ impl Trace {
         self.inner.hash.lock().unwrap_or_else(PoisonError::into_inner).digest()
     }
 
-    /// The last thing that anybody said, and when by the simulated clock: for whoever waits for a world that comes to no end.
+    /// The last thing that anybody said, and when by the simulated clock: for whoever waits for a
+    /// world that comes to no end.
     #[must_use]
     pub fn last(&self) -> (Duration, String) {
         self.inner.last.lock().unwrap_or_else(PoisonError::into_inner).clone()

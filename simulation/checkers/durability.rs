@@ -1,4 +1,5 @@
-//! Every acknowledged write is in the log as it was applied, and what is there at the end is what the log made.
+//! Every acknowledged write is in the log as it was applied, and what is there at the end is what
+//! the log made.
 
 use std::collections::BTreeMap;
 

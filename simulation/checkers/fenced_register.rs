@@ -1,5 +1,6 @@
-//! What a token protects never goes back: a register takes only tokens that were granted, none lower than one before; and a transaction that a token
-//! guards is done only while the token is an owner's.
+//! What a token protects never goes back: a register takes only tokens that were granted, none
+//! lower than one before; and a transaction that a token guards is done only while the token is an
+//! owner's.
 
 use std::collections::BTreeMap;
 
@@ -96,7 +97,8 @@ mod tests {
 
     const X: Mode = Mode::Exclusive;
 
-    /// Token 1 until revision 4, token 2 from then on; revisions 3 and 5 are written by whom the calls say.
+    /// Token 1 until revision 4, token 2 from then on; revisions 3 and 5 are written by whom the
+    /// calls say.
     fn handed_over(list: Vec<Call>) -> History {
         let mut history = calls(list);
         log(

@@ -1,5 +1,6 @@
-//! The cluster's feature level never goes back, and never is above what a voter understands; and nothing comes into the log that needs a later one,
-//! since members of an older version can't read it.
+//! The cluster's feature level never goes back, and never is above what a voter understands; and
+//! nothing comes into the log that needs a later one, since members of an older version can't read
+//! it.
 
 use super::Findings;
 use super::facts::Facts;
@@ -32,14 +33,15 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// The cluster's level was above what a server understood then. One that is added while the level is raised stops, and says what to install.
+/// The cluster's level was above what a server understood then. One that is added while the level
+/// is raised stops, and says what to install.
 pub(super) fn is_too_old(facts: &Facts<'_>, server: Server, at: Time) -> bool {
     let raised = facts.history.entries.iter().filter(|(index, _)| facts.shown_at(**index) <= at);
     let level = raised.filter_map(|(_, entry)| entry.level).max();
     understood(facts.history, server, at).is_some_and(|understood| level > Some(understood))
 }
 
-/// Who votes by the newest change of voters up to this entry.
+/// The voters after the newest membership change up to this entry.
 fn voters(history: &History, index: u64) -> impl Iterator<Item = Server> + '_ {
     let last = history.voters.partition_point(|voters| voters.index <= index).checked_sub(1);
     last.into_iter().flat_map(|last| history.voters[last].groups.iter().flatten().copied())

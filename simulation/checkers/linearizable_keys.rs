@@ -1,7 +1,9 @@
-//! To its users each key is a register: there is an order of all calls about it, in accord with real time, in which each answer is right.
+//! To its users each key is a register: there is an order of all calls about it, in accord with
+//! real time, in which each answer is right.
 //!
-//! Revisions play no part in it. A transaction over several keys is taken apart by key. A call without an answer may take effect at any time after its
-//! start, or never; if somebody saw its value, it did, before that call ended. Stale reads say nothing here.
+//! Revisions play no part in it. A transaction over several keys is taken apart by key. A call
+//! without an answer may take effect at any time after its start, or never; if somebody saw its
+//! value, it did, before that call ended. Stale reads say nothing here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -227,7 +229,7 @@ fn gather<'a>(
         }
         Action::Delete { key } => write(key, Op::Delete, Some(Op::Is(NONE)), None),
         Action::PutAll { pairs } => {
-            // Who saw one of them saw all of them done.
+            // A reader that saw one of them saw all of them.
             let surely = pairs.iter().filter_map(|(_, value)| seen.get(value.as_str())).min().copied();
             for (key, value) in pairs {
                 write(key, Op::Write(number(value)), None, surely);

@@ -1,8 +1,9 @@
-//! To its users each lock is a set of owners that can share it: there is an order of all calls about it, in accord with real time, in which each answer
-//! is right.
+//! To its users each lock is a set of owners that can share it: there is an order of all calls
+//! about it, in accord with real time, in which each answer is right.
 //!
-//! Neither revisions nor the order of tokens play a part in it: a token is only a claim's name. A claim becomes an owner once, and leaves by a release,
-//! with its session's closing, or with its session's end, which may come at any time after the lease could be over: its TTL after the last
+//! Neither revisions nor the order of tokens play a part in it: a token is only a claim's name. A
+//! claim becomes an owner once, and leaves by a release, with its session's closing, or with its
+//! session's end, which may come at any time after the lease could be over: its TTL after the last
 //! acknowledged renewal was sent.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -177,7 +178,8 @@ fn check_lock(
             // Nothing is known of its session: it may go at any time.
             Some(None) | None => claim.may_go(0),
         }
-        // A latch gives up by itself, and no call of its user's says so; then the log alone knows since when.
+        // A latch gives up by itself, and no call of its user's says so; then the log alone knows
+        // since when.
         if let Some(ended) = facts.claims.get(token).and_then(|claim| claim.ended) {
             claim.may_go(facts.gone_at(ended));
         }
@@ -223,7 +225,8 @@ fn claims(calls: &[&Call]) -> BTreeMap<u64, Claim> {
             }
             (Action::Describe { .. }, Ended::Ok(Answer::Queue { owners, .. })) => {
                 for token in owners {
-                    // Perhaps a claim whose acquisition had no answer: nobody knows when it was made.
+                    // Perhaps a claim whose acquisition had no answer: nobody knows when it was
+                    // made.
                     let new = Claim { mode: None, session: None, start: 0, end: call.end, goes: None };
                     let claim = claims.entry(*token).or_insert(new);
                     claim.end = claim.end.min(call.end);
@@ -232,7 +235,8 @@ fn claims(calls: &[&Call]) -> BTreeMap<u64, Claim> {
             _ => {}
         }
     }
-    // One that somebody saw before its own call ended was still made by that call or an earlier one without an answer.
+    // One that somebody saw before its own call ended was still made by that call or an earlier one
+    // without an answer.
     for call in calls.iter().filter(|call| call.ended == Ended::Unknown) {
         if let Action::Acquire { session, .. } = &call.action {
             let same = claims.values_mut().filter(|claim| claim.session == Some(*session));
@@ -305,7 +309,8 @@ mod tests {
     const X: Mode = Mode::Exclusive;
     const SECOND: u64 = 1_000_000_000;
 
-    /// With sessions 1 to 4, which were opened at 0 and live 10 s, in nanoseconds that are seconds here.
+    /// With sessions 1 to 4, which were opened at 0 and live 10 s, in nanoseconds that are seconds
+    /// here.
     fn locks(list: Vec<Call>) -> History {
         let scale = |call: Call| Call { start: call.start * SECOND, end: call.end * SECOND, ..call };
         let mut history = calls(list.into_iter().map(scale).collect());

@@ -1,4 +1,5 @@
-//! Whoever looks at locks and sessions is shown what was there at the revision that the answer names: who owns and who waits, in order, and which keys a session has.
+//! A read of locks and sessions shows the state at the revision that its answer names: the owners
+//! and waiters in order, and each session's keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -175,7 +176,8 @@ mod tests {
 
     const X: Mode = Mode::Exclusive;
 
-    /// Session 1 takes `a`, session 2 waits for it and takes `b`; then session 1 goes, and `a` is session 2's.
+    /// Session 1 takes `a`, session 2 waits for it and takes `b`; then session 1 goes, and `a` is
+    /// session 2's.
     fn history(action: Action, ended: Ended) -> History {
         let mut history = calls(vec![call(1, 1, 90, action, ended)]);
         let bound = |mut entry: Entry| {

@@ -1,5 +1,5 @@
-//! Names that the state ends with a number only grow, whatever they begin with and through snapshots and restarts; each is given once, and whoever
-//! asked is told it.
+//! Names that the state ends with a number only grow, whatever they begin with and through
+//! snapshots and restarts; each is given once, and whoever asked is told it.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Each acknowledged write is there exactly once, one that was refused isn't, and one without an answer at most once.
+//! Each acknowledged write is there exactly once, one that was refused isn't, and one without an
+//! answer at most once.
 
 use std::collections::BTreeMap;
 

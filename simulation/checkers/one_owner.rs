@@ -1,4 +1,5 @@
-//! A lock's owners can always share it, by the log; and no client believes in its lock while another, that can't share with it, was granted it.
+//! A lock's owners can always share it, by the log; and no client believes in its lock while
+//! another, that can't share with it, was granted it.
 //!
 //! What clients believe counts only as long as clocks' rates differ by less than the allowance.
 
@@ -220,7 +221,7 @@ mod tests {
         };
         accepts(check, &with(&[3]));
         rejects(check, &with(&[3, 2, 2]), "together");
-        // Who owned it by then stays, and whoever came before the change may have been granted it.
+        // Existing owners stay, and an earlier claim may have been granted before the change.
         accepts(check, &with(&[3, 3, 1]));
         rejects(check, &with(&[3, 0, 0]), "together");
     }

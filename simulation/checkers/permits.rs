@@ -1,11 +1,13 @@
-//! The permits of a semaphore, where somebody sets them: `None` where each claim's own number counts.
+//! The permits of a semaphore, where somebody sets them: `None` where each claim's own number
+//! counts.
 
 /// See the module.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Permits {
     /// In force after the last entry.
     pub now: Option<u32>,
-    /// In force before it, or within it for a while: nobody knows which of its claims came before which change.
+    /// In force before it, or within it for a while: nobody knows which of its claims came before
+    /// which change.
     meanwhile: Vec<Option<u32>>,
 }
 

@@ -1,5 +1,5 @@
-//! Liveness: no server ends by itself unless its disk fails it; and once the faults are over, all but those that leave a majority, one of every
-//! operation is done within its bound.
+//! Liveness: no server ends by itself unless its disk fails it; and once the faults are over, all
+//! but those that leave a majority, one of every operation is done within its bound.
 
 use super::{
     Findings,

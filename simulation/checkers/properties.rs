@@ -1,6 +1,8 @@
-//! Histories of a cluster that makes no mistake pass all checkers, and those with one mistake don't.
+//! Histories of a cluster that makes no mistake pass all checkers, and those with one mistake
+//! don't.
 //!
-//! The cluster here is a map and some queues; each call takes effect at one moment between its start and its end, and many are under way at once.
+//! The cluster here is a map and some queues; each call takes effect at one moment between its
+//! start and its end, and many are under way at once.
 
 use std::collections::BTreeMap;
 
@@ -73,7 +75,8 @@ impl Cluster {
         self.revision
     }
 
-    /// A call that takes effect now, or just did, with what it is answered; sometimes the answer is lost.
+    /// A call that takes effect now, or just did, with what it is answered; sometimes the answer is
+    /// lost.
     fn call(&mut self, action: Action, answer: Answer) {
         let start = self.now - self.below(4 * MS);
         let end = self.now + 1 + self.below(4 * MS);

@@ -1,4 +1,5 @@
-//! A lock's owners are always the longest prefix of its queue that can share: nobody overtakes, no waiter is forgotten, and who gave up waiting is gone.
+//! A lock's owners are always the longest prefix of its queue that can share: nobody overtakes, no
+//! waiter is forgotten, and who gave up waiting is gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,8 @@ use super::{
 };
 use crate::history::{Action, Ended, Mode, Time};
 
-/// So long after a wait was given up its claim is withdrawn: the server does it at once, and so does the client; what is lost on the way is repeated.
+/// So long after a wait was given up its claim is withdrawn: the server does it at once, and so
+/// does the client; what is lost on the way is repeated.
 const WITHDRAWN_AFTER: Time = 25_000_000_000;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
@@ -38,7 +40,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     given_up(facts, findings);
 }
 
-/// `granted`: the tokens that have just become owners. Others may be more than there are permits by now.
+/// `granted`: the tokens that have just become owners. Others may be more than there are permits by
+/// now.
 fn wrong(queue: &Queue, set: &Permits, granted: &BTreeSet<u64>) -> Option<String> {
     let mut owners = 0;
     let first = queue.values().next().and_then(|(mode, _)| *mode)?;
@@ -104,7 +107,8 @@ fn given_up(facts: &Facts<'_>, findings: &mut Findings) {
                 findings.broken(history.end, format!("{name}: token {token} was released and is still there"));
             }
         } else if let Some(from) = first.get(token).filter(|_| !held.contains(token)) {
-            // It was made by one of the calls that had begun by then; those whose link broke may have made several.
+            // It was made by one of the calls that had begun by then; those whose link broke may
+            // have made several.
             let calls = asked.get(&(name, claim.session)).into_iter().flatten();
             let last = calls.filter(|(start, _)| start <= from).map(|(_, end)| *end).max();
             // Nothing goes while nothing is applied.

@@ -1,8 +1,10 @@
-//! The log is one: a term has one leader, a vote that was given is never forgotten, quorums before and after a change of members meet, logs that agree on an entry agree on all before it, what was committed
-//! never changes and is on a quorum of disks, and a leader has all that was committed before it led.
+//! The log is one: a term has one leader, a vote that was given is never forgotten, quorums before
+//! and after a change of members meet, logs that agree on an entry agree on all before it, what was
+//! committed never changes and is on a quorum of disks, and a leader has all that was committed
+//! before it led.
 //!
-//! What the logs on disk show of that: they are read at moments, those of one moment together. A term is one leadership, see
-//! [`crate::history::term`].
+//! What the logs on disk show of that: they are read at moments, those of one moment together. A
+//! term is one leadership, see [`crate::history::term`].
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -34,10 +36,12 @@ fn one_leader(leaders: &[Led], findings: &mut Findings) {
     }
 }
 
-/// What is on a server's disk is never behind a vote that it has answered: it could vote again in that term, for another.
+/// What is on a server's disk is never behind a vote that it has answered: it could vote again in
+/// that term, for another.
 fn votes_kept(history: &History, findings: &mut Findings) {
     for log in &history.logs {
-        // What it answered before it lost its disk is forgotten: the leader sees to it that this does no harm.
+        // What it answered before it lost its disk is forgotten: the leader sees to it that this
+        // does no harm.
         let since = lost_disk(history, log.server, log.at).unwrap_or_default();
         let given =
             history.votes.iter().filter(|voted| voted.server == log.server && (since..=log.at).contains(&voted.at));
@@ -65,7 +69,8 @@ fn candidate(term: u64) -> String {
     format!("server {} in term {}", term & 0xff, term >> 8)
 }
 
-/// Any majority before a change of voters and any majority after it share a voter: else both could decide, each for itself.
+/// Any majority before a change of voters and any majority after it share a voter: else both could
+/// decide, each for itself.
 fn overlapping(facts: &Facts<'_>, findings: &mut Findings) {
     for pair in facts.history.voters.windows(2) {
         let (before, after) = (&pair[0], &pair[1]);
@@ -138,7 +143,8 @@ fn committed(facts: &Facts<'_>, findings: &mut Findings) {
                 );
                 findings.broken(log.at, what);
             }
-            // Each founder writes an entry 0 of its own, and 0 also means that nothing is committed.
+            // Each founder writes an entry 0 of its own, and 0 also means that nothing is
+            // committed.
             for (&index, &entry) in log.entries.iter().filter(|(index, _)| (1..=log.committed).contains(*index)) {
                 let (first, since) = *known.entry(index).or_insert((entry, log.at));
                 if first != entry {
@@ -187,8 +193,8 @@ fn quorum(facts: &Facts<'_>, together: &[Log], findings: &mut Findings) {
     }
     let has = |server: &u64| {
         let log = together.iter().find(|log| log.server == *server);
-        // A disk that nobody read may have it, and one that was lost may have had it. What was purged was there, and so was what a
-        // snapshot covers.
+        // A disk that nobody read may have it, and one that was lost may have had it. What was
+        // purged was there, and so was what a snapshot covers.
         log.is_none_or(|log| {
             lost_disk(facts.history, *server, log.at).is_some_and(|lost| !installed_since(facts, log, lost))
                 || log.entries.get(&index) == Some(&entry)
@@ -202,7 +208,7 @@ fn quorum(facts: &Facts<'_>, together: &[Log], findings: &mut Findings) {
         None => format!("server {} has none", log.server),
     });
     let ends: Vec<String> = ends.collect();
-    // Who votes by that entry, or by a later one that a leader goes by already.
+    // The voters at that entry, or at a later one that a leader already uses.
     let by_entry = voters.partition_point(|voters| voters.index <= index).saturating_sub(1);
     if voters.first().is_some_and(|first| first.index <= index)
         && !voters[by_entry..].iter().any(|voters| voters.groups.iter().all(quorum))

@@ -1,5 +1,5 @@
-//! All replicas, in all their lives, have the same state after the same entry, and none an older one after a later entry; and each applies the
-//! entries one after the other, each once.
+//! All replicas, in all their lives, have the same state after the same entry, and none an older
+//! one after a later entry; and each applies the entries one after the other, each once.
 
 use std::collections::BTreeMap;
 

@@ -1,13 +1,15 @@
-//! The search for a legal order of calls: Wing & Gong's, with Lowe's memory of what was tried ("Testing and verifying concurrent objects", 1993;
-//! "Testing for linearizability", 2017).
+//! The search for a legal order of calls: Wing & Gong's, with Lowe's memory of what was tried
+//! ("Testing and verifying concurrent objects", 1993; "Testing for linearizability", 2017).
 //!
-//! Calls are taken one by one, each while all calls that ended before its start were taken, until all are or nothing fits; then the last
-//! choice is taken back. A pair of *which calls were taken* and *which state that led to* is tried once. Three things keep it short:
-//! a call that changes nothing and fits now is taken at once, since it can't fit better later; among the others the one that ended first is tried
-//! first; and effects that nobody waited for (of calls without an answer, of expiry) are part of the model, not of the calls.
+//! Calls are taken one by one, each while all calls that ended before its start were taken, until
+//! all are or nothing fits; then the last choice is taken back. A pair of *which calls were taken*
+//! and *which state that led to* is tried once. Three things keep it short: a call that changes
+//! nothing and fits now is taken at once, since it can't fit better later; among the others the one
+//! that ended first is tried first; and effects that nobody waited for (of calls without an answer,
+//! of expiry) are part of the model, not of the calls.
 //!
-//! Of the crates for this, `todc-utils` knows no calls without an answer; `stateright` has one, as a part of a model checker that comes with it, for
-//! histories that fit its actors.
+//! Of the crates for this, `todc-utils` knows no calls without an answer; `stateright` has one, as
+//! a part of a model checker that comes with it, for histories that fit its actors.
 
 use std::collections::HashSet;
 use std::hash::Hash;
@@ -42,7 +44,8 @@ pub(super) trait Model {
 pub(super) enum Order<S> {
     /// There is a legal order.
     Legal,
-    /// There is none. The call that could not be placed in the attempt that came farthest, and the state there.
+    /// There is none. The call that could not be placed in the attempt that came farthest, and the
+    /// state there.
     None { stuck: usize, state: S },
     /// Given up.
     TooLong,
@@ -167,7 +170,8 @@ impl<M: Model> Search<'_, M> {
         Some(Place { taken, choices })
     }
 
-    /// Everything taken next must have begun by the end of the first call that ended; and which that is.
+    /// Everything taken next must have begun by the end of the first call that ended; and which
+    /// that is.
     fn until(&self) -> (Time, usize) {
         let (mut until, mut first, mut at) = (Time::MAX, 0, self.left.next[0]);
         while at != 0 && self.calls[at - 1].start <= until {

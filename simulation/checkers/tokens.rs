@@ -1,5 +1,5 @@
-//! Tokens strictly grow: each claim's is greater than that of every claim made before it, under any name, through snapshots, restarts and changes of
-//! leader; and no two claims share one.
+//! Tokens strictly grow: each claim's is greater than that of every claim made before it, under any
+//! name, through snapshots, restarts and changes of leader; and no two claims share one.
 
 use std::collections::BTreeMap;
 
@@ -78,8 +78,8 @@ fn clients(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Claims may be older than the call that was told of them if another call of the same session asked for the lock before and
-/// heard nothing, or heard of the same claim.
+/// Claims may be older than the call that was told of them if another call of the same session
+/// asked for the lock before and heard nothing, or heard of the same claim.
 fn earlier(calls: &[Call]) -> BTreeMap<(&str, u64), Time> {
     let mut earlier = BTreeMap::new();
     let mut told = BTreeMap::new();

@@ -38,8 +38,8 @@ impl Weather {
         common(&self.idle, from, to)
     }
 
-    /// By how much an entry and the one before it may have been late within these two moments, there and back, and how long
-    /// messages got lost.
+    /// By how much an entry and the one before it may have been late within these two moments,
+    /// there and back, and how long messages got lost.
     pub(super) fn delay(&self, from: Time, to: Time) -> Time {
         let late = self.late.iter().filter(|(begin, end, _)| *begin < to && *end > from);
         2 * late.map(|(.., late)| *late).max().unwrap_or_default() + common(&self.lossy, from, to)

@@ -1,4 +1,5 @@
-//! What somebody looks at whom it doesn't concern: operators, pages, monitors. The answer is told in lines, so that what was there can be told in the same.
+//! What somebody looks at whom it doesn't concern: operators, pages, monitors. The answer is told
+//! in lines, so that what was there can be told in the same.
 
 /// What is looked at.
 #[derive(Clone, Debug, PartialEq, Eq)]

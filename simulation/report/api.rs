@@ -1,5 +1,5 @@
-//! The public API as its descriptors tell it, and which parts of it were used: calls, fields of requests, and values of enums. What no workload uses, no
-//! checker can find anything wrong with.
+//! The public API as its descriptors tell it, and which parts of it were used: calls, fields of
+//! requests, and values of enums. What no workload uses, no checker can find anything wrong with.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +18,8 @@ pub type Part = u16;
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Api {
-    /// Names of all parts, in the order in which the descriptors have them: `Kv.Put`, `PutRequest.key`, `ClaimMode.SHARED`.
+    /// Names of all parts, in the order in which the descriptors have them: `Kv.Put`,
+    /// `PutRequest.key`, `ClaimMode.SHARED`.
     parts: Vec<String>,
     calls: BTreeMap<String, Call>,
     requests: BTreeMap<String, BTreeMap<u32, Field>>,
@@ -109,7 +110,8 @@ impl Api {
         }
     }
 
-    /// Names of the parts that aren't among these: calls, and what the calls that are used could ask for, too.
+    /// Names of the parts that aren't among these: calls, and what the calls that are used could
+    /// ask for, too.
     #[must_use]
     pub fn unused(&self, used: &BTreeSet<Part>) -> Vec<&str> {
         let mut wanted: BTreeSet<Part> = self.calls.values().map(|call| call.part).collect();

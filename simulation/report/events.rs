@@ -27,7 +27,8 @@ pub struct Event {
     pub text: String,
 }
 
-/// All events of a history, in order of time. What a server applied without anything between is one event.
+/// All events of a history, in order of time. What a server applied without anything between is one
+/// event.
 #[must_use]
 pub fn events(history: &History) -> Vec<Event> {
     let mut all = Events::default();
@@ -139,7 +140,8 @@ impl Events {
 
     fn applied(&mut self, history: &History) {
         let mut told = BTreeMap::new();
-        // The run of entries that each server is in: where its event stands, and the first and the last index.
+        // The run of entries that each server is in: where its event stands, and the first and the
+        // last index.
         let mut runs: BTreeMap<Server, (usize, u64, u64)> = BTreeMap::new();
         for by in &history.applied {
             let news = match (told.entry(by.index), history.entries.get(&by.index)) {

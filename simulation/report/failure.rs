@@ -1,5 +1,5 @@
-//! A failure as text: what is broken, in what condition the servers were, what happened around it, and the command that shows it again. The cause is to
-//! stand on the first screen.
+//! A failure as text: what is broken, in what condition the servers were, what happened around it,
+//! and the command that shows it again. The cause is to stand on the first screen.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,8 @@ const EVENTS_BEFORE: usize = 16;
 const EVENTS_AFTER: usize = 4;
 /// Characters of an event; what is longer is cut.
 const WIDTH: usize = 110;
-/// Ids of sessions are drawn from so many numbers that none is shorter; revisions and tokens count from 1.
+/// Ids of sessions are drawn from so many numbers that none is shorter; revisions and tokens count
+/// from 1.
 const SESSION_DIGITS_MIN: usize = 12;
 /// Checkers that say that something doesn't work at all.
 const AVAILABILITY: [&str; 3] = ["progress", "no end", "no end in real time"];
@@ -28,8 +29,8 @@ const COMPLAINTS_WITHIN: Time = 5 * super::SECOND;
 /// Lines of what else is broken.
 const OTHERS_MAX: usize = 5;
 
-/// A failed seed, for a person at a terminal. `options` are those of the command line that the run depended on, such as `--profile disk`. Nothing
-/// if nothing is broken.
+/// A failed seed, for a person at a terminal. `options` are those of the command line that the run
+/// depended on, such as `--profile disk`. Nothing if nothing is broken.
 #[must_use]
 pub fn failure_text(history: &History, seed: u64, verdict: &Verdict, options: &str) -> String {
     let mut text = failure_story(history, seed, verdict);
@@ -112,7 +113,8 @@ fn standing(history: &History, server: Server, at: Time) -> String {
     shortened(&condition)
 }
 
-/// What servers warned of then, the newest first: that something doesn't work is seen by clients, and why by servers.
+/// What servers warned of then, the newest first: that something doesn't work is seen by clients,
+/// and why by servers.
 fn complaints(history: &History, at: Time) -> String {
     let mut then: Vec<_> = history
         .complaints
@@ -151,7 +153,8 @@ fn around(history: &History, first: &Broken) -> String {
     text
 }
 
-/// What is said to be broken is about these keys, locks and elections (`l/0`, `k/3`), and these sessions.
+/// What is said to be broken is about these keys, locks and elections (`l/0`, `k/3`), and these
+/// sessions.
 fn subjects(what: &str) -> BTreeSet<&str> {
     let session = |word: &&str| word.len() >= SESSION_DIGITS_MIN && word.bytes().all(|letter| letter.is_ascii_digit());
     words(what).filter(|word| word.trim_matches('/').contains('/') || session(word)).collect()
@@ -161,7 +164,8 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !(letter.is_alphanumeric() || letter == '/'))
 }
 
-/// Faults and what becomes of servers always count; what clients do, and what entries did, only if it is about the same.
+/// Faults and what becomes of servers always count; what clients do, and what entries did, only if
+/// it is about the same.
 fn concerns(event: &Event, subjects: &BTreeSet<&str>) -> bool {
     // The key of a claim lies below its lock's name.
     let about = |word: &str| {
@@ -171,7 +175,8 @@ fn concerns(event: &Event, subjects: &BTreeSet<&str>) -> bool {
     };
     let names_one = || words(&event.text).any(about);
     match event.lane {
-        // Which links a fault cuts follows from what it is, and clocks that run a little wrong are in every world.
+        // Which links a fault cuts follows from what it is, and clocks that run a little wrong are
+        // in every world.
         Lane::World => !["cut ", "clock "].iter().any(|kind| event.text.starts_with(kind)),
         Lane::Server(_) => subjects.is_empty() || !event.text.starts_with("applied") || names_one(),
         Lane::Clients => names_one(),

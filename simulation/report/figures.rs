@@ -323,7 +323,8 @@ impl Totals {
         all_marks.iter().copied().filter(|mark| !hit(mark)).collect()
     }
 
-    /// Why the set as a whole failed, though perhaps each seed passed: enough seeds ran to hit every mark, and some were never hit.
+    /// Why the set as a whole failed, though perhaps each seed passed: enough seeds ran to hit
+    /// every mark, and some were never hit.
     #[must_use]
     pub fn marks_missed(&self, all_marks: &[&str]) -> Option<String> {
         let missed = self.never_hit(all_marks);

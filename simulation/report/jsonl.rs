@@ -13,8 +13,8 @@ pub fn line(run: &Run) -> serde_json::Result<String> {
     serde_json::to_string(run)
 }
 
-/// The last line, without the line break: `{"totals": …, "api_unused": […]}`. The second names what [`Api`] has and no client used; it is empty where
-/// nobody looks.
+/// The last line, without the line break: `{"totals": …, "api_unused": […]}`. The second names what
+/// [`Api`] has and no client used; it is empty where nobody looks.
 ///
 /// # Errors
 /// As [`line()`].

@@ -1,4 +1,5 @@
-//! What a run tells whoever started it: figures, failures as text, lines of JSON, and pages that show what happened.
+//! What a run tells whoever started it: figures, failures as text, lines of JSON, and pages that
+//! show what happened.
 //!
 //! - [`figures`]: what happened in one world, counted, and the sum over many.
 //! - [`text`]: the report at the end.

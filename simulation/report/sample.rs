@@ -1,4 +1,5 @@
-//! A small history written by hand, for tests: server 1 leads, is cut off and killed; 2 takes over, and the lock `l` moves.
+//! A small history written by hand, for tests: server 1 leads, is cut off and killed; 2 takes over,
+//! and the lock `l` moves.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -16,7 +16,8 @@ impl Totals {
         format!("{}{}{}{}", self.heading(), self.story_text(), self.marks_text(all_marks), self.api_text())
     }
 
-    /// Failures, operations, faults and what else happened: the report without its heading and the marks.
+    /// Failures, operations, faults and what else happened: the report without its heading and the
+    /// marks.
     #[must_use]
     pub fn story_text(&self) -> String {
         let mut text = self.failures_text();
@@ -147,7 +148,8 @@ pub fn section(title: &str, rows: &[Vec<String>]) -> String {
         let mut cells = row.iter();
         let name = cells.next().map_or("", String::as_str);
         let rest: Vec<&str> = cells.map(String::as_str).collect();
-        // A right-aligned column ends with a tab; the first one is of equal width already. Writing to memory can't fail.
+        // A right-aligned column ends with a tab; the first one is of equal width already. Writing
+        // to memory can't fail.
         let _ = writeln!(table, "  {name:width$}\t{}\t", rest.join("\t"));
     }
     let text = table.into_inner().ok().and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();

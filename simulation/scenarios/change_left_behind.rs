@@ -1,7 +1,8 @@
 //! A learner is promoted, and the leader's power is cut at some moment of that.
 //!
-//! Between its two steps a change needs majorities of the old and of the new voters. Whoever leads next must bring it to its
-//! end: else the cluster would stand less than either set of voters does, for ever, and nobody would know.
+//! Between its two steps a change needs majorities of the old and of the new voters. The next
+//! leader must finish the change. Otherwise the cluster would silently tolerate fewer failures than
+//! either set of voters does.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! The leader is cut off from the other servers, with a client on either side.
 //!
-//! The other side elects, and its client writes on, under the lock that it took before. The old leader acknowledges
-//! nothing more, neither writes nor linearizable reads, and still answers who asks for what it has. When the links are
-//! mended all three come to the same state, with all that was acknowledged and nothing that was refused, and leadership can be
-//! handed back.
+//! The other side elects, and its client writes on, under the lock that it took before. The old
+//! leader acknowledges nothing more, neither writes nor linearizable reads, and still answers who
+//! asks for what it has. When the links are mended all three come to the same state, with all that
+//! was acknowledged and nothing that was refused, and leadership can be handed back.
 
 use std::time::Duration;
 

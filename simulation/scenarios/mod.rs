@@ -1,7 +1,9 @@
-//! Stories with a known course, where a schedule drawn from a seed would meet their moment too seldom.
+//! Stories with a known course, where a schedule drawn from a seed would meet their moment too
+//! seldom.
 //!
-//! A [`Scenario`] is told in a world of its own, from a seed that draws what its story leaves open: latencies, timeouts, who leads. It fails
-//! if its story says so, or if a checker finds a promise broken in what was recorded.
+//! A [`Scenario`] is told in a world of its own, from a seed that draws what its story leaves open:
+//! latencies, timeouts, who leads. It fails if its story says so, or if a checker finds a promise
+//! broken in what was recorded.
 
 use std::{future::Future, pin::Pin, time::Duration};
 
@@ -77,7 +79,8 @@ impl Scenario {
     /// Tells it, on a thread of its own, with a mistake if that is wanted.
     ///
     /// # Errors
-    /// What went wrong: the story's own words, the first promise that a checker found broken, or a panic.
+    /// What went wrong: the story's own words, the first promise that a checker found broken, or a
+    /// panic.
     pub fn run(&'static self, seed: u64, bug: Option<Bug>) -> Result<(), String> {
         let told = move || {
             bugs::switch(bug);

@@ -1,9 +1,9 @@
-//! A voter is removed, and at some moment of that the leader is cut off with one other: two of four old voters, two of three
-//! new ones.
+//! A voter is removed, and at some moment of that the leader is cut off with one other: two of four
+//! old voters, two of three new ones.
 //!
-//! An alpha of openraft committed without a quorum around a change of members (its issue 1802). Here the two would be a
-//! majority of the new voters alone. So as long as they are apart nothing may be done there, unless the change was whole
-//! before the cut; and never on both sides.
+//! An alpha of openraft committed without a quorum around a change of members (its issue 1802).
+//! Here the two would be a majority of the new voters alone. So as long as they are apart nothing
+//! may be done there, unless the change was whole before the cut; and never on both sides.
 
 use std::time::Duration;
 

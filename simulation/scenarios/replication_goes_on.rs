@@ -1,8 +1,9 @@
-//! Each follower in turn is cut off, in one direction or in both, and comes back; each time it catches up soon.
+//! Each follower in turn is cut off, in one direction or in both, and comes back; each time it
+//! catches up soon.
 //!
-//! In alphas of openraft replication to a follower stayed stuck after a partition (its issue 1828): a request that nobody answers
-//! keeps what the next one needs. Cuts of all lengths, while entries are on their way and with snapshots in between, try to
-//! leave such requests behind.
+//! In alphas of openraft replication to a follower stayed stuck after a partition (its issue 1828):
+//! a request that nobody answers keeps what the next one needs. Cuts of all lengths, while entries
+//! are on their way and with snapshots in between, try to leave such requests behind.
 
 use std::{
     sync::Arc,

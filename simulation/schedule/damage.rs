@@ -77,8 +77,8 @@ impl Damages {
         inner.messages.values().cloned().collect()
     }
 
-    /// Whether a server may be started after a fault: not while its disk is no good, nor once faults are over, unless it was mended. One
-    /// that was being stopped then ends only after that.
+    /// Whether a server may be started after a fault: not while its disk is no good, nor once
+    /// faults are over, unless it was mended. One that was being stopped then ends only after that.
     pub fn may_boot(&self, server: Server, over: bool) -> bool {
         let inner = self.inner();
         let broken = [Damage::FailingSyncs(server), Damage::FullDisk(server)];

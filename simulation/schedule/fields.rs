@@ -30,7 +30,7 @@ pub struct Ms(pub u64);
 pub enum Whom {
     /// The one with this id.
     Server(u64),
-    /// Whoever leads at the moment.
+    /// The current leader.
     Leader,
     /// Among those that don't lead, the one at this place in order of their ids, from 1.
     Follower(u8),
@@ -39,7 +39,8 @@ pub enum Whom {
 }
 
 impl Whom {
-    /// The one that is meant among these servers, which are in order of their ids; `None` if there is none.
+    /// The one that is meant among these servers, which are in order of their ids; `None` if there
+    /// is none.
     #[must_use]
     pub fn among(self, servers: &[u64], leader: Option<u64>, there: Option<u64>) -> Option<u64> {
         match self {

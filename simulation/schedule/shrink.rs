@@ -1,12 +1,14 @@
 //! The smallest schedule that still fails.
 //!
-//! First as few seconds as show it, then as few faults (delta debugging: leave out halves, then quarters, down to single ones), then
-//! faults that do less, then fewer clients and servers; and round again, until nothing can be left out any more. Each
-//! candidate is run, so the result is as sure as the runs are deterministic.
+//! First as few seconds as show it, then as few faults (delta debugging: leave out halves, then
+//! quarters, down to single ones), then faults that do less, then fewer clients and servers; and
+//! round again, until nothing can be left out any more. Each candidate is run, so the result is as
+//! sure as the runs are deterministic.
 
 use super::{Schedule, Timed};
 
-/// Looks for it. `fails` runs a candidate and says whether it still fails in the same way; `at_ms` is when the given one failed.
+/// Looks for it. `fails` runs a candidate and says whether it still fails in the same way; `at_ms`
+/// is when the given one failed.
 pub struct Shrink<'a> {
     /// The smallest so far that fails.
     best: Schedule,
@@ -19,7 +21,8 @@ pub struct Shrink<'a> {
 }
 
 impl<'a> Shrink<'a> {
-    /// Gives the smallest that was found, and how many candidates were run. `told` hears of each that is smaller.
+    /// Gives the smallest that was found, and how many candidates were run. `told` hears of each
+    /// that is smaller.
     pub fn run(
         failing: Schedule,
         tries_max: u32,

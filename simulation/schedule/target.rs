@@ -7,16 +7,16 @@ use tokio::sync::mpsc;
 use super::{Fault, Happening, Kept, Timed, inject::Injection, links::Link};
 use crate::history::{ClientId, Machine, Recorder, Server, Time};
 
-/// A cluster with its clients, and ways to break it. What can be switched on is switched off by the same call; it isn't called twice for
-/// what is broken already.
+/// A cluster with its clients, and ways to break it. What can be switched on is switched off by the
+/// same call; it isn't called twice for what is broken already.
 pub trait Target: Send + Sync + Sized + 'static {
-    /// Who writes down what happens.
+    /// The recorder of the history.
     fn recorder(&self) -> &Recorder;
     /// All servers, up or down, in order.
     fn servers(&self) -> Vec<Server>;
     /// Numbers of the clients' machines.
     fn clients(&self) -> Vec<ClientId>;
-    /// Who was last seen to lead.
+    /// The last known leader.
     fn leader(&self) -> Option<Server>;
     /// Its process runs, or stands still.
     fn is_up(&self, server: Server) -> bool;
@@ -33,7 +33,8 @@ pub trait Target: Send + Sync + Sized + 'static {
     fn set_links(&self, links: &[Link], whole: bool) -> impl Future<Output = bool> + Send;
     /// Messages suffer these faults from now on, and no others.
     fn set_messages(&self, faults: &[Fault]) -> impl Future<Output = ()> + Send;
-    /// How many messages were affected so far: by cuts of these links, or else by faults of messages. `None` if nobody counts them.
+    /// How many messages were affected so far: by cuts of these links, or else by faults of
+    /// messages. `None` if nobody counts them.
     fn affected(&self, links: Option<&[Link]>) -> impl Future<Output = Option<u64>> + Send;
     /// What a server sends takes so much longer; `None`: as long as ever.
     fn slow_sends(&self, server: Server, by: Option<Duration>) -> impl Future<Output = bool> + Send;
@@ -61,13 +62,15 @@ pub trait Target: Send + Sync + Sized + 'static {
     /// Stops a machine where it is, or lets it go on. True if that changed anything.
     fn pause(&self, machine: Machine, paused: bool) -> impl Future<Output = bool> + Send;
 
-    /// Syncs take this long; `None`: as long as ever. True if that matters to a server that runs; as of the next two.
+    /// Syncs take this long; `None`: as long as ever. True if that matters to a server that runs;
+    /// as of the next two.
     fn slow_syncs(&self, server: Server, by: Option<Duration>) -> impl Future<Output = bool> + Send;
     /// What is committed is applied so much later; `None`: at once.
     fn slow_applies(&self, _server: Server, _by: Option<Duration>) -> impl Future<Output = bool> + Send {
         std::future::ready(false)
     }
-    /// Switches a client's machine off, or on again with nothing on it. True if that changed anything.
+    /// Switches a client's machine off, or on again with nothing on it. True if that changed
+    /// anything.
     fn switch_client(&self, _client: ClientId, _on: bool) -> impl Future<Output = bool> + Send {
         std::future::ready(false)
     }

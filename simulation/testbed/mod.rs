@@ -1,4 +1,5 @@
-//! Where the workload works: in the simulated world, or against real processes. It is the same work; the few things that differ are here.
+//! Where the workload works: in the simulated world, or against real processes. It is the same
+//! work; the few things that differ are here.
 
 #[cfg(not(madsim))]
 mod real;

@@ -21,7 +21,7 @@ pub trait Processes: Send + Sync {
     fn endpoint(&self, server: Server) -> String;
     /// Its process runs, or stands still.
     fn is_up(&self, server: Server) -> bool;
-    /// Who was last seen to lead.
+    /// The last known leader.
     fn leader(&self) -> Option<Server>;
     /// Where a client's machine runs its tasks; `None` if there is no such machine.
     fn machine(&self, client: ClientId) -> Option<Handle>;
@@ -63,7 +63,7 @@ impl Testbed {
         self.processes.clients()
     }
 
-    /// Who writes down what happens.
+    /// The recorder of the history.
     #[must_use]
     pub fn recorder(&self) -> &Recorder {
         &self.recorder
@@ -81,7 +81,7 @@ impl Testbed {
         false
     }
 
-    /// Who was last seen to lead.
+    /// The last known leader.
     #[must_use]
     pub fn leader(&self) -> Option<Server> {
         self.processes.leader()
@@ -129,20 +129,24 @@ impl Testbed {
     }
 }
 
-/// Leaves a session as a machine does that is gone. No program can do that with one session alone: false.
+/// Leaves a session as a machine does that is gone. No program can do that with one session alone:
+/// false.
 pub(crate) fn abandon(_: &Session) -> bool {
     false
 }
 
-/// The newest revision up to this one that may be forgotten: whoever writes down the log must have been told of it.
+/// The newest revision up to this one that may be forgotten: whoever writes down the log must have
+/// been told of it.
 pub(crate) fn forgettable(testbed: &Testbed, revision: u64) -> u64 {
     revision.min(testbed.processes.told_up_to())
 }
 
-/// Somebody looks at a session: what is left of its lease tells when the last acknowledged renewal was sent, or a moment before that.
+/// Somebody looks at a session: what is left of its lease tells when the last acknowledged renewal
+/// was sent, or a moment before that.
 ///
-/// The lease is recorded as its client counts it, less what it takes off for clocks' drift: from then on the client closes the session by itself, which
-/// can't be told from an expiry by the log that is read from outside.
+/// The lease is recorded as its client counts it, less what it takes off for clocks' drift: from
+/// then on the client closes the session by itself, which can't be told from an expiry by the log
+/// that is read from outside.
 pub(crate) fn looked_at(recorder: &Recorder, session: &Session) {
     let now = Duration::from_nanos(recorder.now());
     let left = session.remaining();
@@ -156,7 +160,8 @@ pub(crate) fn looked_at(recorder: &Recorder, session: &Session) {
     recorder.renewed(session.id(), counted_ms, u64::try_from(sent.as_nanos()).unwrap_or(u64::MAX));
 }
 
-/// A claim whose value tells how it shares its name: the log that is read from outside has nothing else.
+/// A claim whose value tells how it shares its name: the log that is read from outside has nothing
+/// else.
 pub(crate) fn marked(lock: Lock, mode: Mode) -> Lock {
     lock.value(mode.to_string())
 }

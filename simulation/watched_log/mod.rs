@@ -1,8 +1,10 @@
-//! What the log did, for the checkers, where no replica tells what it applies: by what watchers of all keys were told of it, an entry for each
-//! revision. Who owns what is worked out by the rules of queues, which are simple: the owners are the longest prefix of a queue that can share.
-//! What servers answered about owners is then held against that.
+//! What the log did, for the checkers, where no replica tells what it applies: by what watchers of
+//! all keys were told of it, an entry for each revision. The rules of queues give the owners: the
+//! longest prefix of a queue that can share. What servers answered about owners is then held
+//! against that.
 //!
-//! Entries that changed no key aren't seen: openings and renewals of sessions, and ends of sessions without keys.
+//! Entries that changed no key aren't seen: openings and renewals of sessions, and ends of sessions
+//! without keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -197,7 +199,7 @@ fn session_of(key: &str) -> Option<u64> {
     u64::from_str_radix(session, 16).ok()
 }
 
-/// Who describes a lock is shown exactly its queue at the revision that is named.
+/// A lock's description shows exactly its queue at the named revision.
 #[must_use]
 pub fn described(told: &ByRevision, calls: &[Call]) -> Vec<Broken> {
     let known = Known::of(&[]);
@@ -229,7 +231,8 @@ pub fn described(told: &ByRevision, calls: &[Call]) -> Vec<Broken> {
     wrong
 }
 
-/// Moments by which each revision had surely been applied somewhere: somebody was told of it, or of a later one.
+/// Moments by which each revision had surely been applied somewhere: somebody was told of it, or of
+/// a later one.
 #[must_use]
 pub fn known(history: &History, heard: &[(Time, u64)]) -> Vec<(u64, Time)> {
     let mut heard = heard.to_vec();

@@ -62,7 +62,7 @@ fn a_claim_that_went_without_a_word_expired() {
     for action in [Action::Release { lock: "l/0".into(), session: 7, token: 1 }, Action::CloseSession { session: 7 }] {
         let calls = [held.clone(), call(9, action.clone(), Ended::Unknown)];
         assert_eq!(entries(&told, &calls)[&2].expired, [0; 0]);
-        // Whoever gives back what is gone already did not end it.
+        // Releasing a claim that is already gone doesn't count as its end.
         let calls = [held.clone(), call(99, action, Ended::Unknown)];
         assert_eq!(entries(&told, &calls)[&2].expired, [7]);
     }

@@ -19,8 +19,8 @@ pub fn write(error: &Error) -> Ended {
     }
 }
 
-/// Of a call that the client repeats since twice is the same as once: what it is refused with is the last attempt's answer. So it
-/// counts only if no attempt was left without an answer.
+/// Of a call that the client repeats since twice is the same as once: what it is refused with is
+/// the last attempt's answer. So it counts only if no attempt was left without an answer.
 #[must_use]
 pub fn repeated(error: &Error, all_answered: bool) -> Ended {
     match error {
@@ -30,7 +30,8 @@ pub fn repeated(error: &Error, all_answered: bool) -> Ended {
     }
 }
 
-/// Of a call that the client takes up again in the background if it fails: only the refusal of the cluster ends it.
+/// Of a call that the client takes up again in the background if it fails: only the refusal of the
+/// cluster ends it.
 #[must_use]
 pub fn pursued(error: &Error, all_answered: bool) -> Ended {
     match error {

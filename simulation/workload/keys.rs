@@ -1,4 +1,5 @@
-//! Writing keys: put, compare and set, delete, transactions, plain and within a session; and forgetting their history.
+//! Writing keys: put, compare and set, delete, transactions, plain and within a session; and
+//! forgetting their history.
 
 use ringfence_client::{Compare, Error, Kv, Op, PutOptions, PutResult, Session, Txn};
 
@@ -94,7 +95,8 @@ pub(super) async fn put(worker: &Worker, kv: &Kv, session: u64, key: &str, value
     Ok(worker.call(action, kv.put(key, value), answer, ended::write).await?.revision)
 }
 
-/// Writes a key if its value is as expected; reads it otherwise. Gives the key and what is there then.
+/// Writes a key if its value is as expected; reads it otherwise. Gives the key and what is there
+/// then.
 async fn swap(
     worker: &Worker,
     kv: &Kv,

@@ -1,4 +1,5 @@
-//! The end of a world: wait until everything is still, read all keys, and let the enduring watchers read up to there.
+//! The end of a world: wait until everything is still, read all keys, and let the enduring watchers
+//! read up to there.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -17,8 +18,9 @@ const DRAIN_MAX: Duration = Duration::from_secs(30);
 /// Keys in one answer.
 const PAGE: u32 = 200;
 
-/// Waits until no session is left that could end, reads the whole keyspace into the history, has the watchers that stayed read up to there,
-/// and ends them. After [`Workers::finish`] and the liveness check, as the last thing in a world.
+/// Waits until no session is left that could end, reads the whole keyspace into the history, has
+/// the watchers that stayed read up to there, and ends them. After [`Workers::finish`] and the
+/// liveness check, as the last thing in a world.
 ///
 /// # Errors
 /// If the keyspace can't be read, with the last error.

@@ -1,4 +1,5 @@
-//! What has to work once the faults are over: one of every operation, by new clients, at every server that runs.
+//! What has to work once the faults are over: one of every operation, by new clients, at every
+//! server that runs.
 
 use std::{future::Future, time::Duration};
 
@@ -12,7 +13,8 @@ const DEADLINE: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 const TTL: Duration = Duration::from_secs(5);
 
-/// Has a new client of each server that runs do one of every operation, each until it is done, or for as long as `bound`.
+/// Has a new client of each server that runs do one of every operation, each until it is done, or
+/// for as long as `bound`.
 pub async fn liveness(testbed: &Testbed, bound: Duration) {
     let up: Vec<u64> = testbed.servers().into_iter().filter(|id| testbed.is_up(*id)).collect();
     liveness_at(testbed, &up, bound).await;
@@ -79,7 +81,8 @@ impl Trials {
                     Ok(()) => return,
                     Err(error) => last = error.to_string(),
                 }
-                // A change of members that was under way may end only now; who has left owes nothing.
+                // A change of members that was under way may end only now; who has left owes
+                // nothing.
                 if self.testbed.is_retired(self.server) {
                     return;
                 }

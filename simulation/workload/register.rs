@@ -1,5 +1,5 @@
-//! What locks protect: a register for each, outside of the cluster, that accepts a write only with a token not lower than the highest it
-//! has seen.
+//! What locks protect: a register for each, outside of the cluster, that accepts a write only with
+//! a token not lower than the highest it has seen.
 
 use std::{
     collections::BTreeMap,

@@ -1,6 +1,8 @@
-//! Sessions with keys of their own, which go when the session ends: closed, dropped, or left to die.
+//! Sessions with keys of their own, which go when the session ends: closed, dropped, or left to
+//! die.
 //!
-//! These keys stand below `s/` and each is one session's alone; nobody else writes them, and no read asks for them.
+//! These keys stand below `s/` and each is one session's alone; nobody else writes them, and no
+//! read asks for them.
 
 use ringfence_client::PutOptions;
 

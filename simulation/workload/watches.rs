@@ -1,5 +1,5 @@
-//! Watches: from now, from past and from future revisions, with and without a snapshot first, dropped and resumed where they were, read
-//! slowly; and some that stay to the end of the world.
+//! Watches: from now, from past and from future revisions, with and without a snapshot first,
+//! dropped and resumed where they were, read slowly; and some that stay to the end of the world.
 
 use std::{sync::atomic::Ordering, time::Duration};
 

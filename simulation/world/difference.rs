@@ -35,7 +35,8 @@ pub(super) fn between((one, state): (u64, &State), (other, other_state): (u64, &
     told
 }
 
-/// What an entry did otherwise on two servers that had the same state after it: in another order, or to what no state keeps.
+/// What an entry did otherwise on two servers that had the same state after it: in another order,
+/// or to what no state keeps.
 pub(super) fn of_entries((one, here): (u64, &Entry), (other, there): (u64, &Entry)) -> Vec<String> {
     let claims = |claims: &[(String, u64, u64)]| {
         let claims = claims.iter().map(|(name, _, token)| format!("{name} {token}"));

@@ -1,4 +1,5 @@
-//! A door without a protocol: what clients ask a server's service for that no call of the public API offers.
+//! A door without a protocol: what clients ask a server's service for that no call of the public
+//! API offers.
 
 use std::{future::Future, time::Duration};
 
@@ -23,7 +24,8 @@ pub enum Unanswered {
 }
 
 impl World {
-    /// Has a server answer a client, on whose machine this is called. Cancel safe: what was sent goes on.
+    /// Has a server answer a client, on whose machine this is called. Cancel safe: what was sent
+    /// goes on.
     ///
     /// # Errors
     /// Why no answer comes.

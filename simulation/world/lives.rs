@@ -142,8 +142,8 @@ impl World {
         member(id)
     }
 
-    /// Power cut: what was not synced is lost but for `kept`, and the server is gone in the middle of whatever it did. False if it was
-    /// down.
+    /// Power cut: what was not synced is lost but for `kept`, and the server is gone in the middle
+    /// of whatever it did. False if it was down.
     pub fn kill(&self, id: u64, kept: Kept) -> bool {
         let Some((disk, up)) = self.inner().servers.get(&id).map(|server| (server.disk.clone(), server.up)) else {
             return false;
@@ -171,7 +171,8 @@ impl World {
         true
     }
 
-    /// Syncs of its disk fail, or its disk is full, or did or was in this life: it may end by itself.
+    /// Syncs of its disk fail, or its disk is full, or did or was in this life: it may end by
+    /// itself.
     pub fn excuse(&self, id: u64) {
         if let Some(server) = self.inner().servers.get_mut(&id) {
             server.excused = true;
@@ -293,7 +294,8 @@ impl World {
         true
     }
 
-    /// The end of the world: all machines are switched off, so that their tasks, which hold the world that holds them, let go of it.
+    /// The end of the world: all machines are switched off, so that their tasks, which hold the
+    /// world that holds them, let go of it.
     pub async fn end(&self) {
         let machines: Vec<_> = self.inner().machines.values().copied().collect();
         for node in machines {

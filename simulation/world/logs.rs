@@ -8,7 +8,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::World;
 use crate::history::{self, Log};
 
-/// Terms of records that were read before: most of a log is the same the next time, and on the next disk.
+/// Terms of records that were read before: most of a log is the same the next time, and on the next
+/// disk.
 #[derive(Default)]
 pub(super) struct Terms(BTreeMap<(u64, u64), u64>);
 

@@ -17,7 +17,8 @@ pub fn endpoint(id: u64) -> String {
     format!("http://{}", address(id, CLIENT_PORT))
 }
 
-/// A client that knows these servers. On a machine of its own only: see [`super::World::spawn_on_client`].
+/// A client that knows these servers. On a machine of its own only: see
+/// [`super::World::spawn_on_client`].
 ///
 /// # Errors
 /// If the client can't be made.

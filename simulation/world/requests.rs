@@ -18,7 +18,8 @@ fn encoded<M: Message + 'static>(message: &dyn Any) -> Option<Vec<u8>> {
 }
 
 impl World {
-    /// A server received a message of this call. Those of other packages than the public API's aren't looked at.
+    /// A server received a message of this call. Those of other packages than the public API's
+    /// aren't looked at.
     pub(super) fn received(&self, path: &str, message: &dyn Any) {
         let call = CALLS.iter().find(|(call, _)| *call == path);
         if let Some(request) = call.and_then(|(_, encode)| encode(message)) {

@@ -1,12 +1,14 @@
-//! Tests that compare worlds have a process of their own. Beside worlds that other tests ran on other threads, two tasks were
-//! sometimes woken in the other order; what of the process reaches into a world is not known yet.
+//! Tests that compare worlds have a process of their own. Beside worlds that other tests ran on
+//! other threads, two tasks were sometimes woken in the other order; what of the process reaches
+//! into a world is not known yet.
 
 use std::process::Command;
 
 /// Says so to the process that is started.
 const ALONE: &str = "RINGFENCE_TEST_ALONE";
 
-/// True in a process that runs this test alone. Elsewhere starts that process, waits for it, and gives false.
+/// True in a process that runs this test alone. Elsewhere starts that process, waits for it, and
+/// gives false.
 ///
 /// # Panics
 /// If the test fails there.

@@ -1,4 +1,5 @@
-//! A world under all of its own faults: what it records holds together, and the same seed is the same world.
+//! A world under all of its own faults: what it records holds together, and the same seed is the
+//! same world.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,5 +1,5 @@
-//! The program as a person runs it: seeds that pass, the same trace in another process, kept schedules, and what it says where it can't
-//! simulate.
+//! The program as a person runs it: seeds that pass, the same trace in another process, kept
+//! schedules, and what it says where it can't simulate.
 
 use std::process::{Command, Output};
 

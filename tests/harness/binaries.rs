@@ -33,7 +33,8 @@ pub fn cli() -> &'static Path {
     &BINARIES.1
 }
 
-/// Runs `ringfenced` until it ends by itself, without the caller's own settings; gives its exit code and what it said on standard error.
+/// Runs `ringfenced` until it ends by itself, without the caller's own settings; gives its exit
+/// code and what it said on standard error.
 ///
 /// # Panics
 /// If it goes on.
@@ -59,8 +60,8 @@ pub fn tool() -> PathBuf {
     binary::find("ringfence-cluster", "RINGFENCE_CLUSTER_TOOL").unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Cargo builds a package's programs for that package's own tests alone, so that these may be missing here, or old. With
-/// nothing to do it takes a moment.
+/// Cargo builds a package's programs for that package's own tests alone, so that these may be
+/// missing here, or old. With nothing to do it takes a moment.
 fn build() {
     let own = std::env::current_exe().expect("a test knows its own binary");
     // <target>/<profile>/deps/<test>

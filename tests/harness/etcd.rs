@@ -1,4 +1,5 @@
-//! Clients of etcd's API, made of the door's own protocol files: what any language's generated code sees.
+//! Clients of etcd's API, made of the door's own protocol files: what any language's generated code
+//! sees.
 
 use std::{
     sync::{
@@ -40,7 +41,8 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Of leases, in seconds. Short, so that a lost owner doesn't hold the others up for long.
 const TTL: i64 = 3;
 
-/// A client that knows all members, and goes to the next one when one fails it. A clone is the same.
+/// A client that knows all members, and goes to the next one when one fails it. A clone is the
+/// same.
 #[derive(Clone, Debug)]
 pub struct Etcd {
     members: Arc<[Channel]>,
@@ -204,7 +206,8 @@ impl Drop for Lease {
     }
 }
 
-/// When a lease ends that was renewed by a request of this moment; less what clocks' rates differ by.
+/// When a lease ends that was renewed by a request of this moment; less what clocks' rates differ
+/// by.
 fn end(asked: Instant) -> Instant {
     asked + Duration::from_secs(TTL.unsigned_abs()) * 9 / 10
 }

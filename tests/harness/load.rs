@@ -1,4 +1,5 @@
-//! Clients at work: they take a lock in turns, write under its token, and write on their own, while a watcher watches.
+//! Clients at work: they take a lock in turns, write under its token, and write on their own, while
+//! a watcher watches.
 
 use std::{
     collections::BTreeSet,
@@ -30,7 +31,7 @@ pub const LOCK: &str = "contended";
 pub const REGISTER: &str = "w/register";
 /// The last write of all, by which the watcher knows that it has seen everything.
 const END: &str = "w/end";
-/// Whoever watches, and writes last.
+/// The client that watches, and writes last.
 const WATCHER: ClientId = 0;
 /// Short, so that a lost owner doesn't hold the others up for long.
 const TTL: Duration = Duration::from_secs(2);
@@ -68,9 +69,11 @@ impl Shared {
 }
 
 impl Load {
-    /// Puts this many clients to work on a cluster that runs, and starts watching it from its first revision on.
+    /// Puts this many clients to work on a cluster that runs, and starts watching it from its first
+    /// revision on.
     pub async fn start(world: &TestCluster, clients: ClientId) -> Self {
-        // Moments are counted: unlike a clock's readings they never tie, and on a busy machine no promise is judged by how long it took.
+        // Moments are counted: unlike a clock's readings they never tie, and on a busy machine no
+        // promise is judged by how long it took.
         let moments = AtomicU64::new(0);
         let recorder = Recorder::new(move || moments.fetch_add(1, Ordering::SeqCst));
         let watcher = tokio::spawn(watch(world.client().await, recorder.clone()));
@@ -96,8 +99,8 @@ impl Load {
         .await;
     }
 
-    /// Stops the clients, and checks everything: what they saw, what the watcher saw, and what the members hold.
-    /// All members must run.
+    /// Stops the clients, and checks everything: what they saw, what the watcher saw, and what the
+    /// members hold. All members must run.
     ///
     /// # Panics
     /// If a promise was broken.
@@ -106,7 +109,8 @@ impl Load {
         for client in self.clients {
             within("a client to finish its turn", client).await.expect("a client's task");
         }
-        // Locks are released, and the sessions of clients that lost theirs expire by themselves. Then nothing changes any more.
+        // Locks are released, and the sessions of clients that lost theirs expire by themselves.
+        // Then nothing changes any more.
         until("all sessions to be gone", async || {
             let status = world.raw(world.ids()[0]).status().await.map_err(|status| format!("{status:?}"))?;
             if status.sessions == 0 { Ok(()) } else { Err(format!("{} are there", status.sessions)) }
@@ -170,7 +174,8 @@ async fn hold(id: ClientId, turn: u64, client: &Client, guard: &LockGuard, recor
         if !recorder.belief(id, LOCK, Mode::Exclusive, token, || guard.is_valid()) {
             return false;
         }
-        // One of them through the session, with exactly one effect; the others may be left in doubt.
+        // One of them through the session, with exactly one effect; the others may be left in
+        // doubt.
         let kv = if step == 1 { guard.session().kv() } else { client.kv() };
         let value = format!("{id}-{turn}-{step}");
         record_fenced(recorder, id, &kv, token, &value).await;
@@ -232,8 +237,9 @@ async fn watch(client: Client, recorder: Recorder) -> ByRevision {
     }
 }
 
-/// Tells the recorder what the log did. Versions of the clients' keys are read one by one: so neither the watch, nor the answers' limits have
-/// a part in what the watch is held against. Claims come and go by what it was told.
+/// Tells the recorder what the log did. Versions of the clients' keys are read one by one: so
+/// neither the watch, nor the answers' limits have a part in what the watch is held against. Claims
+/// come and go by what it was told.
 async fn record_log(recorder: &Recorder, kv: &Kv, mut told: ByRevision) {
     let written = recorder.read(|history| {
         let keys = history.calls.iter().filter_map(|call| match &call.action {

@@ -1,4 +1,5 @@
-//! The gRPC services as the .proto files say them, without the client crate: what any language's generated code sees.
+//! The gRPC services as the .proto files say them, without the client crate: what any language's
+//! generated code sees.
 
 use std::time::Duration;
 
@@ -56,7 +57,8 @@ impl Raw {
     /// The services on a connection.
     #[must_use]
     pub fn on(channel: Channel) -> Self {
-        // What the tests send may be too large for a server; what a server sends must be within gRPC's customary bound.
+        // What the tests send may be too large for a server; what a server sends must be within
+        // gRPC's customary bound.
         Self {
             kv: KvClient::new(channel.clone()),
             session: SessionClient::new(channel.clone()),

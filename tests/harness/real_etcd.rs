@@ -29,8 +29,8 @@ static PROGRAMS: LazyLock<Option<Programs>> = LazyLock::new(|| {
 });
 
 impl Programs {
-    /// The programs that are installed, or else Debian's, unpacked beside the tests. `None` where there
-    /// are neither: the story says then that it is skipped.
+    /// The programs that are installed, or else Debian's, unpacked beside the tests. `None` where
+    /// there are neither: the story says then that it is skipped.
     #[must_use]
     pub fn find() -> Option<&'static Self> {
         if PROGRAMS.is_none() {

@@ -5,7 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// How long a condition may take before it counts as one that never comes. Far above what any of them needs on a busy machine.
+/// How long a condition may take before it counts as one that never comes. Far above what any of
+/// them needs on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Looks again and again until `look` gives something.

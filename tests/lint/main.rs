@@ -153,7 +153,7 @@ fn files_import_in_no_circle() {
 #[test]
 fn comments_are_plain() {
     none_of(
-        comments::violations(&sources(), comments::NOT_YET_PLAIN),
+        comments::violations(&sources()),
         "Comments wrap at 100 columns, and their sentences begin with the actor.",
     );
 }

@@ -18,8 +18,9 @@ const CUTS_PER_LIFE: usize = 40;
 /// How far it is, is said this often, beside what it finds.
 const SAY_EVERY: Duration = Duration::from_secs(10);
 
-/// Works on a real log and real snapshot files, builds the images that power cuts at many moments could leave, opens each, and checks that nothing
-/// acknowledged is missing. Exits 0 if nothing ever is.
+/// Works on a real log and real snapshot files, builds the images that power cuts at many moments
+/// could leave, opens each, and checks that nothing acknowledged is missing. Exits 0 if nothing
+/// ever is.
 #[derive(Parser)]
 #[command(name = "power-cuts")]
 struct Arguments {
@@ -35,7 +36,8 @@ struct Arguments {
     /// Restores of a backup instead of a member at work.
     #[arg(long)]
     restore: bool,
-    /// Break a rule of the disk, or several; `flush-alone` breaks all six of the log's. A loss is what is wanted then.
+    /// Break a rule of the disk, or several; `flush-alone` breaks all six of the log's. A loss is
+    /// what is wanted then.
     #[arg(long = "break", value_name = "RULE")]
     broken: Vec<String>,
     /// Names the rules that can be broken.

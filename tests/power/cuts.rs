@@ -1,4 +1,5 @@
-//! The disk as it is loses nothing; with a rule broken it does, which shows that the test can find it.
+//! The disk as it is loses nothing; with a rule broken it does, which shows that the test can find
+//! it.
 #![cfg(not(madsim))]
 
 use ringfence_power::{
@@ -54,8 +55,8 @@ fn found(broken: &[ringfence_raft::engine::rules::Rule], first_seed: u64) -> boo
 
 /// One test, since what is broken is broken in the whole process.
 ///
-/// `OpenSynced` and `NoFlusher` aren't here: broken alone, nothing was lost in the images that were tried. See
-/// `docs/testing.md`.
+/// `OpenSynced` and `NoFlusher` aren't here: broken alone, nothing was lost in the images that were
+/// tried. See `docs/testing.md`.
 #[cfg(feature = "broken-rules")]
 #[test]
 fn broken_rules_are_found() {
@@ -72,7 +73,8 @@ fn broken_rules_are_found() {
         Rule::SnapshotSynced,
         Rule::SnapshotNameSynced,
     ];
-    // Large values make large leaves, and large batches several segments: only these rules are about them.
+    // Large values make large leaves, and large batches several segments: only these rules are
+    // about them.
     let seed = |rule| match rule {
         Rule::Chunks => 2,
         Rule::Bounded => 7,

@@ -1,10 +1,14 @@
-//! What a power cut can leave: all that was synced, and of the rest whatever a disk may have written on its own.
+//! What a power cut can leave: all that was synced, and of the rest whatever a disk may have
+//! written on its own.
 //!
-//! - `fsync` and `fdatasync` of a file make its bytes and its length durable; `sync_file_range` makes nothing durable.
-//! - A sector of 512 bytes is written whole or not at all, and has the contents that it had at some moment since the last sync. Sectors are
-//!   independent of each other: they reach the disk in any order, also those of one write.
+//! - `fsync` and `fdatasync` of a file make its bytes and its length durable; `sync_file_range`
+//!   makes nothing durable.
+//! - A sector of 512 bytes is written whole or not at all, and has the contents that it had at some
+//!   moment since the last sync. Sectors are independent of each other: they reach the disk in any
+//!   order, also those of one write.
 //! - A length that grew may be there without the bytes; they read as zeros then.
-//! - A name is there for certain, or gone for certain, only after an `fsync` of its directory. A rename happens whole or not at all.
+//! - A name is there for certain, or gone for certain, only after an `fsync` of its directory. A
+//!   rename happens whole or not at all.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},

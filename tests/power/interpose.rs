@@ -1,11 +1,13 @@
-//! libc's functions that change files, as this program calls them: they do the same, and what they did below the recorded directory is
-//! written down.
+//! libc's functions that change files, as this program calls them: they do the same, and what they
+//! did below the recorded directory is written down.
 //!
-//! A program's own functions come before a shared library's of the same name, so the standard library and sled call these. Each finds the
-//! real one with `dlsym`. `open` and its like have a variable number of arguments in C; the third is passed in the same register whether
-//! it is there or not on all machines that Ringfence runs on, and is handed on.
+//! A program's own functions come before a shared library's of the same name, so the standard
+//! library and sled call these. Each finds the real one with `dlsym`. `open` and its like have a
+//! variable number of arguments in C; the third is passed in the same register whether it is there
+//! or not on all machines that Ringfence runs on, and is handed on.
 //!
-//! That no call is missed is checked by what is recorded: all of it together must give the files that are really there.
+//! That no call is missed is checked by what is recorded: all of it together must give the files
+//! that are really there.
 
 #![allow(unsafe_code, reason = "functions of libc can be stood in for, and the real ones be called, in no other way")]
 

@@ -60,7 +60,8 @@ pub struct Found {
     pub entries: Vec<(u64, Entry)>,
     /// Term of the vote.
     pub vote: Option<u64>,
-    /// What the newest whole snapshot covers, and whether its contents are what was written for that index.
+    /// What the newest whole snapshot covers, and whether its contents are what was written for
+    /// that index.
     pub snapshot: Option<(u64, bool)>,
 }
 
@@ -109,8 +110,9 @@ impl Promise {
         }
     }
 
-    /// Holds what was found against this. The step that was being done may have been done, or partly where it has parts. The newest snapshot
-    /// may have been torn on purpose: then the one before it counts.
+    /// Holds what was found against this. The step that was being done may have been done, or
+    /// partly where it has parts. The newest snapshot may have been torn on purpose: then the one
+    /// before it counts.
     ///
     /// # Errors
     /// What is wrong, in a sentence.

@@ -1,7 +1,9 @@
-//! What was done to the files below one directory, in order, as the operating system was asked to do it.
+//! What was done to the files below one directory, in order, as the operating system was asked to
+//! do it.
 //!
-//! Files and directories have numbers, so that a rename moves a number and nothing else. One recording runs at a time in a process.
-//! While one runs, the directory's syncs are noted and not done: the machine that loses its power is the recorded one.
+//! Files and directories have numbers, so that a rename moves a number and nothing else. One
+//! recording runs at a time in a process. While one runs, the directory's syncs are noted and not
+//! done: the machine that loses its power is the recorded one.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -77,7 +79,8 @@ pub enum Op {
         /// Which.
         node: Node,
     },
-    /// `sync_file_range` returned: no sync, since neither the device's cache nor the file's length is in it.
+    /// `sync_file_range` returned: no sync, since neither the device's cache nor the file's length
+    /// is in it.
     RangeSynced {
         /// Of which file.
         node: Node,
@@ -181,7 +184,7 @@ pub struct Record {
     pub ops: Vec<Op>,
 }
 
-/// Who records may stop only his own.
+/// A recorder may stop only its own recording.
 pub struct Recording {
     before: Tree,
     /// Held for as long as it runs, since there can be one only.
@@ -251,7 +254,8 @@ pub(crate) struct Place {
     pub(crate) node: Option<(Node, bool)>,
 }
 
-/// Locked for the time of one call, so that what is recorded has the order in which it was done. `None` if nothing is recorded.
+/// Locked for the time of one call, so that what is recorded has the order in which it was done.
+/// `None` if nothing is recorded.
 pub(crate) fn recorded() -> Option<MutexGuard<'static, Option<Live>>> {
     if !ACTIVE.load(Ordering::SeqCst) {
         return None;

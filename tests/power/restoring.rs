@@ -1,7 +1,8 @@
 //! A restore whose power is cut, during it or during the first start after it.
 //!
-//! Until the marker of a restore is durable nothing else has been done, and the disk is as it was. From then on no server starts, and none says anything but that
-//! the restore was cut off; once the restore has said that it is done, every server has all of the backup.
+//! Until the marker of a restore is durable nothing else has been done, and the disk is as it was.
+//! From then on no server starts, and none says anything but that the restore was cut off; once the
+//! restore has said that it is done, every server has all of the backup.
 
 use std::{
     fs,
@@ -133,7 +134,8 @@ async fn restored(root: &Path, backup: &Path, before: Before) -> Result<Record> 
 
 /// Moments of the recording after which something else is right.
 struct Moments {
-    /// The first operation that did more than to make the directory and its marker, and to sync them.
+    /// The first operation that did more than to make the directory and its marker, and to sync
+    /// them.
     marked: usize,
     /// The restore said that it was done.
     done: usize,

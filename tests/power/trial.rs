@@ -1,4 +1,5 @@
-//! A trial: one life of a disk, from a seed, with the images that power cuts during it could leave, and what became of each.
+//! A trial: one life of a disk, from a seed, with the images that power cuts during it could leave,
+//! and what became of each.
 
 use std::{
     cell::RefCell,
@@ -42,8 +43,9 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// With so many cuts. Every third seed has the same load, and after that every third the same setting: with the first one everything goes into the
-    /// log's database at once, with the second one some does, and with the third hardly anything.
+    /// With so many cuts. Every third seed has the same load, and after that every third the same
+    /// setting: with the first one everything goes into the log's database at once, with the second
+    /// one some does, and with the third hardly anything.
     pub fn new(seed: u64, cuts: usize, only: Option<usize>) -> Self {
         let load = match seed % 3 {
             0 => Load::Mixed,
@@ -107,7 +109,8 @@ pub struct Outcome {
 /// Tries a plan.
 ///
 /// # Errors
-/// If the life itself fails, before any power is cut; or if a call was missed, so that what is recorded isn't what was done.
+/// If the life itself fails, before any power is cut; or if a call was missed, so that what is
+/// recorded isn't what was done.
 pub fn run(plan: Plan) -> Result<Outcome> {
     keep_quiet_in_trials();
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
@@ -140,7 +143,8 @@ pub(crate) fn generator(seed: u64, number: usize) -> SmallRng {
     SmallRng::seed_from_u64(seed << 20 ^ number as u64 ^ 0x5eed)
 }
 
-/// In memory where there is a file system of it: no power is going to be cut, so nothing need be on a disk.
+/// In memory where there is a file system of it: no power is going to be cut, so nothing need be on
+/// a disk.
 pub(crate) fn scratch() -> Result<tempfile::TempDir> {
     let memory = Path::new("/dev/shm");
     Ok(if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }?)
@@ -209,8 +213,10 @@ impl Cuts {
         Self { opening, begun: places(Note::Begun), done, ops: record.ops.len() }
     }
 
-    /// While the disk is opened, right after something was acknowledged, in the middle of a step, or anywhere: each often enough, since a large
-    /// step may be few operations and opening is many. What is between two syncs there is as likely as any other, however few operations it is.
+    /// While the disk is opened, right after something was acknowledged, in the middle of a step,
+    /// or anywhere: each often enough, since a large step may be few operations and opening is
+    /// many. What is between two syncs there is as likely as any other, however few operations it
+    /// is.
     pub(crate) fn draw(&self, rng: &mut SmallRng) -> usize {
         match rng.random_range(0..10) {
             0..2 => {

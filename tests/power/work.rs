@@ -1,4 +1,5 @@
-//! The work during which the power is cut: a member's disk, opened and used as raft uses it, with everything drawn from a seed.
+//! The work during which the power is cut: a member's disk, opened and used as raft uses it, with
+//! everything drawn from a seed.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -27,13 +28,15 @@ pub const CLUSTER: u64 = 7;
 /// The member's id.
 pub const NODE: u64 = 1;
 
-/// The data directory below the recorded one. Its parent is made along with it, as on a machine where nothing was set up.
+/// The data directory below the recorded one. Its parent is made along with it, as on a machine
+/// where nothing was set up.
 pub const DATA: &str = "var/ringfence";
 
 /// What the entries are like.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
-    /// Of every size, mostly small, one or a few at a time, with votes, truncations, snapshots and purges in between.
+    /// Of every size, mostly small, one or a few at a time, with votes, truncations, snapshots and
+    /// purges in between.
     Mixed,
     /// Batches that fill several segments of the database at once.
     Bulk,
@@ -140,8 +143,8 @@ fn sum(proposal: &Proposal) -> u32 {
     crc32fast::hash(&proposal.bytes)
 }
 
-/// The state that a snapshot up to this index holds. It doesn't follow from the entries, which would take long; what counts is that it is
-/// another for each index.
+/// The state that a snapshot up to this index holds. It doesn't follow from the entries, which
+/// would take long; what counts is that it is another for each index.
 fn state(index: u64) -> State {
     let mut state = State::default();
     let bytes = usize::try_from(index * 7919 % 300_000).unwrap_or(0);
@@ -161,7 +164,8 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Opens the data directory below this one, as a node does that makes a snapshot after so many bytes.
+    /// Opens the data directory below this one, as a node does that makes a snapshot after so many
+    /// bytes.
     ///
     /// # Errors
     /// If it is damaged.
@@ -275,7 +279,8 @@ impl Life {
         (promise, (begun > done).then(|| &self.steps[done]))
     }
 
-    /// Opens the disk below this directory, as [`Worker::open`], and works on it. `check` gets to see what is there at first.
+    /// Opens the disk below this directory, as [`Worker::open`], and works on it. `check` gets to
+    /// see what is there at first.
     ///
     /// # Errors
     /// What the disk, or the check, says.

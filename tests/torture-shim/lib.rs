@@ -1,8 +1,10 @@
-//! Libc's syncs and its wall clock, as a tortured server calls them: preloaded into its process, and told what to do by a small file, whose name is in a
-//! variable. Syncs take longer or fail; the wall clock is another. Without the file all is as ever.
+//! Libc's syncs and its wall clock, as a tortured server calls them: preloaded into its process,
+//! and told what to do by a small file, whose name is in a variable. Syncs take longer or fail; the
+//! wall clock is another. Without the file all is as ever.
 //!
-//! The file holds three numbers of eight bytes, little end first: microseconds that each sync takes longer; 1 if syncs fail, else 0; milliseconds that the
-//! wall clock is ahead. It is read at each call, so that a change has its effect at once.
+//! The file holds three numbers of eight bytes, little end first: microseconds that each sync takes
+//! longer; 1 if syncs fail, else 0; milliseconds that the wall clock is ahead. It is read at each
+//! call, so that a change has its effect at once.
 
 #![allow(unsafe_code, reason = "functions of libc can be stood in for, and the system be called, in no other way")]
 
@@ -31,7 +33,8 @@ fn wanted() -> Wanted {
     static FILE: AtomicI32 = AtomicI32::new(NOT_OPENED);
     let mut file = FILE.load(Ordering::Relaxed);
     if file == NOT_OPENED {
-        // SAFETY: the variable's value is a C string, if there is one, and nobody in this program changes variables.
+        // SAFETY: the variable's value is a C string, if there is one, and nobody in this program
+        // changes variables.
         file = unsafe {
             let name = libc::getenv(VARIABLE.as_ptr());
             if name.is_null() { -1 } else { libc::open(name, libc::O_RDONLY | libc::O_CLOEXEC) }

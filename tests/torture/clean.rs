@@ -1,5 +1,5 @@
-//! Takes away what a run has made, however it ended: processes, networks, mounts. Each is known by the run's name or directory, so that nothing of
-//! anybody else is touched.
+//! Takes away what a run has made, however it ended: processes, networks, mounts. Each is known by
+//! the run's name or directory, so that nothing of anybody else is touched.
 
 use std::{fs, path::Path};
 

@@ -38,8 +38,9 @@ const SECONDS_MIN: u64 = 15;
 /// Ended by Ctrl-C or TERM.
 const INTERRUPTED: u8 = 130;
 
-/// Servers as processes, in networks and on disks of their own, and everything going wrong that can be made to: kills, pauses, partitions, lost packets, full
-/// disks. Clients work meanwhile, and the simulation's checkers judge what they saw. Exits 0 if nothing is broken.
+/// Servers as processes, in networks and on disks of their own, and everything going wrong that can
+/// be made to: kills, pauses, partitions, lost packets, full disks. Clients work meanwhile, and the
+/// simulation's checkers judge what they saw. Exits 0 if nothing is broken.
 #[derive(Debug, Parser)]
 #[command(name = "torture")]
 struct Arguments {
@@ -49,7 +50,8 @@ struct Arguments {
     /// For so many rounds, however long they take.
     #[arg(long, conflicts_with = "minutes")]
     rounds: Option<u64>,
-    /// The first round's seed; each further one has the next. The faults and the work come from it, and not what happens then.
+    /// The first round's seed; each further one has the next. The faults and the work come from it,
+    /// and not what happens then.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Always so many servers, 3 or 5; else as the seed says.
@@ -67,7 +69,8 @@ struct Arguments {
     /// Report in lines of JSON: one object a round, and the totals in the last.
     #[arg(long)]
     json: bool,
-    /// Keep history, time line and logs of each round there; else of those alone in which something is broken, in .ringfence/torture.
+    /// Keep history, time line and logs of each round there; else of those alone in which something
+    /// is broken, in .ringfence/torture.
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
     /// The name of this run, in those of its networks and of its directory.

@@ -1,5 +1,5 @@
-//! What a server's process is told of its disk and its wall clock, by way of a preloaded library (`shim`): syncs that take longer or fail, and a wall
-//! clock that steps.
+//! What a server's process is told of its disk and its wall clock, by way of a preloaded library
+//! (`shim`): syncs that take longer or fail, and a wall clock that steps.
 
 use std::{
     fs,

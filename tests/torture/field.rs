@@ -1,4 +1,5 @@
-//! The ground on which the workload works: servers as processes, clients on machines of their own, and what a watcher sees of the servers.
+//! The ground on which the workload works: servers as processes, clients on machines of their own,
+//! and what a watcher sees of the servers.
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +25,7 @@ type Listener = mpsc::UnboundedSender<(Time, Server, Happening)>;
 pub struct Field {
     /// The servers.
     pub servers: Servers,
-    /// Who writes down what happens.
+    /// The recorder of the history.
     pub recorder: Recorder,
     /// Where clients' tasks run.
     pub clients: BTreeMap<ClientId, machines::Machine>,
@@ -94,7 +95,7 @@ impl Field {
         listeners.retain(|listener| listener.send((now, server, happening)).is_ok());
     }
 
-    /// Whoever writes down the log was told all up to this revision.
+    /// The log's watcher has received everything up to this revision.
     pub fn told(&self, revision: u64) {
         self.told_up_to.fetch_max(revision, Ordering::Relaxed);
     }

@@ -1,5 +1,5 @@
-//! What servers' machines let through: links that are cut in one direction, and packets that are lost at random. The kernel counts what it drops, so that a
-//! cut is known to have had an effect.
+//! What servers' machines let through: links that are cut in one direction, and packets that are
+//! lost at random. The kernel counts what it drops, so that a cut is known to have had an effect.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -121,7 +121,8 @@ impl Firewall {
     }
 }
 
-/// The rules of one server's wall: each link is cut at the server that receives, or at the server that sends to a client.
+/// The rules of one server's wall: each link is cut at the server that receives, or at the server
+/// that sends to a client.
 fn rules(id: u64, wanted: &Wanted) -> String {
     let own = Machine::Server(id);
     let mut rules = String::new();

@@ -1,4 +1,5 @@
-//! What is kept of a round: the history line by line, the faults, the servers' logs and settings, and a page with the time line.
+//! What is kept of a round: the history line by line, the faults, the servers' logs and settings,
+//! and a page with the time line.
 
 use std::{
     fs::{self, File},

@@ -1,4 +1,5 @@
-//! Machines of clients: a thread each, with a network of its own where there are networks, and all tasks of the client on it.
+//! Machines of clients: a thread each, with a network of its own where there are networks, and all
+//! tasks of the client on it.
 
 use std::{
     fs::File,

@@ -1,5 +1,5 @@
-//! Networks of their own: a namespace for each machine, all on one bridge, which stands in a namespace too. The network of whoever runs this is
-//! never touched.
+//! Networks of their own: a namespace for each machine, all on one bridge, which stands in a
+//! namespace too. The network of whoever runs this is never touched.
 
 use std::{
     io::Write,
@@ -27,7 +27,7 @@ const PEER_PORT: u16 = 7611;
 pub enum Host {
     /// A server or a client, which faults cut off.
     Machine(Machine),
-    /// Whoever watches, whom nothing cuts off.
+    /// The watcher, which no fault cuts off.
     Watcher,
 }
 

@@ -1,4 +1,5 @@
-//! What a seed is here: the schedule that it has in the simulated world, with those faults that can be done to real processes.
+//! What a seed is here: the schedule that it has in the simulated world, with those faults that can
+//! be done to real processes.
 
 use ringfence_simulation::schedule::{Profile, Schedule};
 

@@ -1,5 +1,6 @@
-//! One round: a cluster, its clients, the faults of a seed; then a majority is mended, in which everything has to work, and then all the rest, which
-//! has to come to the same state. The same story as that of a simulated world.
+//! One round: a cluster, its clients, the faults of a seed; then a majority is mended, in which
+//! everything has to work, and then all the rest, which has to come to the same state. The same
+//! story as that of a simulated world.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,7 +38,8 @@ use crate::{
 
 /// How long a new cluster may take until somebody leads.
 const LEADS_WITHIN: Duration = Duration::from_secs(60);
-/// How long one of each operation may take once a majority is mended. Twice what a simulated world is given: other programs use this machine, too.
+/// How long one of each operation may take once a majority is mended. Twice what a simulated world
+/// is given: other programs use this machine, too.
 const WORKS_WITHIN: Duration = Duration::from_secs(120);
 /// How long all servers may take to come to the same state once everything is mended.
 const SAME_WITHIN: Duration = Duration::from_secs(120);
@@ -100,7 +102,8 @@ pub async fn play(plan: &Plan) -> Result<Outcome> {
     verdict.broken.extend(wrong);
     verdict.broken.sort_by_key(|broken| broken.at);
     let mut figures = Figures::of(&history, &BTreeMap::new());
-    // A server's account of what it has applied is no snapshot that it got, and nobody outside sees sessions being opened.
+    // A server's account of what it has applied is no snapshot that it got, and nobody outside sees
+    // sessions being opened.
     figures.snapshots_installed = 0;
     figures.sessions_opened = figures.operations.get("open session").map_or(0, |endings| endings.ok);
     figures.lives = round.field.servers.lives();

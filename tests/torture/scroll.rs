@@ -1,4 +1,5 @@
-//! The log, as it is told to those who follow all keys from the first revision on: one follower at each server. What one is told all must be told.
+//! The log, as it is told to those who follow all keys from the first revision on: one follower at
+//! each server. What one is told all must be told.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -114,7 +115,8 @@ impl Book {
     }
 }
 
-/// Follows everything, from a server's side on, for as long as it is polled. On the watcher's machine.
+/// Follows everything, from a server's side on, for as long as it is polled. On the watcher's
+/// machine.
 pub async fn follow(field: Arc<Field>, scroll: Scroll, id: u64) {
     let Ok(client) = Client::builder([field.endpoint(id)]).deadline(Duration::from_secs(3)).build() else { return };
     let mut knows = BLANK;

@@ -1,4 +1,5 @@
-//! The servers: processes that are started, killed, stopped and halted, one thing after the other at each; and whether one ended by itself.
+//! The servers: processes that are started, killed, stopped and halted, one thing after the other
+//! at each; and whether one ended by itself.
 
 use std::{
     collections::BTreeMap,
@@ -39,7 +40,7 @@ struct Inner {
 /// What is known of one server.
 #[derive(Debug, Default)]
 struct Life {
-    /// Whoever does something to it.
+    /// Held by the task that acts on the server.
     turn: Turns<()>,
     /// How often it was started.
     number: AtomicU32,
@@ -90,8 +91,8 @@ impl Servers {
 
     /// Starts it, if it doesn't run and may. True if it was started.
     ///
-    /// Whether it may is asked in its turn, after its former life was judged and that life's excuse taken back: what befalls its disk is either
-    /// seen by that, or excuses the new life.
+    /// Whether it may is asked in its turn, after its former life was judged and that life's excuse
+    /// taken back: what befalls its disk is either seen by that, or excuses the new life.
     pub async fn boot(&self, id: u64, may: impl FnOnce() -> bool) -> bool {
         let Some((node, life)) = self.of(id) else { return false };
         let _turn = life.turn.lock().await;
@@ -122,7 +123,7 @@ impl Servers {
         self.end_surely(id, true).await
     }
 
-    /// Whoever waits for it may be dropped meanwhile.
+    /// The waiting task may be dropped meanwhile.
     async fn end_surely(&self, id: u64, asks: bool) -> bool {
         let servers = self.clone();
         tokio::spawn(async move { servers.end(id, asks).await }).await.unwrap_or(false)
@@ -191,7 +192,8 @@ impl Servers {
         }
     }
 
-    /// If it ended by itself and that wasn't noticed yet, whether it may have. Whoever asks has its turn.
+    /// If it ended by itself and that wasn't noticed yet, whether it may have. The caller holds the
+    /// server's turn.
     async fn judge(&self, id: u64, node: &Node, life: &Life) {
         if !life.up.load(Ordering::Relaxed) || node.condition() != Process::Gone {
             return;

@@ -1,5 +1,5 @@
-//! The program for a moment, as a person would run it: a round passes with faults that had an effect, and leaves nothing behind. And that what cuts a link
-//! really does.
+//! The program for a moment, as a person would run it: a round passes with faults that had an
+//! effect, and leaves nothing behind. And that what cuts a link really does.
 #![cfg(not(madsim))]
 
 use std::{

@@ -100,7 +100,8 @@ impl ProcessTarget {
         self.must("control", control.change(change)).is_some() && self.field.servers.is_up(server)
     }
 
-    /// What whoever tortures couldn't do is told as something that is wrong: nothing may pass because a fault failed.
+    /// What whoever tortures couldn't do is told as something that is wrong: nothing may pass
+    /// because a fault failed.
     fn must<T>(&self, what: &'static str, done: Result<T>) -> Option<T> {
         let error = match done {
             Ok(done) => return Some(done),
@@ -265,7 +266,8 @@ impl Target for ProcessTarget {
 
     async fn special(injection: &Injection<Self>, fault: &Fault, _: Option<Server>, record: Record) {
         record.effective(match fault {
-            // A rate can't be changed here. What can is what the wall clock says: it steps by as many seconds, forward or back.
+            // A rate can't be changed here. What can is what the wall clock says: it steps by as
+            // many seconds, forward or back.
             Fault::Clock { node: Machine::Server(server), ppm } => {
                 injection.target.control(*server, |told| told.ahead_ms = ppm * 1000)
             }

@@ -1,4 +1,5 @@
-//! Watches the servers: asks each what it has applied and whom it follows, again and again; and looks whether one ended.
+//! Watches the servers: asks each what it has applied and whom it follows, again and again; and
+//! looks whether one ended.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -38,7 +39,8 @@ pub async fn watch(field: Arc<Field>, id: u64) {
         {
             heard(&field, id, lives.of_answer(life, asked..field.recorder.now(), status.uptime), &status);
             if life > 1 && answered_in < life {
-                // It may have been brought up to date by a snapshot. Nobody outside knows for certain.
+                // It may have been brought up to date by a snapshot. Nobody outside knows for
+                // certain.
                 field.happened(id, Happening::SnapshotReceived);
             }
             answered_in = life;
@@ -47,8 +49,8 @@ pub async fn watch(field: Arc<Field>, id: u64) {
     }
 }
 
-/// Tells a server's lives apart. A process may have several: once its disk was full, the server in it begins anew, and then with what is known to be
-/// committed.
+/// Tells a server's lives apart. A process may have several: once its disk was full, the server in
+/// it begins anew, and then with what is known to be committed.
 #[derive(Default)]
 struct Lives {
     process: u32,
@@ -57,8 +59,8 @@ struct Lives {
 }
 
 impl Lives {
-    /// The number of the life that answered within this time, and was up for so long. It is the last answer's only if it surely is: if it had begun before
-    /// that was asked for.
+    /// The number of the life that answered within this time, and was up for so long. It is the
+    /// last answer's only if it surely is: if it had begun before that was asked for.
     fn of_answer(&mut self, process: u32, within: Range<Time>, uptime: Duration) -> u32 {
         let began = within.end.saturating_sub(u64::try_from(uptime.as_nanos()).unwrap_or(u64::MAX));
         if process != self.process || began > self.asked {

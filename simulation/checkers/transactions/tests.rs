@@ -24,7 +24,8 @@ fn entry(versions: &[KeyVersion]) -> Entry {
     Entry { changes: changes.collect(), versions: versions.to_vec(), ..Entry::default() }
 }
 
-/// Revision 1 writes `a` and `b`; then this is asked for and answered, and the second revision has this.
+/// Revision 1 writes `a` and `b`; then this is asked for and answered, and the second revision has
+/// this.
 fn asked(txn: Txn, ended: Ended, second: &[KeyVersion]) -> History {
     let mut history = calls(vec![call(1, 15, 25, Action::Txn { txn }, ended)]);
     let first = [kept("a", "x", 1, 1, 1), kept("b", "y", 1, 1, 1)];

@@ -20,7 +20,8 @@ const DURATION_BARS: usize = 40;
 /// A part of a bar: how much, in which colour, and what it is.
 type Part<'a> = (u64, &'a str, &'a str);
 
-/// The page of a set of seeds. `all_marks`: those that a good set hits; `options`: those of the command line.
+/// The page of a set of seeds. `all_marks`: those that a good set hits; `options`: those of the
+/// command line.
 #[must_use]
 pub fn batch_page(totals: &Totals, all_marks: &[&str], options: &str) -> String {
     let figures = &totals.figures;

@@ -1,4 +1,5 @@
-//! Pages to look at: one file each, without anything from elsewhere and without scripts, in light and in dark.
+//! Pages to look at: one file each, without anything from elsewhere and without scripts, in light
+//! and in dark.
 //!
 //! - [`seed_page`]: the time line of one seed.
 //! - [`batch_page`]: charts of many.

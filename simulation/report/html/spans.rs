@@ -53,7 +53,8 @@ pub fn lives(history: &History, of: Machine) -> Vec<Span<Was>> {
 /// How a machine was connected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Connected {
-    /// The side of a partition of the servers that it was on, counted from 0; `None` where there is only one side, or for a client.
+    /// The side of a partition of the servers that it was on, counted from 0; `None` where there is
+    /// only one side, or for a client.
     pub side: Option<usize>,
     /// Its links that were cut, in words.
     pub cut: Vec<String>,
@@ -91,7 +92,7 @@ fn connected(cut: &BTreeSet<(Machine, Machine)>, servers: &[Server], of: Machine
     let mine = cut.iter().filter(|(from, to)| *from == of || *to == of);
     let cut_links = mine.map(|(from, to)| format!("{}→{}", machine(*from), machine(*to))).collect();
     let Machine::Server(id) = of else { return Connected { side: None, cut: cut_links } };
-    // Who reaches whom over links that work in both directions.
+    // The groups of nodes that links connect in both directions.
     let linked = |one: Server, other: Server| {
         let (one, other) = (Machine::Server(one), Machine::Server(other));
         !cut.contains(&(one, other)) && !cut.contains(&(other, one))
@@ -200,7 +201,8 @@ fn time_of(applied: &BTreeMap<u64, Time>, index: u64, end: Time) -> Time {
     applied.range(index..).next().map_or(end, |(_, at)| *at)
 }
 
-/// Puts each span into the first row where nothing is in its way. Rows by place, and how many there are.
+/// Puts each span into the first row where nothing is in its way. Rows by place, and how many there
+/// are.
 #[must_use]
 pub fn rows<T>(spans: &[Span<T>]) -> (Vec<usize>, usize) {
     let mut ends: Vec<Time> = Vec::new();

@@ -1,4 +1,5 @@
-//! The time line of one seed: machines, locks, clients and watches as lanes, so that one sees a partition, and the lock moving.
+//! The time line of one seed: machines, locks, clients and watches as lanes, so that one sees a
+//! partition, and the lock moving.
 
 use super::{
     escape, page,

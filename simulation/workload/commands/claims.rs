@@ -1,4 +1,5 @@
-//! Locks taken and released by transactions, as clients of other protocols do it: a key bound to one's lease is the claim, and the oldest owns.
+//! Locks taken and released by transactions, as clients of other protocols do it: a key bound to
+//! one's lease is the claim, and the oldest owns.
 
 use std::time::Duration;
 
@@ -75,7 +76,8 @@ async fn one_turn(worker: &mut Worker, session: &Session) -> bool {
     }
 }
 
-/// Claims the lock, unless one's claim is there already; gives its token. Reads who owns it, too, as such clients do.
+/// Claims the lock, unless one's claim is there already; gives its token. Reads who owns it, too,
+/// as such clients do.
 async fn join(worker: &mut Worker, wanted: &Wanted<'_>) -> Asked<u64> {
     let Wanted { lock, key, session } = wanted;
     let below = Select::Span(Span::Prefix(format!("{lock}/").into()));

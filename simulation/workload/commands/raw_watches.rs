@@ -1,5 +1,6 @@
-//! Watches as a server tells them: our client drops what comes twice or is too old, so that nobody behind it sees such mistakes. A stream has several, and one of
-//! them may be cancelled while the others go on.
+//! Watches as a server tells them: our client drops what comes twice or is too old, so that nobody
+//! behind it sees such mistakes. A stream has several, and one of them may be cancelled while the
+//! others go on.
 
 use std::{collections::BTreeMap, time::Duration};
 

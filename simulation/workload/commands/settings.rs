@@ -1,4 +1,5 @@
-//! What operators and imports do to the state: permits that are set, also below the number of owners, and revisions that are passed over.
+//! What operators and imports do to the state: permits that are set, also below the number of
+//! owners, and revisions that are passed over.
 
 use ringfence_core::{Command, Reply};
 
@@ -8,7 +9,8 @@ use crate::{
     workload::{Sharing, ended, locks, worker::Worker},
 };
 
-/// Jumps of the revision: to the next one, by a little, by what an import takes, and nearly to the end of all numbers.
+/// Jumps of the revision: to the next one, by a little, by what an import takes, and nearly to the
+/// end of all numbers.
 const JUMPS: [u64; 6] = [0, 0, 1, 50, 1_000_000, 1 << 40];
 
 /// A worker that sets permits and advances the revision.

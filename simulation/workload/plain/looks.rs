@@ -1,4 +1,5 @@
-//! Looking at locks, sessions and members, as operators' pages and monitors do: lists page by page, and what is in them.
+//! Looking at locks, sessions and members, as operators' pages and monitors do: lists page by page,
+//! and what is in them.
 
 use std::future::Future;
 

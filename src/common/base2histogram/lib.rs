@@ -1,8 +1,10 @@
-//! In place of the crate `base2histogram`, in which openraft counts sizes of batches and steps of entries.
+//! In place of the crate `base2histogram`, in which openraft counts sizes of batches and steps of
+//! entries.
 //!
-//! Only openraft's feature `runtime-stats`, which is off here, has a way to read what it counts; but it counts all the same, and at its first
-//! histogram that crate makes tables for all sixteen of its scales, of which one is used: 24 MiB of each server's memory. So here
-//! nothing is counted, and every figure is 0. Of the interface there is what openraft is built with.
+//! Only openraft's feature `runtime-stats`, which is off here, has a way to read what it counts;
+//! but it counts all the same, and at its first histogram that crate makes tables for all sixteen
+//! of its scales, of which one is used: 24 MiB of each server's memory. So here nothing is counted,
+//! and every figure is 0. Of the interface there is what openraft is built with.
 //!
 //! It goes when that crate makes a table for a scale that is used.
 

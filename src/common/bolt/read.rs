@@ -1,5 +1,5 @@
-//! Reads a database page by page, whoever wrote it. Nothing is taken on trust: a damaged one gives an
-//! error that names the page.
+//! Reads a database page by page, whoever wrote it. Nothing is taken on trust: a damaged one gives
+//! an error that names the page.
 
 use std::io::{self, Read, Seek, SeekFrom};
 
@@ -10,7 +10,8 @@ const PAGE_BITS: std::ops::RangeInclusive<u32> = 10..=24;
 /// Bytes that a page may have with those that belong to it: room for the largest request that an
 /// etcd can be told to take.
 const RUN_BYTES_MAX: u64 = 256 << 20;
-/// Pages between the root of a tree and a leaf. With two keys a page that is more than any file has.
+/// Pages between the root of a tree and a leaf. With two keys a page that is more than any file
+/// has.
 const HEIGHT_MAX: usize = 48;
 
 /// A database.
@@ -44,8 +45,8 @@ impl<R: Read + Seek> Database<R> {
     /// Opens a database.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if it can't be one, or was
-    /// cut off; else what the disk says.
+    /// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if it can't be one, or
+    /// was cut off; else what the disk says.
     pub fn open(mut input: R) -> io::Result<Self> {
         let mut meta_at = |place: u64| -> io::Result<Option<Meta>> {
             input.seek(SeekFrom::Start(place))?;

@@ -8,7 +8,8 @@ type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 const NAMES: [&str; 3] = ["a", "b", "key"];
 
-/// Buckets with nothing, with few entries, with values beyond a page, and with some levels of branches.
+/// Buckets with nothing, with few entries, with values beyond a page, and with some levels of
+/// branches.
 fn entries() -> impl Strategy<Value = Entries> {
     let bytes = |most| prop::collection::vec(any::<u8>(), 0..most);
     let key = prop::collection::vec(any::<u8>(), 1..200);
@@ -50,7 +51,8 @@ proptest! {
         prop_assert_eq!(read(&written(&buckets)).unwrap(), buckets);
     }
 
-    /// With a checksum of the whole file around it nobody sees these errors, but for files that were put together on purpose.
+    /// With a checksum of the whole file around it nobody sees these errors, but for files that
+    /// were put together on purpose.
     #[test]
     fn a_damaged_database_is_an_error_or_another_one(
         buckets in prop::array::uniform3(entries()),
@@ -93,7 +95,8 @@ fn the_newer_of_two_metas_counts_and_either_is_enough() {
 fn a_tree_that_leads_in_a_circle_ends() {
     let many: Entries = (0..1000_u16).map(|number| (number.to_be_bytes().to_vec(), vec![0; 50])).collect();
     let mut file = written(&[many, Entries::new(), Entries::new()]);
-    // The only branch of the first bucket comes right behind its leaves. Its first child becomes itself.
+    // The only branch of the first bucket comes right behind its leaves. Its first child becomes
+    // itself.
     let is_branch = |number: &usize| file[number * PAGE_BYTES + 8] == 1;
     let branch = (4..file.len() / PAGE_BYTES).find(is_branch).unwrap();
     file[branch * PAGE_BYTES + 24..][..8].copy_from_slice(&(branch as u64).to_le_bytes());

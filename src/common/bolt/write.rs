@@ -167,8 +167,8 @@ impl Bucket {
     }
 }
 
-/// Puts so many elements into as few pages as they fit in, in their order. An element that is larger
-/// than a page has several of its own.
+/// Puts so many elements into as few pages as they fit in, in their order. An element that is
+/// larger than a page has several of its own.
 fn level(count: usize, pages: &mut u64, bytes: impl Fn(usize) -> usize) -> Level {
     let (mut level, mut used) = (vec![Place { element: 0, page: *pages }], HEAD_BYTES);
     for element in 0..count {

@@ -2,8 +2,9 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// Checks an address that is given to others: a host name, an IPv4 address or an IPv6 address in brackets, a colon, and a
-/// port from 1 to 65535. An unspecified address (0.0.0.0) can be listened on, but nobody can be found there.
+/// Checks an address that is given to others: a host name, an IPv4 address or an IPv6 address in
+/// brackets, a colon, and a port from 1 to 65535. An unspecified address (0.0.0.0) can be listened
+/// on, but nobody can be found there.
 ///
 /// # Errors
 /// What is wrong with it, as the rest of a sentence.
@@ -38,7 +39,8 @@ fn unspecified() -> String {
     "is an address to listen on, and others can't connect to it; name one under which they find this member".to_owned()
 }
 
-/// A host name as RFC 1123 has it, underscores allowed: at most 253 bytes, labels of 1 to 63 letters, digits, `-` and `_`.
+/// A host name as RFC 1123 has it, underscores allowed: at most 253 bytes, labels of 1 to 63
+/// letters, digits, `-` and `_`.
 fn is_host(host: &str) -> bool {
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())

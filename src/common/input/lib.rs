@@ -1,11 +1,12 @@
 //! Input as people save and type it, for the server and the command line alike.
 //!
-//! [`read`] takes a file, a pipe, a device or `-`. [`text()`] makes text of its bytes, whatever editor saved them, and [`pem`] does so for
-//! certificates and keys. [`typed`] is for values out of variables, flags and configurations: their quotes, blanks and variables. [`values`] are durations,
-//! numbers and ids. [`address`] checks `host:port`.
+//! [`read`] takes a file, a pipe, a device or `-`. [`text()`] makes text of its bytes, whatever
+//! editor saved them, and [`pem`] does so for certificates and keys. [`typed`] is for values out of
+//! variables, flags and configurations: their quotes, blanks and variables. [`values`] are
+//! durations, numbers and ids. [`address`] checks `host:port`.
 //!
-//! What can be meant in one way only is taken; everything else is refused, and says what to write instead. Values of keys are
-//! bytes, not text: nothing here is for them but [`read`].
+//! What can be meant in one way only is taken; everything else is refused, and says what to write
+//! instead. Values of keys are bytes, not text: nothing here is for them but [`read`].
 
 use std::{
     fs::File,
@@ -23,7 +24,8 @@ pub use text::{NotText, pasted, pem, text};
 /// Reads all of a file, or of standard input if it is called `-`.
 ///
 /// # Errors
-/// What the system says; [`io::ErrorKind::FileTooLarge`] for more than `bytes_max`, so that a device without an end doesn't fill the memory.
+/// What the system says; [`io::ErrorKind::FileTooLarge`] for more than `bytes_max`, so that a
+/// device without an end doesn't fill the memory.
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     if path == Path::new("-") {
         read_all(io::stdin().lock(), bytes_max)

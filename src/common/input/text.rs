@@ -5,7 +5,8 @@ use std::borrow::Cow;
 /// The mark with which editors begin a file.
 const MARK: char = '\u{feff}';
 
-/// Why bytes are no text that can be read. Each is the rest of a sentence that begins with the file's name.
+/// Why bytes are no text that can be read. Each is the rest of a sentence that begins with the
+/// file's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
     /// Letters of a code page, most likely.
@@ -32,7 +33,8 @@ pub enum NotText {
     Binary,
 }
 
-/// The text of a file: UTF-8, or UTF-16 that begins with its mark. Marks are left out, and line ends of old Macs become `\n`.
+/// The text of a file: UTF-8, or UTF-16 that begins with its mark. Marks are left out, and line
+/// ends of old Macs become `\n`.
 ///
 /// # Errors
 /// See [`NotText`]. An empty text is none: who asked knows what is missing.
@@ -51,7 +53,8 @@ pub fn text(bytes: &[u8]) -> Result<String, NotText> {
     Ok(if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") })
 }
 
-/// The PEM in a file, ready for a strict reader. Whatever stands around the sections is left as it is, in any code page.
+/// The PEM in a file, ready for a strict reader. Text around the sections stays unchanged, in any
+/// code page.
 ///
 /// # Errors
 /// See [`NotText`]; of code pages nothing is said.
@@ -60,14 +63,16 @@ pub fn pem(bytes: &[u8]) -> Result<Vec<u8>, NotText> {
     if !unmarked.is_empty() && unmarked.iter().filter(|byte| **byte == 0).count() * 3 > unmarked.len() {
         return Err(zeros(&unmarked));
     }
-    // Line ends that were written out, as where a whole file was put into a variable; PEM itself has no backslash.
+    // Line ends that were written out, as where a whole file was put into a variable; PEM itself
+    // has no backslash.
     let text = String::from_utf8_lossy(&unmarked).replace("\\r", "").replace("\\n", "\n");
     let around = |letter: char| letter.is_whitespace() || letter == MARK || letter == '"' || letter == '\'';
     let lines = text.split(['\n', '\r']).map(|line| line.trim_matches(around));
     Ok(lines.fold(String::with_capacity(text.len()), |all, line| all + line + "\n").into_bytes())
 }
 
-/// What copying from a page or a chat has left in a line that makes no sense, as the rest of a sentence.
+/// What copying from a page or a chat has left in a line that makes no sense, as the rest of a
+/// sentence.
 pub fn pasted(line: &str) -> Option<&'static str> {
     if line.trim_start().starts_with("```") {
         return Some("it is the fence around code in Markdown: leave such lines out");

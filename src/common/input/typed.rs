@@ -1,14 +1,16 @@
-//! Values as they come out of variables, flags and configurations, where no shell took off the quotes or put in the variables.
+//! Values as they come out of variables, flags and configurations, where no shell took off the
+//! quotes or put in the variables.
 //!
-//! A Docker env file keeps the quotes around a value, a Windows editor leaves `\r` at its end, and neither `--data-dir=~/rf` nor
-//! `data_dir = "$HOME/rf"` is looked at by a shell.
+//! A Docker env file keeps the quotes around a value, a Windows editor leaves `\r` at its end, and
+//! neither `--data-dir=~/rf` nor `data_dir = "$HOME/rf"` is looked at by a shell.
 
 use std::{ffi::OsStr, path::PathBuf};
 
 /// Quotes that stand around a whole value.
 const QUOTES: &[(char, char)] = &[('"', '"'), ('\'', '\''), ('“', '”'), ('„', '“'), ('‘', '’')];
 
-/// Why it isn't certain what is meant. Each is the rest of a sentence that begins with the value, and says what to write.
+/// Why it isn't certain what is meant. Each is the rest of a sentence that begins with the value,
+/// and says what to write.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unclear {
     /// One quote at one end.
@@ -67,7 +69,8 @@ pub fn path(typed: &str, variable: impl Fn(&str) -> Option<String>) -> Result<St
     home.map(|home| home + rest).ok_or_else(|| Unclear::Variable("HOME".to_owned()))
 }
 
-/// A file that must be there: under the very name that was typed, or else under the one that is meant.
+/// A file that must be there: under the very name that was typed, or else under the one that is
+/// meant.
 ///
 /// # Errors
 /// As [`value`].
@@ -80,7 +83,8 @@ pub fn file(typed: &OsStr) -> Result<PathBuf, Unclear> {
     if literal.exists() { Ok(literal) } else { path(text, variable).map(PathBuf::from) }
 }
 
-/// A variable of this process; where it isn't UTF-8, with [`char::REPLACEMENT_CHARACTER`], which [`value`] refuses.
+/// A variable of this process; where it isn't UTF-8, with [`char::REPLACEMENT_CHARACTER`], which
+/// [`value`] refuses.
 pub fn variable(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }

@@ -1,8 +1,8 @@
-//! Durations, numbers, sessions and tokens as people type them, and as shells and environment files hand them over: with
-//! blanks, with quotes, in capitals.
+//! Durations, numbers, sessions and tokens as people type them, and as shells and environment files
+//! hand them over: with blanks, with quotes, in capitals.
 //!
-//! What can mean one thing only is taken. For the rest the error is a sentence that names the cause; whoever asked puts the
-//! option's name before it.
+//! What can mean one thing only is taken. For the rest the error is a sentence that names the
+//! cause; whoever asked puts the option's name before it.
 
 use std::{ops::RangeInclusive, time::Duration};
 
@@ -70,7 +70,8 @@ pub fn any_number(text: &str) -> Result<u64, String> {
     number(0..=u64::MAX)(text)
 }
 
-/// Reads a session's id: up to sixteen hex digits, as they are printed here, or the 17 to 19 decimal ones that gRPC shows.
+/// Reads a session's id: up to sixteen hex digits, as they are printed here, or the 17 to 19
+/// decimal ones that gRPC shows.
 pub fn session_id(text: &str) -> Result<u64, String> {
     match session_id_or_none(text)? {
         0 => Err("no session has the id 0; `ringfence session list` shows the ids".to_owned()),

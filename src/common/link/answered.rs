@@ -30,14 +30,16 @@ use crate::{
 pub struct Rules<Come> {
     /// Bytes of one message, at most.
     pub bytes_max: usize,
-    /// A message for which this holds asks whether anybody is there: an empty one answers it, if there is nothing else to say.
+    /// A message for which this holds asks whether anybody is there: an empty one answers it, if
+    /// there is nothing else to say.
     pub is_question: fn(&Come) -> bool,
-    /// Who says nothing for so long, nor asks, is gone; `None` where that is no reason to think so.
+    /// A peer that is silent for this long counts as gone; `None` if silence is allowed.
     pub silence_max: Option<Duration>,
 }
 
-/// Gives the messages that come to `tell`, and sends what that says to them, in one task, until that ends. Where the other side ends the link, it
-/// is gone: nothing that is open there is waited for by anybody.
+/// Gives the messages that come to `tell`, and sends what that says to them, in one task, until
+/// that ends. Where the other side ends the link, it is gone: nothing that is open there is waited
+/// for by anybody.
 ///
 /// # Errors
 /// That the connection broke off. Cancel safe: it is closed then.
@@ -80,7 +82,7 @@ impl<W: Wire, Come: Message + Default, Sent> Stream for Asked<W, Come, Sent> {
                 vigil.heard = true;
             }
             match &message {
-                // Whoever polls this is polled by `Answered`, which looks then.
+                // `Answered` polls this future's task, and checks for work afterwards.
                 Some(Ok(question)) if (self.is_question)(question) => self.asked.store(true, Ordering::Relaxed),
                 None => return Poll::Ready(Some(Err(Status::cancelled("the other side has gone")))),
                 Some(_) => return Poll::Ready(message),

@@ -15,7 +15,8 @@ use crate::{
     frames::{ROOM_BYTES, TOGETHER_BYTES},
 };
 
-/// Sends messages and gives those that come, in the task of whoever asks for these. They end with the first error.
+/// Sends messages and gives those that come, in the task of whoever asks for these. They end with
+/// the first error.
 pub struct Carried<W, S, Sent, Come> {
     wire: Framed<W, Frames<Sent, Come>>,
     /// Until they end.

@@ -56,7 +56,8 @@ impl From<DialError> for Status {
     }
 }
 
-/// Makes a connection to a port, and asks for a link on it. `None` if the port has none. Cancel safe.
+/// Makes a connection to a port, and asks for a link on it. `None` if the port has none. Cancel
+/// safe.
 ///
 /// # Errors
 /// See [`DialError`]; as a [`Status`], it is unavailable, and this is its source.

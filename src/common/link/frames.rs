@@ -9,8 +9,9 @@ use tonic::Status;
 
 /// Messages that are there at the same time leave together, up to about so many bytes.
 pub(crate) const TOGETHER_BYTES: usize = 8 << 10;
-/// What a link has for messages to come, and for those to be sent, until one is longer. Little, and the same bytes each time: a server goes through the
-/// links of thousands of clients in turn, and the processor's cache doesn't hold much of each.
+/// What a link has for messages to come, and for those to be sent, until one is longer. Little, and
+/// the same bytes each time: a server goes through the links of thousands of clients in turn, and
+/// the processor's cache doesn't hold much of each.
 pub(crate) const ROOM_BYTES: usize = 1 << 10;
 
 /// Messages that are sent, and those that come.

@@ -1,10 +1,12 @@
 //! Links: connections that carry frames of our own, without gRPC around them.
 //!
-//! A message of gRPC is handed on between two tasks at each end, with headers and flow control of its own. On a link each end reads and writes
-//! the socket in the task that has something to say. What is said is what gRPC's messages say, and whoever has no links is spoken to over gRPC.
+//! A message of gRPC is handed on between two tasks at each end, with headers and flow control of
+//! its own. On a link each end reads and writes the socket in the task that has something to say.
+//! What is said is what gRPC's messages say, and whoever has no links is spoken to over gRPC.
 //!
-//! A link begins with a [preface] from both sides, first of whoever dials, which says what it carries. It comes to the port that gRPC has:
-//! HTTP/2 begins with another byte. A port without links answers something else, or breaks the handshake of TLS off. After the preface come
+//! A link begins with a [preface] from both sides, first of whoever dials, which says what it
+//! carries. It comes to the port that gRPC has: HTTP/2 begins with another byte. A port without
+//! links answers something else, or breaks the handshake of TLS off. After the preface come
 //! [frames](Frames).
 
 mod answered;

@@ -1,4 +1,5 @@
-//! What both sides of a link begin with: a name, a version, and the kind. HTTP begins with another first byte.
+//! What both sides of a link begin with: a name, a version, and the kind. HTTP begins with another
+//! first byte.
 
 use std::io;
 
@@ -23,14 +24,16 @@ impl Kind {
         match self {
             Self::Log => *b"RFLINK\x01L",
             Self::Asks => *b"RFLINK\x01A",
-            // A former member has another version of them, and doesn't agree: it would end the link at a call that it doesn't know.
+            // A former member has another version of them, and doesn't agree: it would end the link
+            // at a call that it doesn't know.
             Self::Calls => *b"RFLINK\x02C",
             Self::Watches => *b"RFLINK\x01W",
         }
     }
 }
 
-/// Whether a connection begins as a link does: waits for its first byte, and leaves it where it is. Cancel safe.
+/// Whether a connection begins as a link does: waits for its first byte, and leaves it where it is.
+/// Cancel safe.
 ///
 /// # Errors
 /// What the system says.
@@ -62,7 +65,8 @@ pub async fn ask<W: Wire>(mut wire: W, kind: Kind) -> io::Result<Option<W>> {
     Ok(Some(wire))
 }
 
-/// Agrees to a link of one of these kinds on a connection that came. `None` if it is none of them: then nothing was said.
+/// Agrees to a link of one of these kinds on a connection that came. `None` if it is none of them:
+/// then nothing was said.
 ///
 /// # Errors
 /// What the system says; an end before the other side has said which.

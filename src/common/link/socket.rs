@@ -1,4 +1,5 @@
-//! What the system does for a connection. The simulated world has `socket_simulated.rs` in this place.
+//! What the system does for a connection. The simulated world has `socket_simulated.rs` in this
+//! place.
 
 use std::{io, time::Duration};
 
@@ -6,8 +7,9 @@ use rustix::net::sockopt;
 
 pub use tokio::net::TcpStream;
 
-/// Has the system end a connection by itself whose other end is gone without a word: bytes that aren't acknowledged for so long end it, and so
-/// does as much silence after questions whether anybody is there.
+/// Has the system end a connection by itself whose other end is gone without a word: bytes that
+/// aren't acknowledged for so long end it, and so does as much silence after questions whether
+/// anybody is there.
 ///
 /// # Errors
 /// What the system says.

@@ -168,7 +168,7 @@ impl Stream for Incoming {
     }
 }
 
-/// Whoever names no protocol speaks HTTP.
+/// A client that names no protocol speaks HTTP.
 fn asks_for_link(accepted: &Accepted) -> bool {
     accepted.get_ref().1.alpn_protocol() == Some(ringfence_link::PROTOCOL)
 }
@@ -357,8 +357,8 @@ impl AsyncWrite for Connection {
 
     /// A link writes from one piece of memory, and the system does less for one.
     ///
-    /// HTTP asks before its first write, and copies answers of up to a kibibyte beside their trailers if
-    /// it hears no: both leave in one write then.
+    /// HTTP asks before its first write, and copies answers of up to a kibibyte beside their
+    /// trailers if it hears no: both leave in one write then.
     fn is_write_vectored(&self) -> bool {
         let can = match &self.wire {
             Wire::Plain(stream) => stream.is_write_vectored(),

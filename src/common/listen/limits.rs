@@ -29,8 +29,8 @@ pub const STREAMS_PER_CONNECTION_MAX: u32 = 2048;
 /// those that go on, or a client that waits for many locks could give none back. More are refused.
 pub const LASTING_CALLS_MAX: usize = 32_768;
 
-/// Requests that a client may have open on a connection with HTTP/2, with those that wait here until
-/// others are over.
+/// Requests that a client may have open on a connection with HTTP/2, with those that wait here
+/// until others are over.
 pub const REQUESTS_OPEN_MAX: u32 = 2 * LASTING_CALLS_MAX as u32;
 
 /// How long a connection may take to say its first byte. Load balancers and browsers open some

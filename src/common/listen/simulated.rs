@@ -1,5 +1,5 @@
-//! Ports in the simulated world: without TLS, and without HTTP, since gRPC has messages there for connections. Doors that speak bytes are served
-//! as on real ports.
+//! Ports in the simulated world: without TLS, and without HTTP, since gRPC has messages there for
+//! connections. Doors that speak bytes are served as on real ports.
 
 use std::{
     io,
@@ -26,8 +26,8 @@ impl Incoming {
         TcpListener::bind(address).await.map(Self)
     }
 
-    /// Takes connections and serves them until `closing`; then takes no more, and returns when those that are open have ended. Dropping the
-    /// future cuts them off.
+    /// Takes connections and serves them until `closing`; then takes no more, and returns when
+    /// those that are open have ended. Dropping the future cuts them off.
     pub async fn serve<F: Future<Output = ()>>(self, serve: impl Fn(Connection, Stopping) -> F, closing: Stopping) {
         let mut connections = FuturesUnordered::new();
         loop {

@@ -11,7 +11,8 @@ pub enum Outcome {
     Ok,
     /// The state or the rules don't allow it, or it can't be meant.
     Refused,
-    /// This member couldn't: there is no leader, too much waits, or it isn't known whether it was done.
+    /// This member couldn't: there is no leader, too much waits, or it isn't known whether it was
+    /// done.
     Failed,
     /// The time that the client gave it was over.
     Timeout,

@@ -1,5 +1,5 @@
-//! A call takes its caller along, so that whoever answers it learns when nobody waits any more: on a real connection the caller's stream is
-//! reset then, which the simulated transport doesn't tell.
+//! A call takes its caller along, so that whoever answers it learns when nobody waits any more: on
+//! a real connection the caller's stream is reset then, which the simulated transport doesn't tell.
 
 use std::{future::Future, time::Duration};
 
@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use crate::hooks::{Fate, Message, fate};
 
-/// Who waits for an answer. Dropped before the answer is there, it has given its call up.
+/// A caller that waits for an answer. Dropped before the answer is there, it has given its call up.
 #[derive(Debug)]
 pub struct Caller {
     to: u64,
@@ -73,8 +73,9 @@ impl Drop for Caller {
 }
 
 impl Line {
-    /// Answers a call for as long as somebody waits for it, and then no longer; `silence_max` is how long a server takes at
-    /// most to find that a connection has died. `None`: the caller has gone.
+    /// Answers a call for as long as somebody waits for it, and then no longer; `silence_max` is
+    /// how long a server takes at most to find that a connection has died. `None`: the caller has
+    /// gone.
     pub async fn attend<T>(self, silence_max: Duration, answer: impl Future<Output = T>) -> Option<T> {
         let gone = async {
             match self.0.await {

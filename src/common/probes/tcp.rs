@@ -1,6 +1,8 @@
-//! TCP between simulated machines: bytes in order, a bound on what nobody has read, and connections that end, stall and break.
+//! TCP between simulated machines: bytes in order, a bound on what nobody has read, and connections
+//! that end, stall and break.
 //!
-//! madsim's own take everything at once and never break. What becomes of each segment is said by the world; see [`Transit`].
+//! madsim's own take everything at once and never break. What becomes of each segment is said by
+//! the world; see [`Transit`].
 
 use std::{
     cell::RefCell,
@@ -29,7 +31,8 @@ use tokio::{
 
 use crate::hooks::{Transit, transit};
 
-/// Bytes on their way in one direction, with those that came and weren't read. So few that a side that doesn't read is felt by the other.
+/// Bytes on their way in one direction, with those that came and weren't read. So few that a side
+/// that doesn't read is felt by the other.
 const WINDOW_BYTES: usize = 16 << 10;
 /// How soon a system sends again what wasn't acknowledged, and how seldom later on.
 const AGAIN_MIN: Duration = Duration::from_millis(200);
@@ -171,7 +174,7 @@ impl TcpStream {
                 }
                 let lasted = now.duration_since(first.sent);
                 if first.again.is_some() && state.silence_max.is_some_and(|max| lasted > max) {
-                    // Whoever sent it gives up, and this side doesn't hear of it.
+                    // The sender gives up, and this side doesn't hear of it.
                     state.segments.clear();
                     state.deaf = true;
                     self.outgoing.state.lock().put(None, now, None);

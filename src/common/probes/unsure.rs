@@ -1,7 +1,8 @@
 //! Attempts of a client's call that may have been done or not.
 //!
-//! A call that is repeated can end in a refusal that is the last attempt's alone. The client says so where a program can act on it; the
-//! history must know it of each call, since a checker takes a refused call for one without effect.
+//! A call that is repeated can end in a refusal that is the last attempt's alone. The client says
+//! so where a program can act on it; the history must know it of each call, since a checker takes a
+//! refused call for one without effect.
 
 use std::{cell::RefCell, collections::BTreeMap};
 

@@ -1,4 +1,4 @@
-//! Who votes from the entry on that is being applied: the replica, which tells of entries, knows nothing of members.
+//! Records the voters from the current entry on, because the replica knows nothing of members.
 
 use std::cell::RefCell;
 
@@ -6,7 +6,8 @@ thread_local! {
     static CHANGED: RefCell<Option<Vec<Vec<u64>>>> = const { RefCell::new(None) };
 }
 
-/// The entry that is about to be applied changes the voters to these: one group, or two while they are being changed.
+/// The entry that is about to be applied changes the voters to these: one group, or two while they
+/// are being changed.
 pub fn note(groups: Vec<Vec<u64>>) {
     CHANGED.with_borrow_mut(|changed| *changed = Some(groups));
 }

@@ -25,7 +25,8 @@ use crate::{
 /// A connection after its handshake.
 pub type Accepted = tokio_rustls::server::TlsStream<TcpStream>;
 
-/// Failed handshakes are told as warnings no more often: whoever can reach the port could fill the disk with them.
+/// Failed handshakes are told as warnings no more often: whoever can reach the port could fill the
+/// disk with them.
 const WARNING_PAUSE: Duration = Duration::from_secs(1);
 
 /// The ports that are [kept](Acceptor::keep) in this process.
@@ -66,7 +67,8 @@ impl fmt::Debug for Acceptor {
 }
 
 impl Acceptor {
-    /// Reads the group's files. With CAs, whoever connects must present a certificate that one of them signed.
+    /// Reads the group's files. With CAs, whoever connects must present a certificate that one of
+    /// them signed.
     ///
     /// # Errors
     /// What is wrong with the files; a group without a certificate of its own.
@@ -81,14 +83,15 @@ impl Acceptor {
         self
     }
 
-    /// Looks at the files every few seconds, and warns before the certificate's end. [`served`] knows the
-    /// port meanwhile. Never ends; cancel safe.
+    /// Looks at the files every few seconds, and warns before the certificate's end. [`served`]
+    /// knows the port meanwhile. Never ends; cancel safe.
     pub async fn keep(self) {
         SERVED.lock().push(Arc::downgrade(&self.renewed));
         self.renewed.keep().await;
     }
 
-    /// Makes the handshake, within `limit`. `None` if it fails, which is logged. Cancel safe: the connection is closed then.
+    /// Makes the handshake, within `limit`. `None` if it fails, which is logged. Cancel safe: the
+    /// connection is closed then.
     pub async fn accept(&self, stream: TcpStream, peer: SocketAddr, limit: Duration) -> Option<Accepted> {
         let mut config = self.renewed.current().await;
         if !self.also.is_empty() {

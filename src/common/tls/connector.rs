@@ -42,7 +42,8 @@ pub enum ConnectFailure {
     /// There is no connection below TLS.
     #[error("{0}")]
     Unreachable(#[from] io::Error),
-    /// One side doesn't trust the other's certificate, or speaks no TLS. It stays so until somebody does something; the message says what.
+    /// One side doesn't trust the other's certificate, or speaks no TLS. It stays so until somebody
+    /// does something; the message says what.
     #[error("{0}")]
     Untrusted(String),
     /// The connection broke off during the handshake.
@@ -50,7 +51,8 @@ pub enum ConnectFailure {
     Broken(String),
 }
 
-/// Makes connections with a group's certificates, for tonic's `connect_with_connector`. A clone is the same.
+/// Makes connections with a group's certificates, for tonic's `connect_with_connector`. A clone is
+/// the same.
 #[derive(Clone)]
 pub struct Connector {
     renewed: Arc<Renewed<ClientConfig>>,
@@ -68,8 +70,8 @@ impl fmt::Debug for Connector {
 }
 
 impl Connector {
-    /// Reads the group's files. A server's certificate must be signed by one of the group's CAs, and be for the host that is dialled, or for
-    /// `name` if one is given.
+    /// Reads the group's files. A server's certificate must be signed by one of the group's CAs,
+    /// and be for the host that is dialled, or for `name` if one is given.
     ///
     /// # Errors
     /// What is wrong with the files; a group without CAs; a name that is none.
@@ -89,11 +91,13 @@ impl Connector {
         self
     }
 
-    /// Makes a connection to a host and port that asks for this protocol instead of [`HTTP`], where the dialler speaks first: only the
-    /// server's answer says that it accepts this side's certificate. Failures aren't warned of in the log.
+    /// Makes a connection to a host and port that asks for this protocol instead of [`HTTP`], where
+    /// the dialler speaks first: only the server's answer says that it accepts this side's
+    /// certificate. Failures aren't warned of in the log.
     ///
     /// # Errors
-    /// See [`ConnectFailure`]; a server that doesn't know the protocol breaks the handshake off. Cancel safe.
+    /// See [`ConnectFailure`]; a server that doesn't know the protocol breaks the handshake off.
+    /// Cancel safe.
     pub async fn dial(&self, address: &str, protocol: &[u8]) -> Result<TlsStream<TcpStream>, ConnectFailure> {
         let uri = Uri::try_from(address).map_err(|error| ConnectFailure::Untrusted(format!("{address}: {error}")))?;
         let host = Host::of(self, &uri)?;

@@ -10,7 +10,7 @@ pub(crate) struct Details {
     pub(crate) version: u8,
     /// Whom it is for, as [`name`] writes it.
     pub(crate) subject: String,
-    /// Who signed it.
+    /// The issuer.
     pub(crate) issuer: String,
     /// With what it was signed, such as `SHA-256 with RSA`.
     pub(crate) signature: String,

@@ -1,6 +1,7 @@
 //! Why certificates can't be used, in words that say what would do.
 
-/// Why a group of files can't be used. Each names the file, what is wrong with it, and what would be right.
+/// Why a group of files can't be used. Each names the file, what is wrong with it, and what would
+/// be right.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TlsError {
     /// It isn't there, or may not be read.

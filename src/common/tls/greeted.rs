@@ -13,7 +13,8 @@ use tokio::{
 };
 use tokio_rustls::client::TlsStream;
 
-/// How long the server's first word is waited for. Ours say it at once, as HTTP/2 lets them; one that waits for the client's is taken as it is.
+/// How long the server's first word is waited for. Ours say it at once, as HTTP/2 lets them; one
+/// that waits for the client's is taken as it is.
 const GREETING_WAIT: Duration = Duration::from_millis(300);
 
 /// See the module.
@@ -29,7 +30,8 @@ impl Greeted {
     /// Waits for the first word.
     ///
     /// # Errors
-    /// What the server says instead: its alert, if it doesn't accept this side's certificate; the end of the connection.
+    /// What the server says instead: its alert, if it doesn't accept this side's certificate; the
+    /// end of the connection.
     pub(crate) async fn by_server(mut stream: TlsStream<TcpStream>) -> io::Result<Self> {
         let mut early = vec![0; 256];
         let read = match tokio::time::timeout(GREETING_WAIT, stream.read(&mut early)).await {

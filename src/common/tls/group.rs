@@ -84,10 +84,11 @@ impl Source {
 pub struct Group {
     /// This side's certificate, with the intermediate ones after it, and its key.
     pub identity: Option<(Source, Source)>,
-    /// The CAs that sign the other side's certificates. A server without them asks its clients for none.
+    /// The CAs that sign the other side's certificates. A server without them asks its clients for
+    /// none.
     pub ca: Option<Source>,
-    /// Set for a member of a cluster: the host under which the others find it. Its certificate is held against its own CAs then, for
-    /// this name and in both directions, as the others will do.
+    /// Set for a member of a cluster: the host under which the others find it. Its certificate is
+    /// held against its own CAs then, for this name and in both directions, as the others will do.
     pub member: Option<String>,
 }
 
@@ -100,7 +101,8 @@ pub(crate) struct Contents {
 }
 
 impl Group {
-    /// Reads the files and holds them to what [`Acceptor::new`](crate::Acceptor::new) and [`Connector::new`](crate::Connector::new) need.
+    /// Reads the files and holds them to what [`Acceptor::new`](crate::Acceptor::new) and
+    /// [`Connector::new`](crate::Connector::new) need.
     ///
     /// # Errors
     /// The first thing that is wrong.

@@ -143,8 +143,8 @@ fn valid_until(source: &Source, chain: &[CertificateDer<'_>], now: UnixTime) -> 
     Ok(times.flatten().map(|(_, until)| until).fold(until, UnixTime::min))
 }
 
-/// From when until when. The verifier tells both, if it is asked about a time before and one after: it looks at the time first of all, and
-/// needs no CA for that.
+/// From when until when. The verifier tells both, if it is asked about a time before and one after:
+/// it looks at the time first of all, and needs no CA for that.
 fn validity(certificate: &CertificateDer<'_>) -> Option<(UnixTime, UnixTime)> {
     let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
     let ask = |seconds: u64| {

@@ -1,4 +1,5 @@
-//! An answer for those who come without TLS, in their own words: HTTP/2 has an error for it, and a place for a sentence.
+//! An answer for those who come without TLS, in their own words: HTTP/2 has an error for it, and a
+//! place for a sentence.
 
 use std::io;
 
@@ -25,8 +26,8 @@ pub(crate) async fn speaks_http(stream: &TcpStream) -> io::Result<bool> {
     Ok(stream.peek(&mut first).await? > 0 && first == [BEGINNING])
 }
 
-/// Says why nothing is served here, and waits for the other side to close: what it has sent and nobody has read would
-/// take the answer from it. Who calls bounds the wait.
+/// Says why nothing is served here, and waits for the other side to close: what it has sent and
+/// nobody has read would take the answer from it. The caller bounds the wait.
 pub(crate) async fn refuse(mut stream: TcpStream) {
     let mut answer = SETTINGS.to_vec();
     let length = u8::try_from(8 + TLS_ALONE.len()).unwrap_or(u8::MAX);

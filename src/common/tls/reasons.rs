@@ -36,7 +36,7 @@ impl Refused {
         Self { chain, roots: roots.clone() }
     }
 
-    /// Who signed it instead of a known CA, to follow "is not signed by a CA in FILE".
+    /// Names the unknown issuer, to follow "is not signed by a CA in FILE".
     pub(crate) fn signer(&self) -> String {
         let mut links = self.chain.iter().filter_map(|certificate| Details::read(certificate));
         let Some(mut last) = links.next() else { return String::new() };
@@ -186,8 +186,8 @@ fn algorithm(identifier: &[u8]) -> String {
     expect(tag::OBJECT_IDENTIFIER, identifier).map_or_else(|| known(identifier), |(own, _)| known(own))
 }
 
-/// The names of a certificate as the verifier lists them: `DnsName("a")`, `IpAddress(127.0.0.1)`. Its
-/// author could put anything there.
+/// The names of a certificate as the verifier lists them: `DnsName("a")`, `IpAddress(127.0.0.1)`.
+/// Its author could put anything there.
 pub(crate) fn names(presented: &[String]) -> String {
     const SHOWN_MAX: usize = 8;
     let bare = |name: &String| {

@@ -1,8 +1,9 @@
 //! Certificates that are looked at again.
 //!
-//! Files are compared by what is in them, so that it doesn't matter how they were replaced. A certificate and its key are two files: whoever
-//! looks between the two replacements finds a pair that doesn't fit. So what can't be used is complained about only when the
-//! next look finds it as it was.
+//! Files are compared by what is in them, so that it doesn't matter how they were replaced. A
+//! certificate and its key are two files: whoever looks between the two replacements finds a pair
+//! that doesn't fit. So what can't be used is complained about only when the next look finds it as
+//! it was.
 
 use std::{
     sync::Arc,
@@ -158,7 +159,8 @@ impl<T: Send + Sync + 'static> Renewed<T> {
         state.broken = Some((error, before.is_some()));
     }
 
-    /// Looks again and again, and warns before the end of this side's certificate. Never ends; cancel safe.
+    /// Looks again and again, and warns before the end of this side's certificate. Never ends;
+    /// cancel safe.
     pub(crate) async fn keep(self: Arc<Self>) {
         loop {
             tokio::time::sleep(LOOK_TICK).await;
@@ -192,8 +194,8 @@ impl<T: Send + Sync + 'static> Renewed<T> {
     }
 }
 
-/// Looks for what the other side may miss in a certificate that can be used, and warns a server of it:
-/// its clients would be the first to notice, and only some of them.
+/// Looks for what the other side may miss in a certificate that can be used, and warns a server of
+/// it: its clients would be the first to notice, and only some of them.
 fn lacks(group: &Group, material: &Material, serves: bool) -> Option<Arc<str>> {
     let own = material.identity.as_ref()?.cert.first()?;
     let lacks = reasons::shortcomings(own, serves)?;

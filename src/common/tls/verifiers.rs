@@ -1,5 +1,5 @@
-//! The verifiers of rustls, which also keep the certificate that they refuse: their errors don't say
-//! what was in it, and a message must.
+//! The verifiers of rustls, which also keep the certificate that they refuse: their errors don't
+//! say what was in it, and a message must.
 
 use std::{cell::RefCell, sync::Arc};
 
@@ -19,8 +19,8 @@ use rustls::{
 use crate::{material::provider, reasons::Refused};
 
 thread_local! {
-    /// Set by a verifier, and taken by the task whose handshake it has ended. Both happen in one turn
-    /// of that task, so that no other handshake comes between them.
+    /// Set by a verifier, and taken by the task whose handshake it has ended. Both happen in one
+    /// turn of that task, so that no other handshake comes between them.
     static REFUSED: RefCell<Option<Refused>> = const { RefCell::new(None) };
 }
 

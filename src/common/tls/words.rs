@@ -15,7 +15,8 @@ pub(crate) const PLAIN: &str = "it does not speak TLS, which this port requires"
 /// Why a handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Why {
-    /// The two sides don't trust each other, or one of them speaks no TLS: it stays so until somebody does something.
+    /// The two sides don't trust each other, or one of them speaks no TLS: it stays so until
+    /// somebody does something.
     Untrusted(String),
     /// The connection broke, or the other side was odd.
     Broken(String),

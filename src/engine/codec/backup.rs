@@ -13,7 +13,7 @@ use ringfence_proto::{
 use crate::records;
 pub use crate::records::{Gathered, gathered};
 
-/// Who makes a backup, and when.
+/// The member that makes a backup, and the time.
 #[derive(Clone, Debug)]
 pub struct Origin {
     /// The cluster's id.

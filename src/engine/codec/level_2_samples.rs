@@ -1,5 +1,5 @@
-//! What feature level 2 brought: one of each command, field, reply and refusal, for tests of what is
-//! stored and sent; raft's include this file, too.
+//! What feature level 2 brought: one of each command, field, reply and refusal, for tests of what
+//! is stored and sent; raft's include this file, too.
 
 use bytes::Bytes;
 use ringfence_core::{

@@ -27,7 +27,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// See [`ReadIndexError`].
     async fn read_index(&self) -> Result<u64, ReadIndexError>;
 
-    /// Has another member propose these requests, in these traces; see [`crate::Forwards::propose`].
+    /// Has another member propose these requests, in these traces; see
+    /// [`crate::Forwards::propose`].
     ///
     /// # Errors
     /// See [`ForwardError`], which says whether they may be done all the same.
@@ -45,8 +46,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// See [`ForwardError`].
     async fn forward_read_index(&self, to: u64, deadline: Duration) -> Result<u64, ForwardError>;
 
-    /// Who leads, as far as this member knows now. It doesn't itself if its disk is full or stalls,
-    /// or no majority answers it.
+    /// The leader, as far as this member knows now. It doesn't itself if its disk is full or
+    /// stalls, or no majority answers it.
     fn leadership(&self) -> Leadership;
 
     /// Waits until that differs from what was seen; for ever, if this member stops. Cancel safe.

@@ -6,7 +6,7 @@ pub enum ProposeError {
     /// This node doesn't lead. The entry is surely not in the log.
     #[error("this node doesn't lead")]
     NotLeader {
-        /// Who does, if that is known.
+        /// The leader, if it is known.
         leader: Option<u64>,
     },
     /// The entry may be applied, now or later, or never.
@@ -23,7 +23,7 @@ pub enum ReadIndexError {
     /// This node doesn't lead.
     #[error("this node doesn't lead")]
     NotLeader {
-        /// Who does, if that is known.
+        /// The leader, if it is known.
         leader: Option<u64>,
     },
     /// No quorum confirmed in time that this node still leads.
@@ -40,7 +40,7 @@ pub enum ForwardError {
     /// That member doesn't lead. Surely nothing was done.
     #[error("the member doesn't lead")]
     NotLeader {
-        /// Who does, as far as that member knows.
+        /// The leader, as far as that member knows.
         leader: Option<u64>,
     },
     /// The member can't be reached, isn't known, or refuses this cluster. Surely nothing was done.
@@ -67,7 +67,7 @@ pub enum AdminError {
     /// This node doesn't lead. Nothing was done.
     #[error("this node doesn't lead")]
     NotLeader {
-        /// Who does, if that is known.
+        /// The leader, if it is known.
         leader: Option<u64>,
     },
     /// The id is a member's already.

@@ -9,8 +9,8 @@ use crate::{ProposeError, ReadIndexError};
 /// each other of themselves.
 #[async_trait::async_trait]
 pub trait Forwards: Send + Sync + 'static {
-    /// Proposes these requests as this node's own. One reply for each, in order. `traces` are those of
-    /// whoever waits, as `traceparent` headers have them.
+    /// Proposes these requests as this node's own. One reply for each, in order. `traces` are those
+    /// of whoever waits, as `traceparent` headers have them.
     ///
     /// # Errors
     /// As [`crate::Consensus::propose`].

@@ -17,7 +17,7 @@ pub struct Member {
     pub voter: bool,
 }
 
-/// Who leads, as far as this node knows.
+/// The leader, as far as this node knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// Raft's term.
@@ -61,8 +61,8 @@ pub struct NodeStatus {
     pub disk_full: bool,
     /// The disk stalls, or did a moment ago: this node doesn't stand for election.
     pub disk_stalled: bool,
-    /// Why this node doesn't take part yet, in a sentence: the cluster isn't founded, or the node lost
-    /// its disk and is sent everything first.
+    /// Why this node doesn't take part yet, in a sentence: the cluster isn't founded, or the node
+    /// lost its disk and is sent everything first.
     pub waits_for: Option<String>,
     /// On the leader: how many entries of its log each other member lacks, by node id.
     pub lags: BTreeMap<u64, u64>,

@@ -13,7 +13,8 @@ use crate::query::{Filter, Range, Select, Sort};
 use crate::refusal::Refusal;
 use crate::transaction::check_txn;
 
-/// Digits that a sequential put appends: enough for any 64-bit number, so that keys sort as numbers do.
+/// Digits that a sequential put appends: enough for any 64-bit number, so that keys sort as numbers
+/// do.
 pub(crate) const SEQUENTIAL_DIGITS: usize = 20;
 
 impl Command {
@@ -141,7 +142,8 @@ pub(crate) fn check_session(id: SessionId) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Names are for people, and parts of keys: readable, and unambiguous where a claim's own part follows.
+/// Names are for people, and parts of keys: readable, and unambiguous where a claim's own part
+/// follows.
 pub(crate) fn check_name(name: &[u8], level: u32) -> Result<(), Refusal> {
     let refuse = |why: &str| Err(Refusal::InvalidName(why.to_owned()));
     check_limit("name bytes", name.len(), NAME_BYTES_MAX)?;

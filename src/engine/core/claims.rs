@@ -60,7 +60,8 @@ impl Step<'_> {
             let (in_front, queued) = queue.iter().next().unwrap_or((token, queued));
             return Err(Refusal::LockHeld { owner: queued.session, token: in_front });
         }
-        // A request that was overtaken, by one that its client sent later elsewhere, must not make itself the one that is withdrawn.
+        // A request that was overtaken, by one that its client sent later elsewhere, must not make
+        // itself the one that is withdrawn.
         if claim.attempt > queued.attempt || claim.attempt >= ATTEMPT_DRAWN {
             self.state.queues.set_attempt(&claim.name, token, claim.attempt);
             self.digest.tag(tag::ATTEMPT).number(token).number(claim.attempt);
@@ -242,7 +243,8 @@ impl State {
     }
 
     /// The key of a session's claim on a name: the one that stands there, or the one that it will
-    /// get. Clients of leases leave out the leading zeros of a session's id, and so do their claims.
+    /// get. Clients of leases leave out the leading zeros of a session's id, and so do their
+    /// claims.
     fn own_claim_key(&self, name: &[u8], session: SessionId, suffix: &[u8]) -> Bytes {
         let key = claim_key(name, session, suffix);
         if session.0 >= FULL_LENGTH || !suffix.is_empty() {

@@ -1,6 +1,6 @@
-//! Hashes that are the same on every machine and in every build: all input is put into one canonical form of bytes
-//! first (numbers little-endian in eight bytes, byte strings after their length), since what `std::hash` feeds depends on
-//! the platform and on the compiler.
+//! Hashes that are the same on every machine and in every build: all input is put into one
+//! canonical form of bytes first (numbers little-endian in eight bytes, byte strings after their
+//! length), since what `std::hash` feeds depends on the platform and on the compiler.
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 

@@ -4,12 +4,14 @@
 
 use crate::levels::LEVEL_DOORS;
 
-/// Bytes of a key. Keys are paths and names; long ones would make every index deep and every error unreadable.
+/// Bytes of a key. Keys are paths and names; long ones would make every index deep and every error
+/// unreadable.
 pub const KEY_BYTES_MAX: usize = 4096;
-/// Bytes of a value. Configuration and pointers, not blobs: an entry must pass the log and the network well within an
-/// election's time-out.
+/// Bytes of a value. Configuration and pointers, not blobs: an entry must pass the log and the
+/// network well within an election's time-out.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
-/// Comparisons of a transaction, and operations of each of its lists: bounds the time of one `apply`.
+/// Comparisons of a transaction, and operations of each of its lists: bounds the time of one
+/// `apply`.
 pub const TXN_OPS_MAX: usize = 128;
 /// Comparisons and operations of a transaction with all that are in it, since each may have as many
 /// again as [`TXN_OPS_MAX`].
@@ -27,7 +29,8 @@ pub const SORT_KEYS_MAX: usize = 100_000;
 pub const REQUEST_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX + 64 * 1024;
 /// Entries that one range read returns. More come page by page.
 pub const RANGE_ENTRIES_MAX: usize = 10_000;
-/// Bytes of keys and values that one range read, or one about a key's history, returns: under gRPC's customary 4 MiB a message.
+/// Bytes of keys and values that one range read, or one about a key's history, returns: under
+/// gRPC's customary 4 MiB a message.
 pub const RANGE_BYTES_MAX: usize = 3 << 20;
 /// Keys that one deletion may cover: bounds the time of one `apply` and the size of one watch event
 /// batch. With ten times as many, one `apply` would take longer than a heartbeat.
@@ -74,12 +77,14 @@ pub const SESSION_KEYS_MAX: usize = 10_000;
 pub const EXPIRIES_PER_ENTRY_MAX: usize = 256;
 /// Replies that a session's retry table keeps.
 pub const RETRY_REPLIES_MAX: usize = 64;
-/// Bytes of the replies that a session's retry table keeps: room for one value of the largest size, so that a retry of a put or of
-/// a deletion finds its answer, and for as many small ones as there can be. Without a bound one session could hold a hundred times
-/// as much in every member's memory. What is over it is given up, oldest first, and remembered as done:
+/// Bytes of the replies that a session's retry table keeps: room for one value of the largest size,
+/// so that a retry of a put or of a deletion finds its answer, and for as many small ones as there
+/// can be. Without a bound one session could hold a hundred times as much in every member's memory.
+/// What is over it is given up, oldest first, and remembered as done:
 /// [`crate::Refusal::ReplyNotKept`].
 pub const RETRY_BYTES_MAX: usize = VALUE_BYTES_MAX + 512 * 1024;
-/// Replies up to this are never given up: all of them together are less than what [`RETRY_BYTES_MAX`] has beside the value.
+/// Replies up to this are never given up: all of them together are less than what
+/// [`RETRY_BYTES_MAX`] has beside the value.
 pub const RETRY_REPLY_BYTES_SMALL: usize = 4 * 1024;
 /// Bytes of a node's path: its key has two more.
 pub const PATH_BYTES_MAX: usize = KEY_BYTES_MAX - 2;

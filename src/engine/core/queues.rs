@@ -42,7 +42,8 @@ pub(crate) struct Queue {
     semaphores: Option<(u32, u64)>,
     /// The permits that were set: those that claims name don't count.
     set_permits: Option<u32>,
-    /// Readers that own the name although a writer waits in front of them: a mistake that the simulation can switch on.
+    /// Readers that own the name although a writer waits in front of them: a mistake that the
+    /// simulation can switch on.
     #[cfg(madsim)]
     pub(crate) overtakers: imbl::OrdSet<Token>,
 }
@@ -135,7 +136,8 @@ impl Queues {
         Some((queued, owner))
     }
 
-    /// Makes owners of all claims that now can be, and gives their tokens in order. Removes a queue that nobody is in.
+    /// Makes owners of all claims that now can be, and gives their tokens in order. Removes a queue
+    /// that nobody is in.
     pub fn settle(&mut self, name: &[u8], wall_ms: u64) -> Vec<Token> {
         let mut granted = Vec::new();
         let Some(queue) = self.get_mut(name) else {
@@ -321,8 +323,8 @@ impl Queue {
         self.semaphores.map(|(permits, _)| permits)
     }
 
-    /// The claim that keeps one more of this mode from being an owner at once, if there is one: the oldest owner, or,
-    /// where the owners would let it in, the first who waits.
+    /// The claim that keeps one more of this mode from being an owner at once, if there is one: the
+    /// oldest owner, or, where the owners would let it in, the first who waits.
     pub fn obstacle(&self, mode: Mode) -> Option<(Token, &QueuedClaim)> {
         if self.admits(mode) { self.next() } else { self.iter().next() }
     }
@@ -370,7 +372,8 @@ impl Queue {
         }
     }
 
-    /// The next in the queue where some overtook: it is one of them, and owns already (true), or must wait for them (false).
+    /// The next in the queue where some overtook: it is one of them, and owns already (true), or
+    /// must wait for them (false).
     #[cfg(madsim)]
     fn meets_overtakers(&mut self, token: Token, mode: Mode) -> Option<bool> {
         if self.overtakers.remove(&token).is_some() {
@@ -395,7 +398,7 @@ impl Queue {
             }
             expected.count(queued.mode, 1);
             expected.claims.insert(*token, queued.clone());
-            // Who owns it stays an owner when the permits are made fewer.
+            // Owners stay owners when the number of permits falls.
             let stays = self.set_permits.is_some() && *token <= self.frontier && self.is_semaphore();
             let admitted = expected.admits(queued.mode) || (stays && matches!(queued.mode, Mode::Semaphore(_)));
             if expected.owners + 1 == expected.claims.len() && admitted {

@@ -88,14 +88,14 @@ pub enum Refusal {
     /// The session isn't attached by a password, or not by this one.
     #[error("session {0} can't be attached: the password is wrong, or it has none")]
     PasswordWrong(SessionId),
-    /// Whoever asks may not act for the session.
+    /// The caller may not act for the session.
     #[error("session {0} is somebody else's")]
     SessionForeign(SessionId),
     /// Another session has this id.
     #[error("session {0} exists already")]
     SessionExists(SessionId),
-    /// The revision was compacted away. The keys as they were at the compacted revision itself can still be read; the changes
-    /// that made it what it is are gone.
+    /// The revision was compacted away. The keys as they were at the compacted revision itself can
+    /// still be read; the changes that made it what it is are gone.
     #[error(
         "revision {requested} was compacted away; keys can be read as of {compacted} or later, and changes after {compacted}"
     )]
@@ -161,7 +161,8 @@ pub enum Refusal {
         "the request was done, once, and the state was at revision {revision} after it; its reply was too large to be kept"
     )]
     ReplyNotKept {
-        /// The state's revision after the request, the one that it made if it changed anything; 0 if the reply didn't tell.
+        /// The state's revision after the request, the one that it made if it changed anything; 0
+        /// if the reply didn't tell.
         revision: Revision,
         /// All comparisons held, if it was a transaction; true otherwise.
         succeeded: bool,

@@ -1,7 +1,7 @@
 //! A state from the records of a snapshot.
 //!
-//! The records come from a file or from a peer: nothing is taken on trust. Each is checked where it is put in, and the
-//! whole against all invariants at the end.
+//! The records come from a file or from a peer: nothing is taken on trust. Each is checked where it
+//! is put in, and the whole against all invariants at the end.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -32,8 +32,8 @@ pub struct Damaged(pub String);
 pub(crate) const REVISION_MAX: Revision = i64::MAX as u64;
 
 impl State {
-    /// The state that these records say: the same hash, the same answer to every question, and the same outcomes from
-    /// here on as the state that gave them.
+    /// The state that these records say: the same hash, the same answer to every question, and the
+    /// same outcomes from here on as the state that gave them.
     ///
     /// # Errors
     /// [`Damaged`] if they break an invariant, are incomplete, or have a newer format.

@@ -62,7 +62,8 @@ impl Retries {
     /// The first answer, if this is a retry.
     ///
     /// # Errors
-    /// [`Refusal::SequenceReused`], [`Refusal::SequenceTooOld`], and [`Refusal::InvalidArgument`] for 0.
+    /// [`Refusal::SequenceReused`], [`Refusal::SequenceTooOld`], and [`Refusal::InvalidArgument`]
+    /// for 0.
     pub fn recall(&self, sequence: u64, command: u64) -> Result<Option<&FirstReply>, Refusal> {
         if sequence == 0 {
             return Err(Refusal::InvalidArgument("sequence numbers begin at 1".to_owned()));
@@ -93,7 +94,8 @@ impl Retries {
         self.replies.iter().map(|(sequence, first)| (*sequence, first))
     }
 
-    /// Puts a remembered answer of a snapshot back. Snapshots from before there was a bound may hold too much.
+    /// Puts a remembered answer of a snapshot back. Snapshots from before there was a bound may
+    /// hold too much.
     ///
     /// # Errors
     /// It can't have been remembered.
@@ -143,7 +145,8 @@ impl Retries {
         }
     }
 
-    /// Gives up the newest reply, if it alone is too large, or else as many of the oldest large ones as it takes.
+    /// Gives up the newest reply, if it alone is too large, or else as many of the oldest large
+    /// ones as it takes.
     fn make_room(&mut self, newest: u64, bytes_max: usize) {
         if self.bytes <= bytes_max {
             return;

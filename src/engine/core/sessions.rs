@@ -4,7 +4,8 @@
 //!
 //! - Every session stands once in the order of deadlines, and its TTL once among the TTLs.
 //! - A session's keys are exactly the live keys that are bound to it, claims included.
-//! - Deadlines move only forward, and are at most a TTL ahead of the clock: it never goes back, and a TTL never changes.
+//! - Deadlines move only forward, and are at most a TTL ahead of the clock: it never goes back, and
+//!   a TTL never changes.
 
 use std::sync::Arc;
 
@@ -29,7 +30,8 @@ pub(crate) struct Sessions {
     pub attached: usize,
 }
 
-/// Part of [`Session::memory`] beside what it remembers. Most of it are the maps of its keys and replies, which take as much for one as for ten.
+/// Part of [`Session::memory`] beside what it remembers. Most of it are the maps of its keys and
+/// replies, which take as much for one as for ten.
 const SESSION_BYTES: usize = 1280;
 
 /// One session.
@@ -78,7 +80,8 @@ impl Sessions {
         self.by_id.get(&id).map(|session| &**session)
     }
 
-    /// For changing keys; deadlines are moved by [`Self::renew`], and retries changed by [`Self::retries`].
+    /// For changing keys; deadlines are moved by [`Self::renew`], and retries changed by
+    /// [`Self::retries`].
     pub fn get_mut(&mut self, id: SessionId) -> Option<&mut Session> {
         self.by_id.get_mut(&id).map(Arc::make_mut)
     }
@@ -169,7 +172,8 @@ impl Sessions {
         from.into_iter().flat_map(|from| self.by_id.range(from..)).map(|(id, session)| (*id, &**session))
     }
 
-    /// Checks the invariants of the module, except for the keys, which the state compares with the keyspace. O(n log n).
+    /// Checks the invariants of the module, except for the keys, which the state compares with the
+    /// keyspace. O(n log n).
     ///
     /// # Errors
     /// Which one is broken.

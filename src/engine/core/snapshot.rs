@@ -99,7 +99,7 @@ pub struct Session {
     pub sequence: u64,
     /// See [`crate::OpenSession`], as the next ones.
     pub principal: String,
-    /// Who may act for it.
+    /// The user that may act for the session.
     pub kind: SessionKind,
     /// Hash of its password.
     pub password: Bytes,
@@ -162,7 +162,8 @@ pub struct Trailer {
 }
 
 impl State {
-    /// All of the state, as records in the order that the module describes. Blocks where history was [spilled](crate::spill).
+    /// All of the state, as records in the order that the module describes. Blocks where history
+    /// was [spilled](crate::spill).
     ///
     /// # Errors
     /// If history can't be read back. What follows is of no use then.

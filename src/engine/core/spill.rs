@@ -1,11 +1,13 @@
 //! Versions that have left memory.
 //!
-//! The state has every version of a key since the compacted revision, and hardly anybody asks for those that were replaced. Who owns the state may
-//! write them elsewhere: [`State::replaced`] gathers them, and [`State::spill`] has the state give them up for the places where they stand
-//! then. That changes nothing that can be read, and each replica does it when it likes: it is not a part of the state.
+//! The state has every version of a key since the compacted revision, and hardly anybody asks for
+//! those that were replaced. The state's owner may move them to files: [`State::replaced`] gathers
+//! them, and [`State::spill`] replaces them with their positions there. That changes nothing that
+//! can be read, and each replica does it when it likes: it is not a part of the state.
 //!
-//! Versions are spilled in the order in which they were replaced, which is that in which compacting forgets them. So a spill is let go as a
-//! whole, and nothing in it is ever moved. States that were cloned before hold it for as long as they need it.
+//! Versions are spilled in the order in which they were replaced, which is that in which compacting
+//! forgets them. So a spill is let go as a whole, and nothing in it is ever moved. States that were
+//! cloned before hold it for as long as they need it.
 
 use std::fmt::Debug;
 use std::io;
@@ -15,12 +17,14 @@ use crate::command::Revision;
 use crate::keyspace::PastVersion;
 use crate::state::State;
 
-/// Where versions stand. What was written there doesn't change, and is there for as long as this is.
+/// Where versions stand. What was written there doesn't change, and is there for as long as this
+/// is.
 pub trait Spill: Debug + Send + Sync {
     /// Fills `bytes` from this place on. May block.
     ///
     /// # Errors
-    /// If they can't be read. The history that needs them is refused then as if it had been compacted.
+    /// If they can't be read. The history that needs them is refused then as if it had been
+    /// compacted.
     fn read_at(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()>;
 }
 
@@ -83,12 +87,14 @@ pub struct SpilledBatch {
 }
 
 impl State {
-    /// Gathers such versions, the first replaced first. `None` if all revisions were looked at before.
+    /// Gathers such versions, the first replaced first. `None` if all revisions were looked at
+    /// before.
     pub fn replaced(&self, limits: &SpillLimits) -> Option<SpillBatch> {
         self.keyspace.replaced(limits)
     }
 
-    /// Gives up so many of these versions, and says whether more are left. Takes some microseconds for each.
+    /// Gives up so many of these versions, and says whether more are left. Takes some microseconds
+    /// for each.
     pub fn spill(&mut self, batch: &mut SpilledBatch, versions_max: usize) -> bool {
         self.keyspace.spill(batch, versions_max)
     }

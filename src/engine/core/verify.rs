@@ -8,7 +8,8 @@ use crate::span::below;
 use crate::state::State;
 
 impl State {
-    /// Checks every invariant that the files of this crate list at their heads. O(n log n), and changes nothing.
+    /// Checks every invariant that the files of this crate list at their heads. O(n log n), and
+    /// changes nothing.
     ///
     /// # Errors
     /// Which one is broken, and where.

@@ -1,4 +1,5 @@
-//! Raft's own words as protobuf, and back: places in the log, votes, members, records of the log. The state's are in [`ringfence_codec`].
+//! Raft's own words as protobuf, and back: places in the log, votes, members, records of the log.
+//! The state's are in [`ringfence_codec`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +41,7 @@ pub fn vote_from(message: Option<&pb::Vote>) -> Result<Vote, DecodeError> {
     })
 }
 
-/// Who belongs to the cluster, as a message.
+/// Encodes the membership.
 pub fn membership_to(membership: &Membership) -> pb::Membership {
     let voters = |config: &BTreeSet<u64>| pb::Voters { ids: config.iter().copied().collect() };
     let member = |(id, addresses): (&u64, &Addresses)| pb::Member {
@@ -54,7 +55,7 @@ pub fn membership_to(membership: &Membership) -> pb::Membership {
     }
 }
 
-/// Who belongs to the cluster, from a message.
+/// Decodes the membership.
 ///
 /// # Errors
 /// If a voter isn't a member.
@@ -112,7 +113,8 @@ pub fn record_from(message: pb::LogRecord) -> Result<LogEntry, DecodeError> {
     let log_id = log_id_from(&message.log_id.ok_or(DecodeError::Missing("log id"))?);
     let payload = match message.payload.ok_or(DecodeError::Missing("payload"))? {
         pb::log_record::Payload::Blank(_) => EntryPayload::Blank,
-        // A copy: the message may be one of many in a buffer, and the log's cache keeps this for long.
+        // A copy: the message may be one of many in a buffer, and the log's cache keeps this for
+        // long.
         pb::log_record::Payload::Entry(bytes) => {
             EntryPayload::Normal(Proposal::from_bytes(Bytes::copy_from_slice(&bytes))?)
         }

@@ -9,7 +9,8 @@ use tokio::sync::Notify;
 pub struct Ending {
     /// In words.
     pub message: String,
-    /// The disk had no room left. Everything acknowledged is on it, and the node can be started again once there is room.
+    /// The disk had no room left. Everything acknowledged is on it, and the node can be started
+    /// again once there is room.
     pub full: bool,
 }
 

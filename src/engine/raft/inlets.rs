@@ -1,4 +1,5 @@
-//! What is read from disks and from members, as functions that take any bytes; see [`ringfence_codec::inlets`].
+//! What is read from disks and from members, as functions that take any bytes; see
+//! [`ringfence_codec::inlets`].
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,5 +1,6 @@
-//! The log's entry as the simulation has it: openraft's own, but for one mistake that can be switched on. A change of the voters then takes effect in one
-//! step, without a time in which both the old and the new ones must agree.
+//! The log's entry as the simulation has it: openraft's own, but for one mistake that can be
+//! switched on. A change of the voters then takes effect in one step, without a time in which both
+//! the old and the new ones must agree.
 
 use std::fmt;
 

@@ -9,7 +9,8 @@ use super::{
     log_store::record::{open_entry, open_mark},
 };
 
-/// The records that are durable now, by index, and the index up to which the durable mark says that they are committed (0: none).
+/// The records that are durable now, by index, and the index up to which the durable mark says that
+/// they are committed (0: none).
 pub fn durable(disk: &MemoryDisk) -> (Vec<(u64, Bytes)>, u64) {
     let (records, committed) = disk.durable(Mark::Committed);
     let committed = committed.and_then(|value| open_mark::<pb::LogId>(Mark::Committed, &value).ok());

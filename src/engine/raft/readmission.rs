@@ -1,14 +1,18 @@
 //! Readmits members whose disks are empty. On the leader only.
 //!
-//! Such a member has forgotten for whom it voted and what it acknowledged, and refuses everything of raft
-//! ([`crate::participation`]). It can take part again when nobody who relied on that can do harm any more:
+//! Such a member has forgotten for whom it voted and what it acknowledged, and refuses everything
+//! of raft ([`crate::participation`]). It can take part again when nobody who relied on that can do
+//! harm any more:
 //!
-//! 1. The leader proposes an entry: the barrier. The member acknowledges nothing, so a majority without it commits that.
-//! 2. The leader sends a snapshot that covers the barrier, with its vote. When the member has both on its disk, it takes part.
+//! 1. The leader proposes an entry: the barrier. The member acknowledges nothing, so a majority
+//!    without it commits that.
+//! 2. The leader sends a snapshot that covers the barrier, with its vote. When the member has both
+//!    on its disk, it takes part.
 //!
-//! So whatever it had acknowledged is in the snapshot, since it was in the leader's log before the barrier. And a candidate that
-//! still holds a forgotten vote of a later term needs another one of a member that has the barrier, and is refused there, since
-//! its own log lacks that. docs/decisions/lost-disks.md has the whole proof.
+//! So whatever it had acknowledged is in the snapshot, since it was in the leader's log before the
+//! barrier. And a candidate that still holds a forgotten vote of a later term needs another one of
+//! a member that has the barrier, and is refused there, since its own log lacks that.
+//! docs/decisions/lost-disks.md has the whole proof.
 
 use std::time::Duration;
 
@@ -29,7 +33,8 @@ use super::{
 
 /// How often the leader looks for members that don't acknowledge anything.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// How long a snapshot is waited for until it is asked for again: one that was under way may have begun before the barrier.
+/// How long a snapshot is waited for until it is asked for again: one that was under way may have
+/// begun before the barrier.
 const SNAPSHOT_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Readmits members.

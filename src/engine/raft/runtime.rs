@@ -1,9 +1,10 @@
 //! openraft's runtime, once for tokio and madsim.
 //!
-//! Everything that openraft does in time goes through here: tasks, sleeps, randomness, channels. Under `--cfg madsim` the name
-//! `tokio` means madsim's stand-in, so the same lines run on the simulated clock. Three things can't be tokio's there: the time-out
-//! (madsim's has no name and lacks `timeout_at`), the watch channel ([`super::watch`]), and blocking work, which runs inline since
-//! a simulation has no other thread.
+//! Everything that openraft does in time goes through here: tasks, sleeps, randomness, channels.
+//! Under `--cfg madsim` the name `tokio` means madsim's stand-in, so the same lines run on the
+//! simulated clock. Three things can't be tokio's there: the time-out (madsim's has no name and
+//! lacks `timeout_at`), the watch channel ([`super::watch`]), and blocking work, which runs inline
+//! since a simulation has no other thread.
 
 use std::{
     convert::Infallible,
@@ -123,7 +124,8 @@ impl AsyncRuntime for Runtime {
         self.tokio.block_on(future)
     }
 
-    /// In a simulation everything runs inside of madsim's runtime already; this is for futures that wait for nothing.
+    /// In a simulation everything runs inside of madsim's runtime already; this is for futures that
+    /// wait for nothing.
     #[cfg(madsim)]
     fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
         futures::executor::block_on(future)

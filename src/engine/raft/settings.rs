@@ -21,15 +21,16 @@ const REPLICATE_ENTRIES_MAX: u64 = 1024;
 pub enum DataPlace {
     /// A directory of its own on a real disk. Created if it doesn't exist.
     Directory(PathBuf),
-    /// A simulated disk, which outlives the node within the process and forgets on a crash what was not synced.
+    /// A simulated disk, which outlives the node within the process and forgets on a crash what was
+    /// not synced.
     Memory(MemoryDisk),
 }
 
 /// What a node is told at its start.
 #[derive(Clone, Debug)]
 pub struct NodeSettings {
-    /// The cluster's id, equal on all members and never 0: a hash of the configured name. Foreign peers and foreign data
-    /// directories are refused by it.
+    /// The cluster's id, equal on all members and never 0: a hash of the configured name. Foreign
+    /// peers and foreign data directories are refused by it.
     pub cluster: u64,
     /// This node's id, 1 to 2^63 - 1. Never one that was used before in this cluster.
     pub id: u64,
@@ -39,26 +40,30 @@ pub struct NodeSettings {
     pub peer_address: String,
     /// Where the peer service listens.
     pub peer_listen: SocketAddr,
-    /// Members speak TLS to each other, with these files: both sides present certificates. Means nothing in simulation.
+    /// Members speak TLS to each other, with these files: both sides present certificates. Means
+    /// nothing in simulation.
     pub peer_tls: Option<TlsFiles>,
     /// This node is added to a cluster, and founds none.
     pub joins: bool,
-    /// Founders that never ran and won't soon, as the operator knows: the others found the cluster without them.
+    /// Founders that never ran and won't soon, as the operator knows: the others found the cluster
+    /// without them.
     pub found_without: BTreeSet<u64>,
-    /// How long a node that founds a cluster alone listens before, whether there is a leader that knows it.
+    /// How long a node that founds a cluster alone listens before, whether there is a leader that
+    /// knows it.
     pub listens_before_founding: Duration,
     /// Where log and snapshots are.
     pub data: DataPlace,
     /// How often a leader that has nothing to say is heard, in milliseconds.
     pub heartbeat_ms: u64,
-    /// Shortest silence of a leader after which a follower stands for election, in milliseconds. At least three heartbeats.
+    /// Shortest silence of a leader after which a follower stands for election, in milliseconds. At
+    /// least three heartbeats.
     pub election_timeout_ms_min: u64,
     /// Longest such silence; each node draws its own between the two.
     pub election_timeout_ms_max: u64,
     /// A snapshot is built after so many entries were applied since the last one.
     pub snapshot_entries: u64,
-    /// A snapshot is also built after so many bytes of entries since the last one: it bounds the disk and the time of a start
-    /// where entries are large.
+    /// A snapshot is also built after so many bytes of entries since the last one: it bounds the
+    /// disk and the time of a start where entries are large.
     pub snapshot_bytes: u64,
     /// So many entries before a snapshot stay in the log, for members that lag a little.
     pub keep_entries: u64,
@@ -73,19 +78,21 @@ pub struct NodeSettings {
 }
 
 impl NodeSettings {
-    /// Bytes of what stands before the log's database, at most. Entries are removed after two snapshots: what is still there then needn't go into
-    /// the database.
+    /// Bytes of what stands before the log's database, at most. Entries are removed after two
+    /// snapshots: what is still there then needn't go into the database.
     pub fn tail_bytes_max(&self) -> u64 {
         self.snapshot_bytes.saturating_mul(3).min(TAIL_BYTES_MAX)
     }
 
-    /// How long a leader may be silent, or go without an answer of a majority, until it counts as none.
+    /// How long a leader may be silent, or go without an answer of a majority, until it counts as
+    /// none.
     pub fn silence_max(&self) -> Duration {
         Duration::from_millis(self.election_timeout_ms_max)
     }
 
-    /// Settings with the defaults: heartbeats of 100 ms, elections after 300 to 500 ms, a snapshot each 100 000 entries or 64 MiB with
-    /// 10 000 entries kept, 64 MiB of the disk kept back, 5 s for a quorum, 1 s for a hand-over.
+    /// Settings with the defaults: heartbeats of 100 ms, elections after 300 to 500 ms, a snapshot
+    /// each 100 000 entries or 64 MiB with 10 000 entries kept, 64 MiB of the disk kept back, 5 s
+    /// for a quorum, 1 s for a hand-over.
     pub fn new(cluster: u64, id: u64, peer_listen: SocketAddr, data: DataPlace) -> Self {
         Self {
             cluster,
@@ -127,14 +134,16 @@ impl NodeSettings {
             install_snapshot_timeout: u64::try_from(SNAPSHOT_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
             max_payload_entries: REPLICATE_ENTRIES_MAX,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
-            // What is purged is said by `upkeep` alone: where both do, openraft's own may fall behind ours, which it takes for a mistake.
+            // What is purged is said by `upkeep` alone: where both do, openraft's own may fall
+            // behind ours, which it takes for a mistake.
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.snapshot_entries.saturating_add(self.keep_entries),
             enable_pre_vote: Some(true),
             // A restarted leader is elected anew, like anyone else.
             enable_leader_restore: Some(false),
-            // Members of an earlier version take part with an empty disk, too. Then the leader must not end, or count them as having
-            // what they lost, but send them the log again. In simulation a log that got lost is a mistake to be found.
+            // Members of an earlier version take part with an empty disk, too. Then the leader must
+            // not end, or count them as having what they lost, but send them the log again. In
+            // simulation a log that got lost is a mistake to be found.
             allow_log_reversion: Some(!cfg!(madsim)),
             ..Config::default()
         };

@@ -1,5 +1,6 @@
-//! Who can lead instead of this node. Others are asked before it lets go of leadership: once it has, it can't go on, and where the one that was
-//! meant can't lead, nobody does until an election time-out is over.
+//! Finds a member that can lead instead of this one. Others are asked before it lets go of
+//! leadership: once it has, it can't go on, and where the one that was meant can't lead, nobody
+//! does until an election time-out is over.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,7 +15,8 @@ use super::{
 };
 
 impl Administrator {
-    /// The first of these voters that says that it can lead, and has all of the log that there is now. Cancel safe.
+    /// The first of these voters that says that it can lead, and has all of the log that there is
+    /// now. Cancel safe.
     ///
     /// # Errors
     /// Why none of them can, within this time.
@@ -51,7 +53,8 @@ impl Administrator {
         let mut metrics = self.raft.data_metrics();
         let caught_up = async {
             loop {
-                // What is there counts as seen before it is looked at: a change in between wakes the wait.
+                // What is there counts as seen before it is looked at: a change in between wakes
+                // the wait.
                 drop(metrics.borrow_and_update());
                 if self.matched(id) >= last || self.expect_leader().is_err() || metrics.changed().await.is_err() {
                     return;

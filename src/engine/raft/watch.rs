@@ -1,7 +1,7 @@
 //! A watch channel that wakes its receivers in the order in which they began to wait.
 //!
-//! tokio's picks among several lists of waiters with a random source that no seed controls; with it, two runs of one simulated
-//! seed differ.
+//! tokio's picks among several lists of waiters with a random source that no seed controls; with
+//! it, two runs of one simulated seed differ.
 
 use std::{
     collections::BTreeMap,
@@ -44,7 +44,7 @@ struct Shared<T> {
     receivers: AtomicUsize,
 }
 
-/// Who waits, by the order of arrival.
+/// The waiters, in order of arrival.
 #[derive(Default)]
 struct Waiting {
     next: u64,
@@ -189,7 +189,8 @@ impl<T> Future for Changed<'_, T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let shared = self.receiver.shared.clone();
-        // Looked at under the lock of the waiters: a sender that changes the value after this look finds the waker.
+        // Looked at under the lock of the waiters: a sender that changes the value after this look
+        // finds the waker.
         let mut waiting = shared.waiting.lock();
         let version = shared.version.load(Ordering::Acquire);
         if version != self.receiver.seen {

@@ -183,7 +183,7 @@ mod tests {
                 Some(wanted) => wanted.min(regulars + others),
                 None => waiting,
             };
-            // Who is back, and doesn't go now, waits for the next one.
+            // A caller that is back, and misses this batch, waits for the next one.
             waiting = (back - back.min(came)) + others;
             carried = came;
             all.push((came, wanted.is_some()));

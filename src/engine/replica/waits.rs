@@ -29,7 +29,7 @@ impl Waits {
     pub async fn wait(&self, number: u64, now: impl Fn() -> u64) {
         while now() < number {
             let (ticket, woken) = self.enter(number);
-            // Whoever is dropped while waiting leaves nothing behind.
+            // A dropped waiter leaves nothing behind.
             let _place = Place { waits: self, key: (number, ticket) };
             // The number may have been reached between the look and the entry.
             if now() >= number {

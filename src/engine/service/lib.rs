@@ -11,7 +11,7 @@
 //! | [`streams`], `access`, [`members`] | watches, held locks, users and members, for one caller |
 //! | `attached` | ordered writes and renewals for sessions that belong to a connection |
 //! | [`service`] | the order of one request: count → check → allow → propose → record |
-//! | [`authorization`], [`quotas`], [`audit`], `identity`, `waiting` | one step each, for a principal |
+//! | [`authorization`], [`quotas`], [`audit`], `identity`, `waiting` | one step each |
 //! | [`member`] | the parts that serve every caller alike |
 //! | [`proposer`], [`reader`], [`watch`] | the ways of writes, reads and changes |
 //!

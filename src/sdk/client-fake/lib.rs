@@ -1,5 +1,5 @@
-//! A pretended cluster for unit tests: several gRPC servers over one state in memory, with faults on
-//! demand.
+//! A pretended cluster for unit tests: several gRPC servers over one state in memory, with faults
+//! on demand.
 //!
 //! It does as much as the tests of the client and of what stands on it need, and nothing that the
 //! real server's tests cover.

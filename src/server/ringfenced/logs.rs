@@ -70,8 +70,8 @@ pub fn start(settings: &Settings) -> Option<Collector> {
 }
 
 /// Directives for `ringfence_server` mean the whole server, whatever crates it is made of; and
-/// those for a part of it, the crate that the part is in. Whoever names one of these crates has the
-/// last word.
+/// those for a part of it, the crate that the part is in. A directive that names one of these
+/// crates wins.
 fn of_all_rooms(given: &Targets) -> Targets {
     let meant = given.iter().flat_map(|(target, level)| {
         PARTS.iter().filter_map(move |(part, place)| Some((meant_by(target, part, place)?, level)))

@@ -1,5 +1,6 @@
-//! ringfenced, the Ringfence server: reads its configuration, runs a [`Server`](ringfence_server::server::Server) until a
-//! signal, and tells by its exit code how it ended.
+//! ringfenced, the Ringfence server: reads its configuration, runs a
+//! [`Server`](ringfence_server::server::Server) until a signal, and tells by its exit code how it
+//! ended.
 
 mod logs;
 mod offline;

@@ -130,7 +130,8 @@ pub fn check(matches: &ArgMatches) -> ExitCode {
     }
 }
 
-/// Checks in a process of its own: sled panics at some kinds of damage, and that must be told like any other.
+/// Checks in a process of its own: sled panics at some kinds of damage, and that must be told like
+/// any other.
 fn check_apart(directory: &Path) -> ExitCode {
     let copies = match tempfile::Builder::new().prefix("ringfenced-check-").tempdir() {
         Ok(copies) => copies,

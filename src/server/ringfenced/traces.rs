@@ -1,7 +1,7 @@
 //! Traces, on their way to a collector: OTLP over gRPC.
 //!
-//! [Spans](ringfence_service::trace) wait in a bounded queue, and leave together. Those that find no room there, or that the
-//! collector doesn't take, are counted and gone: nothing waits for it.
+//! [Spans](ringfence_service::trace) wait in a bounded queue, and leave together. Those that find
+//! no room there, or that the collector doesn't take, are counted and gone: nothing waits for it.
 
 use std::{
     borrow::Cow,

@@ -16,7 +16,8 @@ use crate::{
 const PERIOD: Duration = Duration::from_secs(1);
 /// Operations that are under way at the end may take so long; then they count as failed.
 const GRACE: Duration = Duration::from_secs(10);
-/// Workers beyond so many share histograms: each takes a tenth of a megabyte, and there may be 100 000 workers.
+/// Workers beyond so many share histograms: each takes a tenth of a megabyte, and there may be 100
+/// 000 workers.
 const HISTOGRAMS_MAX: usize = 64;
 
 /// How long and how hard.
@@ -28,12 +29,14 @@ pub struct Plan {
     pub lasts: Duration,
     /// How long the same is done before, without counting.
     pub warmup: Duration,
-    /// Operations a second, of all workers together; a closed loop if `None`. Finite and above zero.
+    /// Operations a second, of all workers together; a closed loop if `None`. Finite and above
+    /// zero.
     pub rate: Option<f64>,
 }
 
-/// Has workers work, each with its number and a meter, and tells what they measured. The workers are spawned on this runtime. Whoever
-/// hasn't ended ten seconds after the end is dropped, and counts as one failure; so does then each operation of a rate that was still to begin.
+/// Has workers work, each with its number and a meter, and tells what they measured. The workers
+/// are spawned on this runtime. A client that still runs ten seconds after the end is dropped, and
+/// counts as one failure. So does each operation of a rate that hadn't begun.
 ///
 /// Tells how far it is when it begins to count, each second from then on, and when it ends.
 ///
@@ -133,7 +136,8 @@ mod tests {
         let report = drive(&plan(1, Some(100.0)), stalling, |_| {}).await;
         assert_eq!(report.ops, 400, "as many as the rate asks for");
         assert!(report.max_ms > 999.0, "{report:?}");
-        // A hundred operations were to begin during the stall; a closed loop would have seen one slow one.
+        // A hundred operations were to begin during the stall; a closed loop would have seen one
+        // slow one.
         assert!(report.p90_ms > 500.0, "{report:?}");
         assert!(report.p50_ms < 5.0, "{report:?}");
     }

@@ -11,8 +11,9 @@ use crate::{
 /// Numbers of one writer's writes; no two writers have one in common.
 pub type Numbers = StepBy<RangeFrom<u64>>;
 
-/// As [`drive`], with these watchers, each until it is over, and so many writers more, one at least. A writer is told which of them it is, from 0
-/// on. The report counts the watchers as clients.
+/// As [`drive`], with these watchers, each until it is over, and so many writers more, one at
+/// least. A writer is told which of them it is, from 0 on. The report counts the watchers as
+/// clients.
 ///
 /// Dropping the future ends them all.
 pub async fn fan_out<W, A, B>(

@@ -83,11 +83,12 @@ impl Meter {
         &self.histogram
     }
 
-    /// The moment from which the next operation counts, when it may begin; `None` when the run is over. Cancel safe, except that
-    /// an operation of a rate is then left out.
+    /// The moment from which the next operation counts, when it may begin; `None` when the run is
+    /// over. Cancel safe, except that an operation of a rate is then left out.
     ///
-    /// At a rate a worker that is late gets its moment at once, and it lies in the past. The runtime's clock wakes workers up to a
-    /// millisecond late, which is contained in latencies at a rate.
+    /// At a rate a worker that is late gets its moment at once, and it lies in the past. The
+    /// runtime's clock wakes workers up to a millisecond late, which is contained in latencies at a
+    /// rate.
     pub async fn next(&self) -> Option<Instant> {
         let stage = &self.stage;
         let Some(distance) = stage.distance else {
@@ -118,8 +119,8 @@ impl Meter {
         }
     }
 
-    /// Something took so long that isn't an operation, or isn't over: the age of what was heard last, for example. Counts if it is told
-    /// while it is measured.
+    /// Something took so long that isn't an operation, or isn't over: the age of what was heard
+    /// last, for example. Counts if it is told while it is measured.
     pub fn lasted(&self, time: Duration) {
         let now = Instant::now();
         if now >= self.stage.counts_from && now < self.stage.ends {

@@ -1,5 +1,5 @@
-//! What must be the same on every system that is measured: what clients do, how much there is of everything, which key is next, and how
-//! an event is known to be that of a write.
+//! What must be the same on every system that is measured: what clients do, how much there is of
+//! everything, which key is next, and how an event is known to be that of a write.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -26,12 +26,13 @@ pub enum Workload {
     Semaphore,
     /// Stand in one election until it is won, and resign; what counts is the wait for it.
     Elect,
-    /// Watch all keys, which others (--writers) write; what counts is each event, from its write's begin until it is seen.
+    /// Watch all keys, which others (--writers) write; what counts is each event, from its write's
+    /// begin until it is seen.
     Watch,
     /// Hold a session, and ask for its renewal; members gather renewals for up to half a second.
     Renew,
-    /// Hold a session that is renewed by itself, as in applications, every third of ten seconds; what counts, each second, is how long ago the
-    /// last renewal was sent that was acknowledged.
+    /// Hold a session that is renewed by itself, as in applications, every third of ten seconds;
+    /// what counts, each second, is how long ago the last renewal was sent that was acknowledged.
     Hold,
 }
 
@@ -67,16 +68,20 @@ pub const KEYS: u32 = 1000;
 pub const VALUE_BYTES: u32 = 256;
 /// Everything that is written begins with this, if nobody says otherwise.
 pub const PREFIX: &str = "ringfence-bench/";
-/// Calls that are made at the same time before it begins and after it has ended: keys that are written, sessions that are opened.
+/// Calls that are made at the same time before it begins and after it has ended: keys that are
+/// written, sessions that are opened.
 pub const CALLS_AT_ONCE: usize = 256;
-/// Of sessions, and what corresponds to them elsewhere. They are renewed meanwhile, as in an application.
+/// Of sessions, and what corresponds to them elsewhere. They are renewed meanwhile, as in an
+/// application.
 pub const TTL: Duration = Duration::from_secs(10);
 
-/// So that clients that go through all keys are never at the same one for long: a prime far from powers of two.
+/// So that clients that go through all keys are never at the same one for long: a prime far from
+/// powers of two.
 const STRIDE: u64 = 7919;
 /// In the mixed workload one of so many operations is a write.
 const MIXED: u64 = 5;
-/// Writes of which the beginning is known; a watcher that is further behind isn't measured any more.
+/// Writes of which the beginning is known; a watcher that is further behind isn't measured any
+/// more.
 const KEPT: u64 = 100_000;
 
 /// One of so many keys.
@@ -85,13 +90,14 @@ pub fn key(prefix: &str, number: u64, keys: u64) -> String {
     format!("{prefix}keys/{:08}", number % keys)
 }
 
-/// Prefixes of all keys of which each has a thousand keys at most: more than some thousand can't be deleted at once everywhere.
+/// Prefixes of all keys of which each has a thousand keys at most: more than some thousand can't be
+/// deleted at once everywhere.
 pub fn thousands(prefix: &str, keys: u64) -> impl Iterator<Item = String> {
     (0..keys.div_ceil(1000)).map(move |number| format!("{prefix}keys/{number:05}"))
 }
 
-/// What a client does one after another in the mixed workload, and which keys it takes in this and all others: whether it writes, and the
-/// key's number.
+/// What a client does one after another in the mixed workload, and which keys it takes in this and
+/// all others: whether it writes, and the key's number.
 pub fn walk(client: usize) -> impl Iterator<Item = (bool, u64)> {
     (client as u64..).map(|step| (step % MIXED == 0, step.wrapping_mul(STRIDE)))
 }
@@ -101,7 +107,8 @@ pub fn walk(client: usize) -> impl Iterator<Item = (bool, u64)> {
 pub struct Begun(Arc<Mutex<BTreeMap<u64, Instant>>>);
 
 impl Begun {
-    /// Notes that a write begins, and puts its number into its value, which has eight bytes at least.
+    /// Notes that a write begins, and puts its number into its value, which has eight bytes at
+    /// least.
     pub fn note(&self, number: u64, begun: Instant, value: &mut [u8]) {
         if let Some(place) = value.first_chunk_mut() {
             *place = number.to_be_bytes();

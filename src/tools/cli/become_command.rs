@@ -1,7 +1,9 @@
-//! How the command of a `run` starts: `ringfence` starts itself again, under [`VERB`], and that becomes the command.
+//! How the command of a `run` starts: `ringfence` starts itself again, under [`VERB`], and that
+//! becomes the command.
 //!
-//! The step between is there to ask the kernel to kill the command should `ringfence` be killed: then nobody would be left to
-//! stop it when the lock is lost. Only the process itself can ask for that, and the wish outlives `exec`.
+//! The step between is there to ask the kernel to kill the command should `ringfence` be killed:
+//! then nobody would be left to stop it when the lock is lost. Only the process itself can ask for
+//! that, and the wish outlives `exec`.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::PermissionsExt;
@@ -12,11 +14,13 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::owner;
 
-/// The first argument of such a start; the second is the process that must still be the parent, the rest the command. It
-/// is no part of the command line that people see, help and completions included.
+/// The first argument of such a start; the second is the process that must still be the parent, the
+/// rest the command. It is no part of the command line that people see, help and completions
+/// included.
 pub const VERB: &str = "__become";
 
-/// Becomes the command, if these arguments (without the program's name) ask for it. Comes back with a failure only if that can't be done.
+/// Becomes the command, if these arguments (without the program's name) ask for it. Comes back with
+/// a failure only if that can't be done.
 pub fn asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Failure> {
     if arguments.next()? != VERB {
         return None;

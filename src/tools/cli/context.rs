@@ -18,7 +18,8 @@ use crate::tokens::Login;
 /// The result of a command: its exit code, or why it failed.
 pub type Done = Result<u8, Failure>;
 
-/// Longest look at a cluster that didn't answer, to say why. A member takes a second to ask the others.
+/// Longest look at a cluster that didn't answer, to say why. A member takes a second to ask the
+/// others.
 const LOOK_TIME_MAX: Duration = Duration::from_secs(2);
 const NO_LEADER_STEP: &str = "bring a majority of the members back: `ringfence cluster status` shows which are missing; \
                               reads with --stale are answered meanwhile";

@@ -6,8 +6,8 @@ pub const DONE: u8 = 0;
 pub const REFUSED: u8 = 1;
 /// The command line, or what was read from standard input, is wrong.
 pub const USAGE: u8 = 2;
-/// The answer is no: the key, session, member or leader asked for isn't there, a comparison doesn't hold, a backup is
-/// damaged.
+/// The answer is no: the key, session, member or leader asked for isn't there, a comparison doesn't
+/// hold, a backup is damaged.
 pub const NO: u8 = 3;
 /// No member answered in time, or the cluster has no leader.
 pub const UNAVAILABLE: u8 = 69;

@@ -1,4 +1,5 @@
-//! Failures as people and scripts see them: one line that says what, one that says what to do next, an exit code.
+//! Failures as people and scripts see them: one line that says what, one that says what to do next,
+//! an exit code.
 
 use crate::exit;
 
@@ -16,7 +17,8 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// A failure with this exit code, stable name and message, and the next step that fits the code.
+    /// A failure with this exit code, stable name and message, and the next step that fits the
+    /// code.
     pub fn new(code: u8, reason: &str, message: impl Into<String>) -> Self {
         Self { code, reason: reason.to_owned(), message: message.into(), next: usual_step(code).to_owned() }
     }

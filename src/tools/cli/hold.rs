@@ -1,8 +1,8 @@
 //! Claims that this program makes and holds: for `lock run`, `lock acquire`, `elect run` and `once`
 //! alike.
 //!
-//! A lock and an election are the same queue of claims, and the owner of a claim learns the same things about it; only the words for
-//! people differ, see [`Noun`].
+//! A lock and an election are the same queue of claims, and the owner of a claim learns the same
+//! things about it; only the words for people differ, see [`Noun`].
 
 use std::time::Duration;
 
@@ -116,7 +116,8 @@ impl Held {
     /// Gives it up.
     ///
     /// # Errors
-    /// That it was lost before. If the cluster can't be told, people are, since it goes with its session then.
+    /// That it was lost before. If the cluster can't be told, people are, since it goes with its
+    /// session then.
     pub async fn give_up(self, output: Output) -> Result<(), Failure> {
         let Self { noun, name, session, guard } = self;
         // When its TTL has passed there is nothing left to give up.
@@ -146,8 +147,8 @@ impl Held {
 
 async fn release(guard: LockGuard, session: &Session) -> Result<(), Error> {
     let released = guard.release().await;
-    // What was taken away from a session leaves it behind. Where the cluster can't be told of the one, it can't be
-    // told of the other.
+    // What was taken away from a session leaves it behind. Where the cluster can't be told of the
+    // one, it can't be told of the other.
     let closed = match &released {
         Ok(()) | Err(Error::NotHeld { .. }) => session.close().await,
         Err(_) => Ok(()),

@@ -35,7 +35,8 @@ pub async fn run(context: &Context, args: ListArgs) -> Done {
             print(context, &range, args.keys_only, first)?;
         }
         wanted = wanted.saturating_sub(range.kvs.len() as u64);
-        // Further pages are of the same revision: what changes meanwhile is neither doubled nor missing.
+        // Further pages are of the same revision: what changes meanwhile is neither doubled nor
+        // missing.
         revision = if revision == 0 { range.revision } else { revision };
         first = false;
         match range.kvs.last() {

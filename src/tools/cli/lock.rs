@@ -112,7 +112,8 @@ async fn stdin_ended(wanted: bool) {
         return std::future::pending().await;
     }
     let (sender, receiver) = tokio::sync::oneshot::channel::<()>();
-    // A thread of its own: one that reads can't be stopped, and the runtime would wait for one of its own at the end.
+    // A thread of its own: one that reads can't be stopped, and the runtime would wait for one of
+    // its own at the end.
     std::thread::spawn(move || {
         let _ = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
         drop(sender);

@@ -14,7 +14,8 @@
 //!
 //! `tokens` keeps what `login` gets, for the commands after it.
 //!
-//! `values` reads what people type: durations, numbers, sessions' ids. Transactions are read by `txn_syntax` from arguments and by `txn_json` from JSON.
+//! `values` reads what people type: durations, numbers, sessions' ids. Transactions are read by
+//! `txn_syntax` from arguments and by `txn_json` from JSON.
 
 mod access;
 mod args;
@@ -185,7 +186,8 @@ fn usage(error: &clap::Error) -> u8 {
     u8::try_from(error.exit_code()).unwrap_or(exit::USAGE)
 }
 
-/// Clap takes the `-1s` of `--wait -1s` for unknown flags; this names the option whose value it was meant to be.
+/// Clap takes the `-1s` of `--wait -1s` for unknown flags; this names the option whose value it was
+/// meant to be.
 fn negative_value(arguments: &[String]) -> Option<String> {
     let begins_with_digit = |text: &str| text.starts_with(|first: char| first.is_ascii_digit() || first == '.');
     arguments.windows(2).find_map(|pair| match pair {

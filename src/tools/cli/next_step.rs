@@ -42,7 +42,8 @@ pub fn next_step(error: &Error) -> &'static str {
     }
 }
 
-/// The next step after a refusal, by the reason that the protocol lists; `None` for one that it doesn't.
+/// The next step after a refusal, by the reason that the protocol lists; `None` for one that it
+/// doesn't.
 fn after_refusal(reason: &str) -> Option<&'static str> {
     Some(match reason {
         "ATTACHED_ELSEWHERE" | "PREDECESSOR_MISSING" => "open a session of your own",
@@ -118,7 +119,8 @@ mod tests {
         include_str!("../../../proto/ringfence/v1/session.proto"),
     ];
 
-    /// Reasons that the client words itself, as an error of another kind; names of gRPC's codes, and of values.
+    /// Reasons that the client words itself, as an error of another kind; names of gRPC's codes,
+    /// and of values.
     const NOT_REFUSALS: &[&str] = &[
         "ALREADY_EXISTS",
         "CLAIM_LOST",

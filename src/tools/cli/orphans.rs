@@ -1,6 +1,8 @@
-//! Dead processes that nobody else collects, and that would stay zombies for as long as this program runs.
+//! Dead processes that nobody else collects, and that would stay zombies for as long as this
+//! program runs.
 //!
-//! Orphans of a `run`'s command fall to this program, since it asks for them; as the first process of a container it gets everybody's.
+//! Orphans of a `run`'s command fall to this program, since it asks for them; as the first process
+//! of a container it gets everybody's.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -14,15 +16,17 @@ fn commands() -> MutexGuard<'static, Vec<Pid>> {
     COMMANDS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Asks that processes whose parents have died fall to this program. Otherwise they fall to the first process of the system, and in many
-/// containers that collects nobody: then the command's group would never look empty.
+/// Asks that processes whose parents have died fall to this program. Otherwise they fall to the
+/// first process of the system, and in many containers that collects nobody: then the command's
+/// group would never look empty.
 pub fn adopt() {
     // Where that can't be had, the wait for the group is bounded all the same.
     #[cfg(target_os = "linux")]
     let _ = nix::sys::prctl::set_child_subreaper(true);
 }
 
-/// From now on this child's exit status is left to who waits for it. To be called before anything else can run.
+/// From now on this child's exit status is left to who waits for it. To be called before anything
+/// else can run.
 pub fn leave_to_its_parent(command: Pid) {
     commands().push(command);
 }
@@ -36,7 +40,8 @@ pub fn forget(command: Pid) {
 pub fn collect() {
     let look = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
     while let Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, ..)) = waitid(Id::All, look) {
-        // The command hides those that died after it only until its own status is taken, which is at once.
+        // The command hides those that died after it only until its own status is taken, which is
+        // at once.
         if commands().contains(&pid) || waitpid(pid, Some(WaitPidFlag::WNOHANG)).is_err() {
             return;
         }

@@ -50,8 +50,8 @@ impl Output {
         if self.json { self.object(object()) } else { self.line(&line()) }
     }
 
-    /// Rows as objects for programs, as an aligned table for people. Without rows people get the sentence `empty` on
-    /// standard error, so that a pipe gets nothing.
+    /// Rows as objects for programs, as an aligned table for people. Without rows people get the
+    /// sentence `empty` on standard error, so that a pipe gets nothing.
     pub fn rows<T>(
         self,
         rows: &[T],
@@ -111,11 +111,12 @@ impl Output {
     }
 }
 
-/// Waits until nobody reads standard output any more: `ringfence watch | head -1` shall end when `head` has, and not with
-/// the next event only. Never ready where standard output is a file.
+/// Waits until nobody reads standard output any more: `ringfence watch | head -1` shall end when
+/// `head` has, and not with the next event only. Never ready where standard output is a file.
 pub async fn reader_gone() {
     let (sender, receiver) = tokio::sync::oneshot::channel::<()>();
-    // A thread of its own: one that polls can't be stopped, and the runtime would wait for one of its own at the end.
+    // A thread of its own: one that polls can't be stopped, and the runtime would wait for one of
+    // its own at the end.
     std::thread::spawn(move || {
         let stdout = std::io::stdout();
         // An error and a hang-up are told without being asked for.
@@ -138,8 +139,8 @@ fn note(message: &str) {
     let _ = writeln!(std::io::stderr().lock(), "{message}");
 }
 
-/// Lines of cells under a header (none if it is empty), in columns two spaces apart. Cells must not hold tabs or line
-/// ends; [`escape`] removes them.
+/// Lines of cells under a header (none if it is empty), in columns two spaces apart. Cells must not
+/// hold tabs or line ends; [`escape`] removes them.
 pub fn aligned(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let header = (!header.is_empty()).then(|| header.join("\t"));
     let text =
@@ -204,7 +205,8 @@ pub fn session_hex(id: u64) -> String {
     format!("{id:016x}")
 }
 
-/// A session's id for JSON, null where there is none: a string, since numbers above 2^53 are cut by many readers.
+/// A session's id for JSON, null where there is none: a string, since numbers above 2^53 are cut by
+/// many readers.
 pub fn session_or_null(id: u64) -> Value {
     if id == 0 { Value::Null } else { Value::String(session_hex(id)) }
 }
@@ -244,8 +246,8 @@ pub fn size(bytes: u64) -> String {
     format!("{value:.1}TiB")
 }
 
-/// Bytes for a terminal: printable text stays; control characters, backslashes and what isn't UTF-8 are written as the
-/// escapes that `kv txn` reads inside quotes.
+/// Bytes for a terminal: printable text stays; control characters, backslashes and what isn't UTF-8
+/// are written as the escapes that `kv txn` reads inside quotes.
 pub fn escape(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {

@@ -1,5 +1,6 @@
-//! Who holds something, in the words of `session list` and `lock show`: everybody who can ask reads them. So they say which host, process
-//! and program it is, and nothing else of what was typed, which may hold passwords.
+//! Describes an owner for `session list` and `lock show`, which any client can read. So they say
+//! which host, process and program it is, and nothing else of what was typed, which may hold
+//! passwords.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -17,8 +18,8 @@ pub fn owner(purpose: &str) -> String {
     text.get(..end).unwrap_or_default().to_owned()
 }
 
-/// The name of the program that a command starts. A first word that isn't the file of a program may be a whole command line in quotes,
-/// or a variable's assignment: nothing of it is told.
+/// The name of the program that a command starts. A first word that isn't the file of a program may
+/// be a whole command line in quotes, or a variable's assignment: nothing of it is told.
 pub fn program(command: &[OsString]) -> String {
     let file = command.first().and_then(|word| file(word));
     let name = file.as_deref().and_then(Path::file_name);

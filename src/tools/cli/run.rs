@@ -22,11 +22,14 @@ use crate::orphans;
 use crate::signals::{self, Signals, exit_code};
 use crate::terminal::{Stop, Terminal};
 
-/// How often it is looked whether the last process of a group has ended. The system doesn't say when.
+/// How often it is looked whether the last process of a group has ended. The system doesn't say
+/// when.
 const GROUP_POLL: Duration = Duration::from_millis(20);
-/// How often it is looked whether a shell has given this program the terminal. It doesn't say so either.
+/// How often it is looked whether a shell has given this program the terminal. It doesn't say so
+/// either.
 const TERMINAL_POLL: Duration = Duration::from_millis(200);
-/// After this program was stopped, the command is resumed so much later: a loss or a signal that came meanwhile is seen before.
+/// After this program was stopped, the command is resumed so much later: a loss or a signal that
+/// came meanwhile is seen before.
 const RESUME_DELAY: Duration = Duration::from_millis(10);
 
 /// How a command ended.
@@ -37,8 +40,9 @@ pub enum Ended<L> {
     Lost(L),
 }
 
-/// Runs a command in a process group of its own until it ends or `lost` is ready, and then sees to it that nothing of the
-/// group is left: TERM, and after the grace KILL. Signals that reach this program are passed on to the group.
+/// Runs a command in a process group of its own until it ends or `lost` is ready, and then sees to
+/// it that nothing of the group is left: TERM, and after the grace KILL. Signals that reach this
+/// program are passed on to the group.
 pub async fn run<L>(
     args: &RunArgs,
     environment: &[(&str, String)],
@@ -153,7 +157,8 @@ fn this_program() -> std::io::Result<std::path::PathBuf> {
     if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() }
 }
 
-/// The exit code of a command that has ended. One that couldn't be ended was killed for all that is known.
+/// The exit code of a command that has ended. One that couldn't be ended was killed for all that is
+/// known.
 fn code(status: std::io::Result<Option<ExitStatus>>) -> Result<u8, Failure> {
     let Some(status) = status.map_err(|error| Failure::io("waiting for the command", &error))? else {
         return Ok(exit_code(Signal::SIGKILL as i32));
@@ -200,7 +205,8 @@ impl Group {
         self.send_even_if_stopped(Signal::SIGTERM);
         if tokio::time::timeout(grace, self.emptied(child)).await.is_err() {
             self.send(Signal::SIGKILL);
-            // Bounded: what the kernel can't end now, a process on a dead disk, must not keep the lock.
+            // Bounded: what the kernel can't end now, a process on a dead disk, must not keep the
+            // lock.
             let _ = tokio::time::timeout(Duration::from_secs(1), self.emptied(child)).await;
         }
     }

@@ -1,4 +1,5 @@
-//! The JSON shape of what several commands print. docs/cli.md lists the fields; they are never renamed.
+//! The JSON shape of what several commands print. docs/cli.md lists the fields; they are never
+//! renamed.
 
 use ringfence_client::{Claim, DeleteResult, KeyValue, LockMode, OpResult, PutResult, RangeResult, TxnResult};
 use serde_json::Value;

@@ -14,7 +14,8 @@ use crate::failure::Failure;
 const CAUGHT: [Signal; 6] =
     [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT, Signal::SIGUSR1, Signal::SIGUSR2];
 
-/// Lets all signals through: whoever started this program may have left some blocked, and then nobody could end it.
+/// Lets all signals through: whoever started this program may have left some blocked, and then
+/// nobody could end it.
 pub fn unblock() {
     let _ = SigSet::all().thread_unblock();
 }
@@ -34,8 +35,9 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Starts catching. A hang-up stays ignored where it was (`nohup`). The others don't: shells without job control start each
-    /// background job with SIGINT ignored, and what holds a lock must be easy to end.
+    /// Starts catching. A hang-up stays ignored where it was (`nohup`). The others don't: shells
+    /// without job control start each background job with SIGINT ignored, and what holds a lock
+    /// must be easy to end.
     pub fn new() -> Result<Self, Failure> {
         let ignored = ignored();
         let mut streams = Vec::with_capacity(CAUGHT.len());
@@ -103,8 +105,8 @@ impl Signals {
     }
 }
 
-/// Ready with an exit code when the first process of a container is asked to end. Signals without a handler end any other process, and don't
-/// reach that one.
+/// Ready with an exit code when the first process of a container is asked to end. Signals without a
+/// handler end any other process, and don't reach that one.
 pub async fn end_first_process() -> u8 {
     if std::process::id() == 1
         && let Ok(mut signals) = Signals::new()
@@ -119,7 +121,8 @@ pub fn exit_code(signal: i32) -> u8 {
     u8::try_from(signal).ok().and_then(|signal| exit::SIGNALLED.checked_add(signal)).unwrap_or(u8::MAX)
 }
 
-/// Signals that were ignored when this program started, as a bit mask; none where the system doesn't tell.
+/// Signals that were ignored when this program started, as a bit mask; none where the system
+/// doesn't tell.
 fn ignored() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

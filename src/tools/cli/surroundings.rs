@@ -1,7 +1,9 @@
-//! What a `run` tells its command about the claim that it holds, and what a `ringfence` within that command takes from there.
+//! What a `run` tells its command about the claim that it holds, and what a `ringfence` within that
+//! command takes from there.
 //!
-//! The variables belong together: token and session count for the name that they were set for, and for no other. In a `run` within a `run`
-//! they tell of the inner one; the outer ones are kept in [`CLAIMS`], so that a command finds whichever claim it names.
+//! The variables belong together: token and session count for the name that they were set for, and
+//! for no other. In a `run` within a `run` they tell of the inner one; the outer ones are kept in
+//! [`CLAIMS`], so that a command finds whichever claim it names.
 
 use serde::{Deserialize, Serialize};
 
@@ -48,8 +50,8 @@ fn outer(environment: Environment<'_>) -> Vec<Surrounding> {
     environment(CLAIMS).and_then(|claims| serde_json::from_str(&claims).ok()).unwrap_or_default()
 }
 
-/// Which session and which token a command means that names a claim, and may name one of the two, or both. What isn't given is taken
-/// from the surroundings, where that belongs to the same claim.
+/// Which session and which token a command means that names a claim, and may name one of the two,
+/// or both. What isn't given is taken from the surroundings, where that belongs to the same claim.
 pub fn complete(name: &str, session: Option<u64>, token: Option<u64>) -> Result<SessionAndToken, Failure> {
     complete_from(&|name| std::env::var(name).ok(), name, session, token)
 }

@@ -1,8 +1,9 @@
 //! The terminal, lent to the command of a `run`.
 //!
-//! The command has a process group of its own, so that all of it can be ended. A terminal lets only one group read from it
-//! and sends Ctrl-C and Ctrl-Z only to that one: so that `ringfence lock run NAME -- bash` works, the command's group
-//! gets it whenever this program has it, and it is taken back afterwards.
+//! The command has a process group of its own, so that all of it can be ended. A terminal lets only
+//! one group read from it and sends Ctrl-C and Ctrl-Z only to that one: so that
+//! `ringfence lock run NAME -- bash` works, the command's group gets it whenever this program has
+//! it, and it is taken back afterwards.
 
 use std::fs::File;
 
@@ -44,8 +45,8 @@ impl Terminal {
         self.wanted && !self.lent
     }
 
-    /// Lends it to the command's group if that wants it and this program has it: from the start, or since a shell's `fg`. The
-    /// group is woken, should it have asked for the terminal before.
+    /// Lends it to the command's group if that wants it and this program has it: from the start, or
+    /// since a shell's `fg`. The group is woken, should it have asked for the terminal before.
     pub fn offer(&mut self, command: Pid) {
         if self.wanted && tcgetpgrp(&self.terminal) == Ok(self.own) {
             // Without a terminal the command still runs, it only can't read from it.
@@ -59,7 +60,7 @@ impl Terminal {
         if !std::mem::take(&mut self.lent) {
             return;
         }
-        // Who takes a terminal from the background is stopped by SIGTTOU, unless it is blocked.
+        // SIGTTOU stops a background process that takes the terminal, unless the signal is blocked.
         let mut mask = SigSet::empty();
         mask.add(Signal::SIGTTOU);
         if mask.thread_block().is_ok() {
@@ -68,9 +69,10 @@ impl Terminal {
         }
     }
 
-    /// If the command was stopped while it had the terminal (Ctrl-Z), stops this program as well, so that the shell can go on, and comes
-    /// back when the shell resumes it. Meanwhile nobody renews: after the TTL the lock is lost, which the caller has to look at before
-    /// it resumes the command.
+    /// If the command was stopped while it had the terminal (Ctrl-Z), stops this program as well,
+    /// so that the shell can go on, and comes back when the shell resumes it. Meanwhile nobody
+    /// renews: after the TTL the lock is lost, which the caller has to look at before it resumes
+    /// the command.
     pub fn follow_stop(&mut self, command: Pid) -> Stop {
         let stopped = waitid(Id::Pid(command), WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG);
         let Ok(WaitStatus::Stopped(_, signal)) = stopped else {

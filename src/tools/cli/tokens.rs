@@ -1,4 +1,5 @@
-//! The tokens that `ringfence login` got: one file for each member that was named, so that no other cluster is shown them.
+//! The tokens that `ringfence login` got: one file for each member that was named, so that no other
+//! cluster is shown them.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
@@ -88,7 +89,7 @@ impl Login {
                 return failure;
             }
             let members: Vec<String> = endpoints.iter().map(|endpoint| name(endpoint)).collect();
-            // Who it is that may not do it is said better here.
+            // This message names the refused user more clearly.
             let refused = failure.message.split_once(" may not ").map_or(&*failure.message, |(_, what)| what);
             let message = format!(
                 "nobody is logged in for {}, and without a login you may not {refused}; {}",

@@ -1,15 +1,18 @@
 //! Transactions as programs write them: one JSON object.
 //!
 //! ```json
-//! {"if":   [{"key": "k", "version": 0}, {"key": "k", "value": "v", "is": "!="}, {"lock": "l", "holds": 12}],
-//!  "then": [{"put": {"key": "k", "value": "v", "session": "1f", "sequential": true, "prev": true}},
+//! {"if":   [{"key": "k", "version": 0}, {"key": "k", "value": "v", "is": "!="},
+//!           {"lock": "l", "holds": 12}],
+//!  "then": [{"put": {"key": "k", "value": "v", "session": "1f",
+//!                    "sequential": true, "prev": true}},
 //!           {"delete": {"prefix": "jobs/", "prev": true}},
-//!           {"txn": {"if": [{"prefix": "jobs/", "version": 0}], "then": [{"put": {"key": "idle", "keep_value": true}}]}}],
+//!           {"txn": {"if": [{"prefix": "jobs/", "version": 0}],
+//!                    "then": [{"put": {"key": "idle", "keep_value": true}}]}}],
 //!  "else": [{"get": {"key": "k"}}, {"list": {"prefix": "jobs/", "keys_only": true, "limit": 5}}]}
 //! ```
 //!
-//! Wherever a key, prefix, value or lock is given, `key_base64` and so on takes any bytes. Numbers may be given as text: JavaScript cuts those of
-//! 64 bits, and shells have nothing but text.
+//! Wherever a key, prefix, value or lock is given, `key_base64` and so on takes any bytes. Numbers
+//! may be given as text: JavaScript cuts those of 64 bits, and shells have nothing but text.
 
 use std::fmt;
 
@@ -388,7 +391,8 @@ fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Opt
     }
 }
 
-/// Decodes base64 as programs write it: in lines, with the letters for URLs, with or without `=` at the end.
+/// Decodes base64 as programs write it: in lines, with the letters for URLs, with or without `=` at
+/// the end.
 pub fn decode(coded: &[u8]) -> Result<Vec<u8>, DecodeError> {
     const PADDED_OR_NOT: GeneralPurposeConfig =
         GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
@@ -408,8 +412,10 @@ mod tests {
     #[test]
     fn the_manuals_example_is_read() {
         let read = txn(r#"{
-            "if": [{"key": "k", "version": 0}, {"key": "k", "value": "v", "is": "!="}, {"lock": "l", "holds": 12}],
-            "then": [{"put": {"key": "k", "value": "v", "session": "1f", "sequential": true, "prev": true}},
+            "if": [{"key": "k", "version": 0}, {"key": "k", "value": "v", "is": "!="},
+//!           {"lock": "l", "holds": 12}],
+            "then": [{"put": {"key": "k", "value": "v", "session": "1f",
+//!                    "sequential": true, "prev": true}},
                      {"delete": {"prefix": "jobs/", "prev": true}}],
             "else": [{"get": {"key_base64": "/w=="}}, {"list": {"prefix": "jobs/", "keys_only": true, "limit": 5}}]
         }"#);

@@ -364,7 +364,8 @@ impl<'a> Reader<'a> {
         Some(next)
     }
 
-    /// A bare or quoted word up to the closing bracket, which is taken too; `None` if there is no such bracket.
+    /// A bare or quoted word up to the closing bracket, which is taken too; `None` if there is no
+    /// such bracket.
     fn until_bracket(&mut self) -> Result<Option<Vec<u8>>, SyntaxError> {
         self.blanks();
         if self.rest.starts_with(['"', '\'']) {

@@ -32,7 +32,8 @@ pub fn revisions(text: &str) -> Result<RangeInclusive<u64>, String> {
     Ok(number(first, 0)?..=number(last, u64::MAX)?)
 }
 
-/// Reads the name of a lock or an election. The cluster judges it; only what can't be sent is refused here.
+/// Reads the name of a lock or an election. The cluster judges it; only what can't be sent is
+/// refused here.
 pub fn name() -> impl TypedValueParser<Value = String> {
     let parse = |name: OsString| name.into_string().map_err(|_| "a name is text in UTF-8; this one has other bytes");
     OsStringValueParser::new().try_map(parse)

@@ -166,8 +166,8 @@ impl Wait<'_> {
             Err(error) => error,
         };
         let is_gone = matches!(error, Error::SessionLost { .. } | Error::NotHeld { .. });
-        // Who takes a waiting claim away means to end the wait. A candidate stands again all the
-        // same.
+        // An operator who removes a waiting claim means to end the wait. A candidate stands again
+        // all the same.
         if is_gone && (is_candidate || (!session.is_valid() && session.lost().await == Loss::Lapsed)) {
             return Err(Miss::Lapsed(error));
         }

@@ -1,5 +1,6 @@
-//! `ringfence-versus`: the workloads of `ringfence bench` on other systems, so that all are measured by the same code, with the same
-//! clients, connections, keys and values. For `scripts/bench`; nothing else needs it.
+//! `ringfence-versus`: the workloads of `ringfence bench` on other systems, so that all are
+//! measured by the same code, with the same clients, connections, keys and values. For
+//! `scripts/bench`; nothing else needs it.
 
 mod etcd;
 mod zookeeper;
@@ -10,7 +11,8 @@ use anyhow::Result;
 use clap::{Parser, ValueEnum};
 use ringfence_bench::{Plan, Progress, Workload, workload};
 
-/// Puts clients to work on another system; prints a JSON object each second, and the result as the last.
+/// Puts clients to work on another system; prints a JSON object each second, and the result as the
+/// last.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
@@ -56,7 +58,7 @@ pub(crate) struct Load {
     pub keys: u64,
     pub value: Vec<u8>,
     pub clients: usize,
-    /// Who write what the clients watch.
+    /// The writers of the watched keys.
     pub writers: usize,
     /// What was written isn't deleted at the end.
     pub keep: bool,

@@ -1,8 +1,10 @@
-//! What a put costs the servers' processors: by gRPC, by HTTP, by etcd's API, with operators' pages open, traced, and with rules enforced.
+//! What a put costs the servers' processors: by gRPC, by HTTP, by etcd's API, with operators' pages
+//! open, traced, and with rules enforced.
 //!
-//! Three members, and clients that each put again as soon as they are answered, on connections of their own. The ways take
-//! turns, so that all of them see the same machine, and each is compared with another of the same round; what counts is the
-//! processor time of all servers together, which a busy machine changes little. A measurement, not a test: it judges nothing.
+//! Three members, and clients that each put again as soon as they are answered, on connections of
+//! their own. The ways take turns, so that all of them see the same machine, and each is compared
+//! with another of the same round; what counts is the processor time of all servers together, which
+//! a busy machine changes little. A measurement, not a test: it judges nothing.
 
 use std::{
     fs,
@@ -135,7 +137,8 @@ fn sorted(figures: impl Iterator<Item = f64>) -> Vec<f64> {
     figures
 }
 
-/// Lets whoever says no name write what the clients write, by one rule of ten: with a token they would use no links.
+/// Lets whoever says no name write what the clients write, by one rule of ten: with a token they
+/// would use no links.
 async fn enforce_rules(cluster: &Cluster) -> Result<()> {
     let access = Client::connect(cluster.endpoints()).await?.access();
     let rule = |keys: String, rights| Rule { keys: Keys::Prefix(keys.into()), rights };

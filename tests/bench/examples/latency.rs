@@ -1,7 +1,9 @@
-//! One client's latency on a local cluster of three, against the disk's own sync time, measured in one run.
+//! One client's latency on a local cluster of three, against the disk's own sync time, measured in
+//! one run.
 //!
-//! Puts, lock and unlock, and `fdatasync`s of a small write take turns, so that all of them see the same machine. Prints a
-//! table, or with `--json` one object a line. A measurement, not a test: it judges nothing.
+//! Puts, lock and unlock, and `fdatasync`s of a small write take turns, so that all of them see the
+//! same machine. Prints a table, or with `--json` one object a line. A measurement, not a test: it
+//! judges nothing.
 
 use std::fs::File;
 use std::io::Write;

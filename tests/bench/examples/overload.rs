@@ -1,4 +1,5 @@
-//! Puts far too much of each kind on a cluster of three, and reports what a client beside it sees: see `scripts/overload`.
+//! Puts far too much of each kind on a cluster of three, and reports what a client beside it sees:
+//! see `scripts/overload`.
 
 use std::process::ExitCode;
 

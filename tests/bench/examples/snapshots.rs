@@ -1,4 +1,5 @@
-//! How much longer writes wait while snapshots of many keys are written: see `scripts/snapshots`. A measurement, not a test: it judges nothing.
+//! How much longer writes wait while snapshots of many keys are written: see `scripts/snapshots`. A
+//! measurement, not a test: it judges nothing.
 
 use std::process::ExitCode;
 

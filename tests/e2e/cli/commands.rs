@@ -342,7 +342,7 @@ async fn the_local_cluster_remembers_its_programs() {
     for arguments in [&["kill", "1"][..], &["restart", "1"], &["wipe"]] {
         ended.push(cluster(arguments, false).await);
     }
-    // Whatever happened, nothing must run on.
+    // No process may survive the test, even a failed one.
     cluster(&["wipe"], true).await;
     assert!(up.status.success(), "{up:?}");
     assert!(ended.iter().all(|output| output.status.success()), "{ended:?}");

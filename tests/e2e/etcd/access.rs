@@ -1,4 +1,5 @@
-//! Users and roles, as `etcdctl` sets them up: by etcd's own calls, and with the tokens that its clients send.
+//! Users and roles, as `etcdctl` sets them up: by etcd's own calls, and with the tokens that its
+//! clients send.
 
 use ringfence_etcd::proto::{
     authpb::{Permission, permission::Type},

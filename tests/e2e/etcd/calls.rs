@@ -1,5 +1,5 @@
-//! What clients of etcd are answered, field by field where they depend on it: by the clients that any language's generator
-//! makes of the door's protocol files.
+//! What clients of etcd are answered, field by field where they depend on it: by the clients that
+//! any language's generator makes of the door's protocol files.
 
 use bytes::Bytes;
 use ringfence_etcd::proto::{

@@ -12,7 +12,8 @@ use ringfence_etcd::proto::etcdserverpb::{
 use ringfence_harness::{TestCluster, wait::within};
 use tonic::transport::Channel;
 
-/// Keys, and bytes of each value: half of what a member's answers to native clients may take at once.
+/// Keys, and bytes of each value: half of what a member's answers to native clients may take at
+/// once.
 const KEYS: usize = 32;
 const VALUE_BYTES: usize = 1 << 20;
 

@@ -1,6 +1,7 @@
-//! Clients of both APIs want the same lock and lead the same election, while leaders are killed. There is one queue for
-//! all of them: no two owners overlap, and tokens only grow. A watch through etcd's API, which has to go on elsewhere each
-//! time, is told every event once, in order, with what the key was before.
+//! Clients of both APIs want the same lock and lead the same election, while leaders are killed.
+//! There is one queue for all of them: no two owners overlap, and tokens only grow. A watch through
+//! etcd's API, which has to go on elsewhere each time, is told every event once, in order, with
+//! what the key was before.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -141,7 +142,8 @@ async fn lead(id: ClientId, client: Client, shared: Arc<Shared>) {
     }
 }
 
-/// Watches everything from the first revision on, wherever it can, until it was told of the last one.
+/// Watches everything from the first revision on, wherever it can, until it was told of the last
+/// one.
 async fn watch(etcd: Etcd, mut stopped: oneshot::Receiver<u64>) {
     let mut next = 1;
     // What each key is, by its revision; each event says what it was.

@@ -1,5 +1,5 @@
-//! Clients that don't behave: bytes that are no protocol, watches that nobody reads, thousands of connections opened
-//! and dropped. They get what they deserve, and the others notice nothing.
+//! Clients that don't behave: bytes that are no protocol, watches that nobody reads, thousands of
+//! connections opened and dropped. They get what they deserve, and the others notice nothing.
 
 use std::fs;
 
@@ -101,11 +101,13 @@ impl codec::Decoder for Verbatim {
     }
 }
 
-/// How many watches nobody reads, how many writes they miss, and of which size: in all 1.6 GB, if each were kept for each.
+/// How many watches nobody reads, how many writes they miss, and of which size: in all 1.6 GB, if
+/// each were kept for each.
 const WATCHES: usize = 40;
 const WRITES: usize = 640;
 const VALUE_BYTES: usize = 64 * 1024;
-/// What the server may take after this: all versions are in memory once, and each watch has a bounded buffer.
+/// What the server may take after this: all versions are in memory once, and each watch has a
+/// bounded buffer.
 const RESIDENT_BYTES_MAX: u64 = 600 << 20;
 
 #[tokio::test]
@@ -129,7 +131,8 @@ async fn watches_that_nobody_reads() {
     }
     let resident = resident_bytes(&world);
     assert!(resident < RESIDENT_BYTES_MAX, "the server takes {resident} bytes");
-    // History is compacted away under the slow ones. They are told so, after what they got in order.
+    // History is compacted away under the slow ones. They are told so, after what they got in
+    // order.
     node.kv.compact(CompactRequest { revision: WRITES as u64 }).await.unwrap();
     for (_requests, mut responses) in unread {
         let mut next = 2;

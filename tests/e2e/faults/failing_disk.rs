@@ -1,5 +1,5 @@
-//! A disk that takes no more while the server runs: it says so, ends with exit code 4, and has lost nothing that it had
-//! acknowledged.
+//! A disk that takes no more while the server runs: it says so, ends with exit code 4, and has lost
+//! nothing that it had acknowledged.
 
 use std::{
     fs,
@@ -20,7 +20,8 @@ const CANNOT_GO_ON: i32 = 4;
 /// How large its files may get then. The log that it writes for people stays far below this.
 const FILE_BYTES_MAX: u64 = 128 * 1024;
 
-/// The server, told as programs are that a file may grow no further: with an error, not with a signal.
+/// The server, told as programs are that a file may grow no further: with an error, not with a
+/// signal.
 fn server(directory: &Path) -> PathBuf {
     let path = directory.join("server");
     let script = format!("#!/bin/sh\ntrap '' XFSZ\nexec '{}' \"$@\"\n", binaries::server().display());

@@ -1,5 +1,6 @@
-//! Members that lose their disks and are started again under their old numbers, as Kubernetes does by itself. Nothing that was
-//! acknowledged is lost while a majority keeps its disks, and the members come back without help.
+//! Members that lose their disks and are started again under their old numbers, as Kubernetes does
+//! by itself. Nothing that was acknowledged is lost while a majority keeps its disks, and the
+//! members come back without help.
 
 use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, cli::Cli, http, load::Load, wait::until};

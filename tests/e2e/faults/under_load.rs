@@ -1,6 +1,7 @@
-//! Things break while clients work: they keep taking one lock and writing under its token, and a watcher watches.
-//! Afterwards every acknowledged write is there, no two owners overlapped, tokens only grew, the register never went
-//! back, the watch saw every event once and in order, and all members hold the same.
+//! Things break while clients work: they keep taking one lock and writing under its token, and a
+//! watcher watches. Afterwards every acknowledged write is there, no two owners overlapped, tokens
+//! only grew, the register never went back, the watch saw every event once and in order, and all
+//! members hold the same.
 
 use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, load::Load, raw::Raw, wait::until};
@@ -60,8 +61,8 @@ async fn the_leader_is_paused_for_longer_than_a_session_lives() {
     world.node(paused).pause().await.unwrap();
     let other = world.ids().into_iter().find(|id| *id != paused).unwrap();
     let mut other = world.raw(other);
-    // A session that is opened after the pause began and that nobody renews: when it has expired, the pause was longer
-    // than its TTL.
+    // A session that is opened after the pause began and that nobody renews: when it has expired,
+    // the pause was longer than its TTL.
     let witness = until("a session to be opened without the old leader", async || other.open(3000).await).await;
     expired(&mut other, witness).await;
     load.progress(TURNS).await;

@@ -67,7 +67,8 @@ async fn a_call_is_answered_whatever_its_authority_is() {
             ("te", "trailers"),
         ];
         let first: Vec<u8> = fields.iter().flat_map(|(name, value)| field(name, value)).collect();
-        // The second request names all of its fields by their numbers in the table, the oldest first.
+        // The second request names all of its fields by their numbers in the table, the oldest
+        // first.
         let second: Vec<u8> = (0..6).map(|number| 0x80 | (62 + 5 - number)).collect();
         let mut sent = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, b"")].concat();
         for (id, fields) in [(1, first), (3, second)] {
@@ -90,7 +91,8 @@ async fn a_call_is_answered_whatever_its_authority_is() {
     }
 }
 
-/// A proxy of Debian's, in the foreground with this configuration. `None`, with a word why, where there is none and it can't be installed.
+/// A proxy of Debian's, in the foreground with this configuration. `None`, with a word why, where
+/// there is none and it can't be installed.
 fn proxy(program: &str, directory: &Path, configuration: &str, arguments: &[&str]) -> Option<Child> {
     let runs = |command: &mut Command| {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|end| end.success())

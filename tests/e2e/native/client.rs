@@ -1,4 +1,5 @@
-//! The client's recipes against three real nodes: locks, latches, watchers, and what becomes of them when something ends.
+//! The client's recipes against three real nodes: locks, latches, watchers, and what becomes of
+//! them when something ends.
 
 use std::{
     collections::BTreeSet,
@@ -202,7 +203,8 @@ async fn leadership_goes_over_when_a_candidate_or_a_node_goes() {
     assert_eq!(seen.token, token);
     world.revive(raft_leader).await;
 
-    // Somebody ends the session of the one who leads: the other one leads, with a greater token, and the first stands again.
+    // Somebody ends the session of the one who leads: the other one leads, with a greater token,
+    // and the first stands again.
     let mut changes = leader.changes();
     world.raw(world.leader().await).session.close(SessionCloseRequest { session_id: seen.session }).await.unwrap();
     let next = within("the other one to lead", other.wait_for_leadership()).await.unwrap();

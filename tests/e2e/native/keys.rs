@@ -1,4 +1,5 @@
-//! Keys over raw gRPC, as kv.proto promises them: written, read in ranges, remembered, deleted, compacted, in transactions.
+//! Keys over raw gRPC, as kv.proto promises them: written, read in ranges, remembered, deleted,
+//! compacted, in transactions.
 
 use ringfence_harness::{
     TestCluster,

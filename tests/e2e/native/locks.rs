@@ -1,4 +1,5 @@
-//! Locks over raw gRPC, as lock.proto promises them: a queue in order, shared and counted owners, waits that end.
+//! Locks over raw gRPC, as lock.proto promises them: a queue in order, shared and counted owners,
+//! waits that end.
 
 use ringfence_harness::{
     TestCluster,

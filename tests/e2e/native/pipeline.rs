@@ -236,7 +236,8 @@ async fn calls_of_one_message_are_all_answered_as_calls_by_themselves(way: Way) 
     node.lock.release(release("l", held.session_id, held.token)).await.unwrap();
     let Answer::Acquire(granted) = calls.answer(8).await else { panic!("acquire") };
     assert_eq!(granted.claim.unwrap().session_id, bob);
-    // Who ends its side still gets what is owed, and then the end. On a link the end of a side is that of the link.
+    // A client that closes its side still gets its pending answers, and then the end. On a link the
+    // end of a side is that of the link.
     if let Way::Link = way {
         return;
     }
@@ -321,7 +322,7 @@ async fn a_call_ends_when_its_time_is_over(way: Way) {
     calls.send([PipelinedCall { timeout_ms: 50, ..wait(1, bob) }]).await;
     assert_eq!(status(calls.answer(1).await).code(), Code::DeadlineExceeded);
     queued(&mut node, 0).await;
-    // Whoever is in time isn't told.
+    // A call that ends in time gets no notice.
     calls.send([PipelinedCall { timeout_ms: 600_000, ..call(2, Call::Range(get("k"))) }]).await;
     assert!(matches!(calls.answer(2).await, Answer::Range(_)));
 }

@@ -1,5 +1,6 @@
-//! Input that is right in itself and can not be done now: sessions that are not alive, tokens that are stale or foreign,
-//! revisions that are gone or not yet there. Each has its typed answer, and changes nothing.
+//! Input that is right in itself and can not be done now: sessions that are not alive, tokens that
+//! are stale or foreign, revisions that are gone or not yet there. Each has its typed answer, and
+//! changes nothing.
 
 use ringfence_harness::{
     TestCluster,

@@ -140,7 +140,8 @@ async fn a_write_that_may_be_done_is_never_called_unavailable() {
     let world = TestCluster::start(3).await;
     let (leader, follower) = (world.leader().await, world.follower().await);
     world.node(leader).pause().await.unwrap();
-    // Asked for a stream, the response is there when it begins. From then on no gRPC library repeats the call, not even if its connection breaks.
+    // Asked for a stream, the response is there when it begins. From then on no gRPC library
+    // repeats the call, not even if its connection breaks.
     let mut grpc = Grpc::new(world.raw(follower).channel);
     grpc.ready().await.unwrap();
     let key = Request::new(bytes::Bytes::from_static(b"\x0a\x01k"));

@@ -1,5 +1,6 @@
-//! What feature level 2 gives native clients: transactions in transactions, comparisons over ranges, sorted
-//! ranges, keys that change hands, and semaphores whose number changes while they are held.
+//! What feature level 2 gives native clients: transactions in transactions, comparisons over
+//! ranges, sorted ranges, keys that change hands, and semaphores whose number changes while they
+//! are held.
 
 use std::time::Duration;
 
@@ -120,7 +121,7 @@ async fn a_semaphore_grows_and_shrinks_while_it_is_held() {
     owning(1, 1).await;
     assert_eq!(cli.text(&["lock", "permits", "pool", "2"]).await, "up to 2 may hold pool\n");
     let second = second.await.unwrap().unwrap();
-    // Whoever names another number joins all the same.
+    // A claim that names another number still joins.
     let third = tokio::spawn(client.lock("pool").permits(7).ttl(Duration::from_secs(600)).acquire());
     owning(2, 1).await;
 

@@ -1,4 +1,5 @@
-//! Calls with one message each way, as any client of gRPC makes them: what the transport owes them beside an answer.
+//! Calls with one message each way, as any client of gRPC makes them: what the transport owes them
+//! beside an answer.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! The watch stream over raw gRPC: from now, from the past, from a snapshot on; several on one stream; filters; progress;
-//! and the clear answers where a watch can't go on.
+//! The watch stream over raw gRPC: from now, from the past, from a snapshot on; several on one
+//! stream; filters; progress; and the clear answers where a watch can't go on.
 
 use std::time::Duration;
 
@@ -277,7 +277,8 @@ async fn every_member_tells_the_same() {
     }
 }
 
-/// Deletes 1500 keys of 3000 bytes in one revision, which is given: more than the 4 MiB that a client takes in one message.
+/// Deletes 1500 keys of 3000 bytes in one revision, which is given: more than the 4 MiB that a
+/// client takes in one message.
 async fn delete_long_keys(node: &mut Raw) -> u64 {
     for first in (0..1500).step_by(100) {
         let key = |index: usize| format!("w/{index:0>2998}");

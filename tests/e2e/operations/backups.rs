@@ -1,5 +1,6 @@
-//! A backup is taken while everything runs, and becomes a new cluster: nothing that was acknowledged before is missing in it,
-//! no token is given out twice, and whoever held a session still has it.
+//! A backup is taken while everything runs, and becomes a new cluster: nothing that was
+//! acknowledged before is missing in it, no token is given out twice, and whoever held a session
+//! still has it.
 
 use std::{
     fs,
@@ -114,7 +115,7 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     let mut renewed = node.session.renew(tokio_stream::once(renewal)).await.unwrap().into_inner();
     let renewed = within("the renewal", renewed.next()).await.unwrap().unwrap();
     assert_eq!(renewed.renewals[0].ttl_ms, TTL_MS, "{renewed:?}");
-    // Whoever waited asks again.
+    // Former waiters ask again.
     assert_eq!(node.queue("held").await.unwrap().waiting, 0);
     assert!(takes_a_lock(&mut node, "fresh").await.token > last.token.max(revision + JUMP));
     // What was to be watched from the old cluster on is known to be gone.
@@ -252,7 +253,7 @@ async fn a_member_gives_two_at_a_time() {
     assert_eq!(ringfence_harness::raw::refusal(open().await.map(drop)).1, "BACKUPS_RUNNING");
     drop(first);
     until("the place of who went to be free", async || open().await.map(drop)).await;
-    // Who reads on gets all of it.
+    // A client that keeps reading gets the whole backup.
     let mut chunks = second.into_inner();
     let mut complete = false;
     while let Some(chunk) = within("a chunk", chunks.next()).await {

@@ -1,5 +1,5 @@
-//! `ringfenced check`: all of a data directory is looked at without a server, nothing in it is changed, and damage is named with
-//! its file and its place.
+//! `ringfenced check`: all of a data directory is looked at without a server, nothing in it is
+//! changed, and damage is named with its file and its place.
 
 use std::{
     collections::BTreeMap,
@@ -43,7 +43,8 @@ fn all(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-/// One node with a log and a snapshot, stopped. With snapshots after so many bytes, a third of what may stand before the log's database.
+/// One node with a log and a snapshot, stopped. With snapshots after so many bytes, a third of what
+/// may stand before the log's database.
 async fn stopped(snapshot_bytes: u32) -> TestCluster {
     let cluster = Cluster::builder().nodes(1).setting("snapshot_entries", 100);
     let world = TestCluster::of(cluster.setting("snapshot_bytes", snapshot_bytes)).await;
@@ -141,7 +142,8 @@ async fn a_directory_that_is_in_use_or_none_is_refused() {
 
 #[tokio::test]
 async fn a_first_start_that_was_cut_off_is_sound() {
-    // What is there after each step of it. `tests/power` goes through what a power cut makes of them.
+    // What is there after each step of it. `tests/power` goes through what a power cut makes of
+    // them.
     let steps: [&[&str]; 3] = [&["lock"], &["lock", "log.new/conf"], &["lock", "log.new/db", "log.new/blobs/1"]];
     for step in steps {
         let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! The files for containers: their settings are ones that the server takes, and their health check tells who is ready.
+//! The files for containers: their settings are ones that the server takes, and their health check
+//! tells who is ready.
 
 use std::{fs, path::PathBuf};
 
@@ -10,7 +11,8 @@ fn file(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../cluster").join(name)
 }
 
-/// What stands there for each variable of the server, `NAME: value` or `{name: NAME, value: "value"}`. The first time counts.
+/// What stands there for each variable of the server, `NAME: value` or
+/// `{name: NAME, value: "value"}`. The first time counts.
 fn variables(name: &str) -> Vec<(String, String)> {
     // A text goes on in the next line after a backslash.
     let text =

@@ -1,4 +1,5 @@
-//! Data directories as machines have them: new volumes with something in them, and owners who aren't root.
+//! Data directories as machines have them: new volumes with something in them, and owners who
+//! aren't root.
 
 use std::{
     fs::{self, File, Permissions},

@@ -103,7 +103,8 @@ async fn no_protocol_binds_anything_to_the_lease_of_another_user() {
     assert_eq!(session.describe(by(&alice, describe(0x77))).await.unwrap().into_inner().keys, ["alice/service"]);
     assert_eq!(leases.lease_leases(by(&bob, LeaseLeasesRequest {})).await.unwrap().into_inner().leases.len(), 1);
 
-    // Without a login nobody can do anything with one, also if it has no keys. By this answer etcd's clients log in.
+    // Without a login nobody can do anything with one, also if it has no keys. By this answer
+    // etcd's clients log in.
     leases.lease_revoke(by(&alice, LeaseRevokeRequest { id: LEASE })).await.unwrap();
     leases.lease_grant(by(&alice, LeaseGrantRequest { ttl: 60, id: LEASE })).await.unwrap();
     let revoked = leases.lease_revoke(LeaseRevokeRequest { id: LEASE }).await.map(drop);
@@ -115,7 +116,8 @@ async fn no_protocol_binds_anything_to_the_lease_of_another_user() {
     assert_eq!(renew(&channel, &alice).await.unwrap(), 60);
 }
 
-/// After a restart each of etcd's clients logs in for each of its streams. One that is refused may give up its watches.
+/// After a restart each of etcd's clients logs in for each of its streams. One that is refused may
+/// give up its watches.
 #[tokio::test]
 async fn clients_that_log_in_together_all_get_a_token() {
     let world = TestCluster::start(1).await;

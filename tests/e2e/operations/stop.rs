@@ -1,5 +1,5 @@
-//! SIGTERM: a server says good-bye to whom it serves, ends with exit code 0, and loses nothing. A second signal ends it at
-//! once.
+//! SIGTERM: a server says good-bye to whom it serves, ends with exit code 0, and loses nothing. A
+//! second signal ends it at once.
 
 use ringfence_client::{SessionOptions, WatchItem, WatchOptions};
 use ringfence_harness::{
@@ -34,7 +34,8 @@ async fn a_server_with_open_streams_stops_and_keeps_its_data() {
     let held = node.try_lock("l", session_id).await.unwrap();
     let other = node.open(86_400_000).await.unwrap();
 
-    // Everything that can stay open stays open: watches, an observer, renewals, somebody who waits for a lock.
+    // Everything that can stay open stays open: watches, an observer, renewals, somebody who waits
+    // for a lock.
     let (_requests, mut responses) = watch(&world, 1).await;
     let observe = ElectionObserveRequest { name: bytes("e") };
     let mut observed = node.election.observe(observe).await.unwrap().into_inner();

@@ -61,7 +61,7 @@ async fn a_whole_cluster_moves_to_another_ca_without_a_restart() {
     }
     for (id, name) in [(1, "node1"), (2, "node2"), (3, "node3")] {
         replace(place.path(), &own, name);
-        // Who trusts the new CA alone, and has a certificate of it, is served: the node serves with the new one.
+        // A client that knows only the new CA is served, so the node uses its new certificate.
         is_served(&world, id, place.path()).await;
     }
     replace(place.path(), &own, "client");
@@ -133,7 +133,8 @@ async fn a_client_takes_its_new_certificate_for_its_next_connection() {
         replace(place.path(), &own, name);
     }
     fs::copy(place.path().join("ca.pem"), own.join("ca.pem")).unwrap();
-    // The restarted server knows nothing of the old CA, nor would the client's first certificates do.
+    // The restarted server knows nothing of the old CA, nor would the client's first certificates
+    // do.
     world.restart(1).await.unwrap();
     until("the client to be served", async || client.kv().put("b", "2").await).await;
 }

@@ -37,7 +37,8 @@ pub async fn connections(cluster: &Cluster, size: Size) -> anyhow::Result<Load> 
     Ok(Load { done: connections.len() as u64, refused: 0 })
 }
 
-/// Watches of keys that are written meanwhile, each on a connection of its own, all on the node that leads.
+/// Watches of keys that are written meanwhile, each on a connection of its own, all on the node
+/// that leads.
 pub async fn watchers(cluster: &Cluster, size: Size) -> anyhow::Result<Load> {
     let leader = leader(cluster).await?;
     let watchers: Vec<Streaming<WatchResponse>> = stream::iter(0..size.count)

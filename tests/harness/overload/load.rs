@@ -106,7 +106,8 @@ impl Counts {
                 self.refused.fetch_add(1, Ordering::Relaxed);
                 sleep(RETRY_AFTER).await;
             }
-            // At the end of a long time in the queue nothing is known; that isn't what is asked about here.
+            // At the end of a long time in the queue nothing is known; that isn't what is asked
+            // about here.
             Err(_) => sleep(RETRY_AFTER).await,
         }
     }

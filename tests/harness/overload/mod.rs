@@ -1,7 +1,8 @@
 //! Overload: far too much of one kind, and what a client sees meanwhile that does nothing special.
 //!
-//! Each [`Kind`] is a load that its own clients put on a cluster of three. Beside it a [`witness`] renews its session, takes locks,
-//! writes and reads. It must go on within its TTL, who leads must lead on, and no server may need more than [`MEMORY_MAX`].
+//! Each [`Kind`] is a load that its own clients put on a cluster of three. Beside it a [`witness`]
+//! renews its session, takes locks, writes and reads. It must go on within its TTL, who leads must
+//! lead on, and no server may need more than [`MEMORY_MAX`].
 
 mod idle;
 mod load;
@@ -20,7 +21,8 @@ pub use self::witness::Seen;
 use self::{load::Load, witness::Witness};
 use crate::raw::Raw;
 
-/// Resident memory of a server, in bytes, that it stays under, whatever the load, as long as its state is small.
+/// Resident memory of a server, in bytes, that it stays under, whatever the load, as long as its
+/// state is small.
 pub const MEMORY_MAX: u64 = 1 << 30;
 
 /// A kind of load.

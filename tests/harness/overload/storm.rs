@@ -15,7 +15,8 @@ const OPENING: usize = 512;
 /// Sessions that one message renews.
 const RENEWED: usize = 1_000;
 
-/// Opens the sessions, writes a key for each, renews all of them at once, and waits until they have expired.
+/// Opens the sessions, writes a key for each, renews all of them at once, and waits until they have
+/// expired.
 pub async fn expire(cluster: &Cluster, size: Size) -> anyhow::Result<Load> {
     let leader = leader(cluster).await?;
     let client = Raw::at(&leader);

@@ -24,7 +24,8 @@ const PACE: Duration = Duration::from_millis(5);
 pub struct Times(Vec<Duration>);
 
 impl Times {
-    /// The time within which so many of a hundred were over, by the nearest rank, in milliseconds; 0 of none.
+    /// The time within which so many of a hundred were over, by the nearest rank, in milliseconds;
+    /// 0 of none.
     #[must_use]
     pub fn ms(&self, percent: usize) -> f64 {
         let mut sorted = self.0.clone();
@@ -64,7 +65,8 @@ impl Witness {
     pub fn start(cluster: &Cluster) -> anyhow::Result<Self> {
         let end = Arc::<AtomicBool>::default();
         let work = work(cluster.client_builder().deadline(TTL).build()?, end.clone());
-        // A runtime of its own: what those do who ask too much must not come between it and the servers.
+        // A runtime of its own: what those do who ask too much must not come between it and the
+        // servers.
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let work = thread::Builder::new().name("witness".to_owned()).spawn(move || runtime.block_on(work))?;
         Ok(Self { end, work })
@@ -115,7 +117,8 @@ async fn locking(client: &Client, session: &Session, end: &AtomicBool) -> (Times
     (times, broken)
 }
 
-/// Writes and reads as others do, who may be too many. Whether that is done is not what is asked about here.
+/// Writes and reads as others do, who may be too many. Whether that is done is not what is asked
+/// about here.
 async fn using(client: &Client, end: &AtomicBool) -> (Times, Times) {
     let (mut writes, mut reads) = (Times::default(), Times::default());
     while !end.load(Ordering::Relaxed) {

@@ -70,15 +70,18 @@ impl Waits {
 
 /// What was found.
 ///
-/// The slowest of many writes is slower than the slowest of few, and one slow write in minutes, of whatever cause, says nothing. So
-/// **longer** compares like with like, and more than once: of each time that snapshots were under way the slowest write, and of each window of that length
-/// in which none was the slowest write; and the middle of the former less the middle of the latter. A write belongs to a snapshot if it was under way at any
-/// moment of it, from the moment at which it was meant to begin.
+/// The slowest of many writes is slower than the slowest of few, and one slow write in minutes, of
+/// whatever cause, says nothing. So **longer** compares like with like, and more than once: of each
+/// time that snapshots were under way the slowest write, and of each window of that length in which
+/// none was the slowest write; and the middle of the former less the middle of the latter. A write
+/// belongs to a snapshot if it was under way at any moment of it, from the moment at which it was
+/// meant to begin.
 #[derive(Debug)]
 pub struct Findings {
     /// How long each snapshot took, the shortest first.
     pub snapshots: Vec<Duration>,
-    /// The slowest write of each time that any was under way, the shortest first. Snapshots of several members that overlap are one time.
+    /// The slowest write of each time that any was under way, the shortest first. Snapshots of
+    /// several members that overlap are one time.
     pub worst_during: Vec<Duration>,
     /// The slowest write of each window without one, likewise.
     pub worst_without: Vec<Duration>,
@@ -174,7 +177,8 @@ pub fn joined(spans: &[Span], before: Duration, after: Duration) -> Vec<Span> {
     joined
 }
 
-/// Windows of a length in all that isn't in `times`, which are in order and apart. What is left of a gap isn't in any.
+/// Windows of a length in all that isn't in `times`, which are in order and apart. What is left of
+/// a gap isn't in any.
 fn windows(times: &[Span], whole: Span, length: Duration) -> Vec<Span> {
     let mut windows = Vec::new();
     if length.is_zero() {

@@ -1,5 +1,6 @@
-//! Knows when snapshots are written. A member writes each to a file of a temporary name, and gives it its own name when it is synced: so looking at the
-//! names, every few milliseconds, tells the beginning and the end.
+//! Knows when snapshots are written. A member writes each to a file of a temporary name, and gives
+//! it its own name when it is synced: so looking at the names, every few milliseconds, tells the
+//! beginning and the end.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -49,7 +50,8 @@ struct Directory {
 }
 
 impl Directory {
-    /// Looks anew: which snapshots stand now that didn't, each from the look before it was seen to this one, and how many were given up.
+    /// Looks anew: which snapshots stand now that didn't, each from the look before it was seen to
+    /// this one, and how many were given up.
     fn look(&mut self, now: Duration, names: Vec<String>) -> (Vec<Span>, usize) {
         let unfinished: BTreeSet<&String> = names.iter().filter(|name| name.ends_with(UNFINISHED)).collect();
         let whole: BTreeSet<String> = names.iter().filter(|name| name.ends_with(WHOLE)).cloned().collect();

@@ -1,8 +1,9 @@
-//! How much longer writes wait while snapshots are written: a cluster of many keys, clients that write at a constant rate, and
-//! members that write snapshots of all of it, again and again.
+//! How much longer writes wait while snapshots are written: a cluster of many keys, clients that
+//! write at a constant rate, and members that write snapshots of all of it, again and again.
 //!
-//! [`lookout`] knows from the members' directories when each snapshot was begun and when it stood, [`writers`] write, and
-//! [`findings`] sorts the writes by that and says how much longer the slowest waited.
+//! [`lookout`] knows from the members' directories when each snapshot was begun and when it stood,
+//! [`writers`] write, and [`findings`] sorts the writes by that and says how much longer the
+//! slowest waited.
 
 mod findings;
 mod lookout;
@@ -23,7 +24,8 @@ use self::{lookout::Lookout, writers::Writers};
 pub const CLIENTS: usize = 16;
 /// Bytes of a value.
 pub const VALUE_BYTES: usize = 256;
-/// Before a snapshot's file is there its state is taken, and after it stands the one before the last and the log below it are removed: all of that is part of it.
+/// Before a snapshot's file is there its state is taken, and after it stands the one before the
+/// last and the log below it are removed: all of that is part of it.
 const BEFORE: Duration = Duration::from_millis(100);
 const AFTER: Duration = Duration::from_millis(500);
 /// After the start, until writes count.
@@ -60,12 +62,14 @@ impl Size {
     }
 }
 
-/// Starts a cluster below a directory, writes all keys, restarts it with snapshots that are due often, and measures.
+/// Starts a cluster below a directory, writes all keys, restarts it with snapshots that are due
+/// often, and measures.
 ///
 /// `told` is told how far it is.
 ///
 /// # Errors
-/// If the cluster can't be started or written to, snapshots don't come, or they leave no time without one.
+/// If the cluster can't be started or written to, snapshots don't come, or they leave no time
+/// without one.
 pub async fn run(directory: &Path, size: Size, told: impl Fn(&str)) -> anyhow::Result<Findings> {
     let cluster = Cluster::builder().name("snapshots").directory(directory).start().await?;
     writers::fill(&cluster, size.keys, &told).await.context("write the keys")?;

@@ -17,7 +17,8 @@ use super::{CLIENTS, Size, VALUE_BYTES, findings::Write};
 
 /// Writes at a time while the keys are written. They share a connection.
 const AT_A_TIME: usize = 512;
-/// Between the keys of one write and the next: all parts of the keyspace are written to. Prime, and so a divisor of no number of keys.
+/// Between the keys of one write and the next: all parts of the keyspace are written to. Prime, and
+/// so a divisor of no number of keys.
 const STRIDE: usize = 7_368_787;
 
 /// Writes so many keys.
@@ -80,7 +81,8 @@ impl Writers {
     }
 }
 
-/// One client. A write that is late since the one before it took so long waits from the moment at which it was meant to begin.
+/// One client. A write that is late since the one before it took so long waits from the moment at
+/// which it was meant to begin.
 async fn write(
     client: Client,
     number: u32,

@@ -1,11 +1,13 @@
-//! How long clients wait when the leader's disk stalls: three servers as processes, and every so often all syncs of whoever leads take seconds.
+//! How long clients wait when the leader's disk stalls: three servers as processes, and every so
+//! often all syncs of whoever leads take seconds.
 //!
-//! Clients put and read all the time. For each stall, and over all of them, it prints the longest that one call took. A measurement, not a
-//! test: it judges nothing.
+//! Clients put and read all the time. For each stall, and over all of them, it prints the longest
+//! that one call took. A measurement, not a test: it judges nothing.
 //!
 //! ```console
 //! $ cargo build --release -p ringfence-server -p ringfence-torture-shim
-//! $ RINGFENCED=target/release/ringfenced cargo run --release -p ringfence-torture --example stalls -- [STALLS] [--seconds S] [--json]
+//! $ RINGFENCED=target/release/ringfenced cargo run --release -p ringfence-torture \
+//!       --example stalls -- [STALLS] [--seconds S] [--json]
 //! ```
 
 use std::{
@@ -30,7 +32,8 @@ const STALLS: usize = 10;
 /// How long each is, in seconds.
 const SECONDS: u64 = 5;
 const NODES: u64 = 3;
-/// Clients of each kind. Whom a client reads from is chance: with so many, some read from the leader.
+/// Clients of each kind. Whom a client reads from is chance: with so many, some read from the
+/// leader.
 const CLIENTS: usize = 8;
 /// Between two calls of one client, so that the machine isn't what they wait for.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -142,7 +145,8 @@ async fn stall(cluster: &Cluster, controls: &[Control], length: Duration, calls:
     calls.lock().unwrap_or_else(PoisonError::into_inner).clear();
     let begun = Instant::now();
     control.change(|wanted| wanted.delay_us = us)?;
-    // The sync that meets it has begun within this, since clients write all the time; it takes all of it, and none after it.
+    // The sync that meets it has begun within this, since clients write all the time; it takes all
+    // of it, and none after it.
     tokio::time::sleep(length / 2).await;
     control.change(|wanted| wanted.delay_us = 0)?;
     tokio::time::sleep(length / 2 + CALM).await;

@@ -68,7 +68,8 @@ impl<'a> Drawing<'a> {
         }
     }
 
-    /// A key that this transaction doesn't write yet; once in a while any, which is refused if it does.
+    /// A key that this transaction doesn't write yet; once in a while any, which is refused if it
+    /// does.
     fn key(&mut self) -> Bytes {
         let free = self.free.len();
         if free == 0 || self.worker.chance(0.03) {

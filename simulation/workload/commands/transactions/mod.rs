@@ -1,5 +1,6 @@
-//! Transactions with all that the state can do, [drawn](drawing) at random: nested, over ranges, with keys that begin anew and names that are
-//! numbered. A server's service is asked for them, our own client, or etcd's API, each for what it has words for.
+//! Transactions with all that the state can do, [drawn](drawing) at random: nested, over ranges,
+//! with keys that begin anew and names that are numbered. A server's service is asked for them, our
+//! own client, or etcd's API, each for what it has words for.
 
 mod by_client;
 mod by_etcd;
@@ -18,7 +19,7 @@ use crate::{
     workload::worker::Worker,
 };
 
-/// Who is asked for a transaction.
+/// The API that runs a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     Service,

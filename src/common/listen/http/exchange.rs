@@ -80,7 +80,7 @@ impl HttpBody for RequestBody {
     }
 }
 
-/// Sends the answer when there is one. Whoever answers is dropped when the client gives the request up.
+/// Sends the answer when there is one. The handler is dropped when the client cancels the request.
 pub async fn exchange(mut respond: SendResponse<Bytes>, answer: impl Future<Output = Answer>) {
     let answer = unless(answer, |context| respond.poll_reset(context).map(drop)).await;
     let sent = match answer {

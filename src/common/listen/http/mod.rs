@@ -55,7 +55,7 @@ const BEGINNING: &[u8] = b"PRI";
 /// By this nginx knows that it must hand on each part of an answer as it comes.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
-/// Who answers what.
+/// The handlers for each kind of request.
 #[derive(Clone)]
 pub struct Answers<C> {
     /// Calls of gRPC.
@@ -66,7 +66,7 @@ pub struct Answers<C> {
     pub requests: Router,
 }
 
-/// Who sends the requests of a connection.
+/// The client of a connection.
 #[derive(Clone)]
 struct Client {
     address: Option<SocketAddr>,
@@ -90,14 +90,15 @@ where
     C: Fn(Request<RequestBody>) -> F + 'static,
     F: Future<Output = Answer> + 'static,
 {
-    /// How long the answer may take. Beside gRPC there are locks that last as long as their requests.
+    /// How long the answer may take. Beside gRPC there are locks that last as long as their
+    /// requests.
     fn kind<B>(&self, request: &Request<B>) -> Kind {
         let is_short = is_grpc(request.headers()) && !(self.lasts)(request.uri().path());
         if is_short { Kind::Short } else { Kind::Lasting }
     }
 
-    /// A request over HTTP/2. gRPC needs that. Browsers speak it with TLS alone, so that a page whose
-    /// name was bound to this address can't call either.
+    /// A request over HTTP/2. gRPC needs that. Browsers speak it with TLS alone, so that a page
+    /// whose name was bound to this address can't call either.
     fn answer(
         &self,
         mut request: Request<RequestBody>,
@@ -199,8 +200,8 @@ where
     }
 }
 
-/// By its TLS handshake, or else by its first bytes: a client that has agreed on HTTP/2 may wait for
-/// the server's word.
+/// By its TLS handshake, or else by its first bytes: a client that has agreed on HTTP/2 may wait
+/// for the server's word.
 async fn speaks_http2(connection: &mut Connection) -> std::io::Result<bool> {
     match connection.alpn() {
         Some(agreed) => Ok(agreed == HTTP),

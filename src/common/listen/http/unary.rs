@@ -62,7 +62,8 @@ impl<C: Send + 'static> Unary<C> {
         self.0.keys().copied()
     }
 
-    /// The method that a request is for, if it is one of these. Compressed messages aren't read here.
+    /// The method that a request is for, if it is one of these. Compressed messages aren't read
+    /// here.
     pub fn method(&self, request: &Request<RequestBody>) -> Option<&Method<C>> {
         let method = self.0.get(request.uri().path())?;
         request.headers().get(ENCODING).is_none_or(|encoding| encoding == "identity").then_some(method)
@@ -107,8 +108,8 @@ impl From<Message> for Response<Body> {
     }
 }
 
-/// The only message of a request, once the client has ended its side. It is a copy: what was read from
-/// a connection in one piece would stay in memory as long as any part of it.
+/// The only message of a request, once the client has ended its side. It is a copy: what was read
+/// from a connection in one piece would stay in memory as long as any part of it.
 async fn read(mut body: RequestBody) -> Result<Bytes, Status> {
     let mut message = Incomplete::default();
     while let Some(data) = body.data().await {

@@ -41,8 +41,8 @@ pub struct Restored {
 ///
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if it can't be right;
-/// [`io::ErrorKind::InvalidInput`] if something in it is larger than may be here; else what the disk
-/// says.
+/// [`io::ErrorKind::InvalidInput`] if something in it is larger than may be here; else what the
+/// disk says.
 pub fn read(mut input: impl Read + Seek) -> io::Result<Restored> {
     let mut digested = Digested::new(BufReader::with_capacity(1 << 20, &mut input));
     io::copy(&mut digested, &mut io::sink())?;
@@ -149,8 +149,8 @@ impl Keys {
         Err(io::Error::new(io::ErrorKind::InvalidInput, what))
     }
 
-    /// The claims of etcd's clients on locks and elections. A claim is the key `NAME/LEASE`, bound to
-    /// that lease, and its place in the queue is the revision that created it.
+    /// The claims of etcd's clients on locks and elections. A claim is the key `NAME/LEASE`, bound
+    /// to that lease, and its place in the queue is the revision that created it.
     fn claims(&self, wall_ms: u64) -> Vec<Record> {
         let mut claims = BTreeMap::new();
         for stored in self.living.values().filter(|stored| stored.lease > 0) {

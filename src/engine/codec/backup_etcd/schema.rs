@@ -201,7 +201,7 @@ impl From<StoredRole> for Role {
     }
 }
 
-/// Who may write keys may take locks with them.
+/// The right to write keys includes locks on them.
 fn rule(Permission { kind, key, range_end }: Permission) -> Rule {
     let (read, write) = (kind != WRITE, kind != READ);
     let span = match &range_end[..] {

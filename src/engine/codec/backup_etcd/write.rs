@@ -21,8 +21,8 @@ use crate::{
 /// Bytes of the parts of a snapshot, about.
 const PART_BYTES: usize = 256 << 10;
 
-/// A snapshot, before it is written. It shares the memory of the state, and takes up to 32 bytes more
-/// for each key.
+/// A snapshot, before it is written. It shares the memory of the state, and takes up to 32 bytes
+/// more for each key.
 pub struct Snapshot {
     database: Layout,
     state: State,

@@ -2,9 +2,9 @@
 //! a piece costs beside its bytes counts for each.
 //!
 //! The layout: the key's length in four bytes, the key, a byte of flags, how many bytes the numbers
-//! take, then as varints the revision of the version, the distance to that of creation, the version's
-//! number, the wall clock, and the session if there is one; then the value. It is never written
-//! anywhere, so it may change.
+//! take, then as varints the revision of the version, the distance to that of creation, the
+//! version's number, the wall clock, and the session if there is one; then the value. It is never
+//! written anywhere, so it may change.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;

@@ -79,7 +79,8 @@ fn keys_stay_and_history_counts_as_compacted() {
     for requested in [1, 4, 6, newest - 1] {
         assert_eq!(value(&state, requested), Err(compacted(requested)));
     }
-    // A watch from any revision of the old cluster hears of it, and none from the next one on misses anything.
+    // A watch from any revision of the old cluster hears of it, and none from the next one on
+    // misses anything.
     let changes = |state: &State, from| state.read(&Changes { from, bytes_max: usize::MAX, before: true });
     for from in [1, 5, 7, newest] {
         assert_eq!(changes(&state, from), Err(compacted(from)));

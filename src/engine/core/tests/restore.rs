@@ -105,8 +105,8 @@ fn records_that_contradict_each_other_are_refused() {
     assert_eq!(early, "snapshot is damaged: claim 2 waits and was granted");
 }
 
-/// If this fails, what is hashed has changed: replicas of two versions would take each other for diverged. Raise the format's
-/// version with it.
+/// If this fails, what is hashed has changed: replicas of two versions would take each other for
+/// diverged. Raise the format's version with it.
 #[test]
 fn the_hash_is_the_same_on_every_machine_and_in_every_version() {
     assert_eq!(state().read(&Stats).unwrap().hash, HASH);
@@ -114,7 +114,8 @@ fn the_hash_is_the_same_on_every_machine_and_in_every_version() {
 
 const HASH: u64 = 17_410_091_084_118_031_479;
 
-/// A restore from a backup makes the revision jump ahead, so that tokens given out after the backup are below all to come.
+/// A restore from a backup makes the revision jump ahead, so that tokens given out after the backup
+/// are below all to come.
 #[test]
 fn a_revision_may_jump_ahead() {
     let mut records = records(&state());

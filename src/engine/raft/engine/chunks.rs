@@ -1,4 +1,5 @@
-//! How a record lies in the [database](super::sled): cut into chunks, each under the record's index and its own number.
+//! How a record lies in the [database](super::sled): cut into chunks, each under the record's index
+//! and its own number.
 
 use std::io;
 

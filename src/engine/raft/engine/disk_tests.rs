@@ -11,7 +11,8 @@ use tempfile::TempDir;
 use super::{DiskEngine, SEGMENT_BYTES};
 use crate::engine::{LogEngine, Mark, Write};
 
-/// A tail of one segment, after which everything goes into the database at once, and tails with which some, or hardly anything, does.
+/// A tail of one segment, after which everything goes into the database at once, and tails with
+/// which some, or hardly anything, does.
 const TAILS: [u64; 4] = [0, 2 * SEGMENT_BYTES as u64, 4 * SEGMENT_BYTES as u64, 1 << 30];
 
 fn record(index: u64, bytes: usize) -> Bytes {
@@ -76,7 +77,8 @@ fn what_was_synced_is_there_after_a_crash_and_after_a_second_one() {
     }
 }
 
-/// The state that it panicked on might have it panic again, and a panic while another unwinds ends the process.
+/// The state that it panicked on might have it panic again, and a panic while another unwinds ends
+/// the process.
 #[test]
 fn a_panic_leaves_the_disk_as_it_is() {
     let directory = tempfile::tempdir().unwrap();
@@ -108,7 +110,7 @@ fn the_tail_goes_on_elsewhere_when_it_is_full_and_what_is_larger_goes_around_it(
                 assert!(records(&open_with(crashed(directory.path()).path(), tail).unwrap()) == expected);
             }
         }
-        // Whoever allows it less, or more, finds the same.
+        // A smaller or larger limit finds the same entries.
         for other in TAILS {
             assert!(records(&open_with(crashed(directory.path()).path(), other).unwrap()) == expected);
         }

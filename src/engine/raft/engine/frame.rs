@@ -1,8 +1,9 @@
 //! A batch of writes as it stands in the [tail](super::tail): a header, then the writes.
 //!
-//! Frames have consecutive numbers and begin at multiples of a page, so that no write touches a page with something acknowledged in it. All
-//! frames of a segment have the same *salt*, which is drawn anew each time one begins, so that nothing that clients once wrote can be
-//! taken for a frame.
+//! Frames have consecutive numbers and begin at multiples of a page, so that no write touches a
+//! page with something acknowledged in it. All frames of a segment have the same *salt*, which is
+//! drawn anew each time one begins, so that nothing that clients once wrote can be taken for a
+//! frame.
 //!
 //! The idea of numbers and salts is that of the write-ahead log of SQLite.
 
@@ -16,7 +17,8 @@ use super::{Mark, Write};
 pub const FRAME_BYTES_MAX: usize = 4 << 20;
 /// Where frames may begin: at multiples of this many bytes.
 pub const PAGE_BYTES: usize = 4096;
-/// What a frame begins with: the format's name, and its version. Version 1 is the same, in a file of one segment.
+/// What a frame begins with: the format's name, and its version. Version 1 is the same, in a file
+/// of one segment.
 const MAGIC: [u8; 3] = *b"RFT";
 const VERSION: u8 = 2;
 /// Name and version, bytes of the writes, number, salt, checksum of all but name and version.
@@ -226,7 +228,8 @@ pub fn newest() -> u8 {
     VERSION
 }
 
-/// The frame that these bytes begin with, if there is a whole one, and its bytes without the rest of its last page.
+/// The frame that these bytes begin with, if there is a whole one, and its bytes without the rest
+/// of its last page.
 pub fn open(bytes: &[u8]) -> Option<(Frame, &[u8])> {
     let mut rest = bytes;
     let known = rest.len() >= HEADER_BYTES && rest.starts_with(&MAGIC) && (1..=VERSION).contains(&rest[MAGIC.len()]);

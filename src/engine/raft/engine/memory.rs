@@ -16,8 +16,8 @@ use crate::snapshots::files::{FileWriter, Files};
 
 /// A simulated disk, which outlives a node within the process. A clone is the same disk.
 ///
-/// Who opens it after [`MemoryDisk::crash`] finds what was synced; who opens it after a node merely ended finds everything that was
-/// written, as a kernel would keep it.
+/// After [`MemoryDisk::crash`], only synced data remains. After a node merely ended, all written
+/// data remains, as a kernel would keep it.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
     inner: Arc<Mutex<Inner>>,
@@ -25,7 +25,8 @@ pub struct MemoryDisk {
     gate: Arc<Gate>,
 }
 
-/// Where syncs of the log wait while it is shut. In a simulation, where nothing may block, they take time instead.
+/// Where syncs of the log wait while it is shut. In a simulation, where nothing may block, they
+/// take time instead.
 #[cfg(not(madsim))]
 #[derive(Debug, Default)]
 struct Gate {
@@ -89,13 +90,15 @@ impl MemoryDisk {
         Self::default()
     }
 
-    /// Power cut: what was not synced is lost, and whoever has the disk open can neither read nor write it any more. Call it
-    /// before the node is killed, since destructors of a killed node still run. The next start opens what is left.
+    /// Power cut: what was not synced is lost, and whoever has the disk open can neither read nor
+    /// write it any more. Call it before the node is killed, since destructors of a killed node
+    /// still run. The next start opens what is left.
     pub fn crash(&self) {
         self.crash_keeping(0);
     }
 
-    /// As [`MemoryDisk::crash`], but the first so many of the writes that were not synced happen to have reached the disk.
+    /// As [`MemoryDisk::crash`], but the first so many of the writes that were not synced happen to
+    /// have reached the disk.
     pub fn crash_keeping(&self, writes: usize) {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
@@ -116,14 +119,16 @@ impl MemoryDisk {
         self.inner.lock().fail_syncs = fail;
     }
 
-    /// From now on each sync of the log waits, or no longer: those that wait then go on. The thread that syncs is blocked meanwhile.
+    /// From now on each sync of the log waits, or no longer: those that wait then go on. The thread
+    /// that syncs is blocked meanwhile.
     #[cfg(not(madsim))]
     pub fn hold_syncs(&self, hold: bool) {
         *self.gate.shut.lock() = hold;
         self.gate.opened.notify_all();
     }
 
-    /// Flips one bit of the record at this index; false if there is none. For tests of what damage does.
+    /// Flips one bit of the record at this index; false if there is none. For tests of what damage
+    /// does.
     pub fn damage(&self, index: u64) -> bool {
         let mut inner = self.inner.lock();
         let Some(record) = inner.synced.records.get(&index) else { return false };
@@ -161,7 +166,8 @@ impl MemoryDisk {
         self.inner.lock().room.unwrap_or(u64::MAX)
     }
 
-    /// Flips one bit of one of the durable records; which one is drawn from the number. Its index, if there are records.
+    /// Flips one bit of one of the durable records; which one is drawn from the number. Its index,
+    /// if there are records.
     pub fn rot(&self, number: u64) -> Option<u64> {
         let index = {
             let inner = self.inner.lock();
@@ -237,7 +243,8 @@ impl LogEngine for Handle {
         self.disk.gate.pass();
         self.with(|inner| {
             if inner.fail_syncs {
-                // As an operating system does it: what it couldn't write it forgets, and the next sync says nothing of it.
+                // As an operating system does it: what it couldn't write it forgets, and the next
+                // sync says nothing of it.
                 inner.pending.clear();
                 return Err(io::Error::other("the sync failed, as it was told to"));
             }

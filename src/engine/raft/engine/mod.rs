@@ -1,7 +1,8 @@
-//! Where the log, the vote and the marks are kept: a small door with two rooms behind it, [`disk`] and [`memory`].
+//! Where the log, the vote and the marks are kept: a small door with two rooms behind it, [`disk`]
+//! and [`memory`].
 //!
-//! An engine knows bytes only. What the bytes say, and their checksums, are the `log_store`'s business, so that damage is
-//! found alike whatever the engine.
+//! An engine knows bytes only. What the bytes say, and their checksums, are the `log_store`'s
+//! business, so that damage is found alike whatever the engine.
 
 use std::{
     io,
@@ -83,15 +84,15 @@ pub enum Write {
 pub struct Settled {
     /// There is more to do.
     pub more: bool,
-    /// Bytes that what was written since the last time takes before the database, where something stands there. The first time, with what was
-    /// found when the engine was opened.
+    /// Bytes that what was written since the last time takes before the database, where something
+    /// stands there. The first time, with what was found when the engine was opened.
     pub placed_bytes: u64,
 }
 
 /// A place for the log. Its calls block. One thread writes; any may read.
 pub trait LogEngine: Send + Sync + 'static {
-    /// Does these changes, in this order. They can be read and are durable after the next [`LogEngine::sync`]; after a crash before it, a
-    /// prefix of them may be there.
+    /// Does these changes, in this order. They can be read and are durable after the next
+    /// [`LogEngine::sync`]; after a crash before it, a prefix of them may be there.
     ///
     /// # Errors
     /// Final: the engine can't be used after one.
@@ -111,7 +112,8 @@ pub trait LogEngine: Send + Sync + 'static {
         Ok(Settled::default())
     }
 
-    /// Records of these indexes, in order, until their bytes pass the limit; at least one if there is one.
+    /// Records of these indexes, in order, until their bytes pass the limit; at least one if there
+    /// is one.
     ///
     /// # Errors
     /// If the disk can't be read, or what is read can't be right.

@@ -1,6 +1,8 @@
-//! The rules of the disk by name, so that the test of power cuts can break one and show that it would be missed.
+//! The rules of the disk by name, so that the test of power cuts can break one and show that it
+//! would be missed.
 //!
-//! In what is built without the feature `broken-rules`, and so in every program that runs, all of them are kept and nothing can change that.
+//! In what is built without the feature `broken-rules`, and so in every program that runs, all of
+//! them are kept and nothing can change that.
 
 /// A rule of the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,25 +1,32 @@
 //! The database behind the [tail](super::tail), on sled 0.34.7. No other file names sled.
 //!
-//! sled alone isn't durable: its `flush` ends in `sync_file_range`, which is no sync. With the following six rules none of thousands of
-//! power-cut images lost anything that was acknowledged. `tests/power` goes on trying, and breaks them by name (see [`super::rules`]) to show
-//! which it would miss.
+//! sled alone isn't durable: its `flush` ends in `sync_file_range`, which is no sync. With the
+//! following six rules none of thousands of power-cut images lost anything that was acknowledged.
+//! `tests/power` goes on trying, and breaks them by name (see [`super::rules`]) to show which it
+//! would miss.
 //!
-//! 1. *The database is made under another name*, its trees opened and flushed, its files and directories synced, and then renamed;
-//!    the parent is synced last. sled never syncs `conf`, and a cut while it is made leaves a database that can't be opened.
-//! 2. *Before each open, `snap.*.generating` is deleted*: a half-written one makes sled unopenable for good. After each
-//!    open, rule 1's syncs are done again, for what recovery wrote.
-//! 3. *Values are cut into chunks of 4 KiB*, with segments of 512 KiB: 17 chunks, which is what a leaf can hold, stay well under a
-//!    quarter of a segment. Larger leaves go to blob files, which nobody syncs.
-//! 4. *Durable means `flush`, then `fdatasync` on our own handle of the file `db`*, and then the acknowledgement.
-//! 5. *At most two segments may be written between two such syncs*, since segment headers vouch for data that isn't durable yet. Each
-//!    insert and each remove counts its bytes and the share of a leaf's rewriting that it may cause; at half a segment rule 4 is
-//!    done, also in the middle of a batch, a truncation or a purge.
-//! 6. *sled's own flusher is off* (`flush_every_ms(None)`): it would write at times that nobody counts.
+//! 1. *The database is made under another name*, its trees opened and flushed, its files and
+//!    directories synced, and then renamed; the parent is synced last. sled never syncs `conf`, and
+//!    a cut while it is made leaves a database that can't be opened.
+//! 2. *Before each open, `snap.*.generating` is deleted*: a half-written one makes sled unopenable
+//!    for good. After each open, rule 1's syncs are done again, for what recovery wrote.
+//! 3. *Values are cut into chunks of 4 KiB*, with segments of 512 KiB: 17 chunks, which is what a
+//!    leaf can hold, stay well under a quarter of a segment. Larger leaves go to blob files, which
+//!    nobody syncs.
+//! 4. *Durable means `flush`, then `fdatasync` on our own handle of the file `db`*, and then the
+//!    acknowledgement.
+//! 5. *At most two segments may be written between two such syncs*, since segment headers vouch for
+//!    data that isn't durable yet. Each insert and each remove counts its bytes and the share of a
+//!    leaf's rewriting that it may cause; at half a segment rule 4 is done, also in the middle of a
+//!    batch, a truncation or a purge.
+//! 6. *sled's own flusher is off* (`flush_every_ms(None)`): it would write at times that nobody
+//!    counts.
 //!
-//! Besides: since entries lie in chunks, a cut may leave the last entry incomplete; it was never acknowledged, and [`Database::open`]
-//! drops it. What was durable once and is gone is damage: see the `witness`. The purge mark is written, and synced in the tail, before what it
-//! covers is removed. After a sync that failed the database is never closed: closing it would sync once more, and sled panics if
-//! that fails.
+//! Besides: since entries lie in chunks, a cut may leave the last entry incomplete; it was never
+//! acknowledged, and [`Database::open`] drops it. What was durable once and is gone is damage: see
+//! the `witness`. The purge mark is written, and synced in the tail, before what it covers is
+//! removed. After a sync that failed the database is never closed: closing it would sync once more,
+//! and sled panics if that fails.
 
 use std::{
     fs::{self, File},
@@ -42,7 +49,8 @@ use super::{
 };
 use crate::{failure::is_full, snapshots::files::sync_parent};
 
-/// Rule 3. Opening takes memory for two segments, of which an idle server would keep most: 16 MiB with those of 8 MiB that former versions made.
+/// Rule 3. Opening takes memory for two segments, of which an idle server would keep most: 16 MiB
+/// with those of 8 MiB that former versions made.
 const SEGMENT_BYTES: usize = 512 << 10;
 /// Rule 3.
 const CHUNK_BYTES: usize = 4 << 10;
@@ -52,7 +60,8 @@ const UNSYNCED_BYTES_MAX: usize = SEGMENT_BYTES / 2;
 const REWRITE_BYTES: usize = 17 * CHUNK_BYTES / 8 + 64;
 /// Pages that sled keeps in memory. The log store has a cache of its own, so few are needed.
 const CACHE_BYTES: u64 = 4 << 20;
-/// How long an open waits for sled's threads of an earlier open in this process, which hold its lock a little longer.
+/// How long an open waits for sled's threads of an earlier open in this process, which hold its
+/// lock a little longer.
 const LOCK_PATIENCE: Duration = Duration::from_secs(5);
 
 /// In the tree of marks: the number of the last batch that is durable with all of it.
@@ -164,7 +173,8 @@ impl Database {
     }
 
     fn remove_record(&self, index: u64) -> io::Result<()> {
-        // From the last chunk to the first: a cut in between leaves a record that is seen to be incomplete.
+        // From the last chunk to the first: a cut in between leaves a record that is seen to be
+        // incomplete.
         let chunks: Vec<_> = self.log.scan_prefix(index.to_be_bytes()).keys().collect::<Result<_, _>>()?;
         for key in chunks.iter().rev() {
             self.count(key.len())?;
@@ -227,7 +237,8 @@ impl Database {
         self.marks.insert(NUMBER, &number.to_be_bytes())?;
         self.db.flush()?;
         if kept(Rule::RealSync) {
-            // What it says is never a mere lack of room: the kernel may have forgotten what it couldn't write.
+            // What it says is never a mere lack of room: the kernel may have forgotten what it
+            // couldn't write.
             self.sync_file().map_err(|error| io::Error::other(format!("a sync failed: {error}")))?;
         }
         self.unsynced.store(0, Ordering::Release);
@@ -236,7 +247,8 @@ impl Database {
     }
 
     fn sync_file(&self) -> io::Result<()> {
-        // The kernel says it once on each handle of the file, so sled's own would hear of it, too, when it closes.
+        // The kernel says it once on each handle of the file, so sled's own would hear of it, too,
+        // when it closes.
         self.file.sync_data().inspect_err(|_| self.leave_open())
     }
 
@@ -245,8 +257,8 @@ impl Database {
         self.left_open.call_once(|| std::mem::forget(self.db.clone()));
     }
 
-    /// No room is something that can pass, if it is all that is wrong: if what was written before can't be synced either, nobody knows
-    /// what is on the disk.
+    /// No room is something that can pass, if it is all that is wrong: if what was written before
+    /// can't be synced either, nobody knows what is on the disk.
     fn judged<T>(&self, result: io::Result<T>) -> io::Result<T> {
         match result {
             Err(error) if is_full(&error) => match self.sync_file() {
@@ -259,8 +271,8 @@ impl Database {
 }
 
 impl Drop for Database {
-    /// Leaves sled nothing to sync, and so nothing that could fail. What it panicked at once may have it panic again, which nobody could catch: it
-    /// isn't closed then.
+    /// Leaves sled nothing to sync, and so nothing that could fail. What it panicked at once may
+    /// have it panic again, which nobody could catch: it isn't closed then.
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.leave_open();
@@ -273,8 +285,8 @@ impl Drop for Database {
 }
 
 impl Database {
-    /// Takes the batch with this number. It can be read when this returns, and is durable after the next [`Database::make_durable`]; until
-    /// then a part of it may be.
+    /// Takes the batch with this number. It can be read when this returns, and is durable after the
+    /// next [`Database::make_durable`]; until then a part of it may be.
     ///
     /// # Errors
     /// Final: the database can't be used after one.
@@ -284,7 +296,8 @@ impl Database {
         Ok(())
     }
 
-    /// Removes the record at this index and all after it, none of which it was to take, but a part of which it may have since before it was opened.
+    /// Removes the record at this index and all after it, none of which it was to take, but a part
+    /// of which it may have since before it was opened.
     ///
     /// # Errors
     /// Final.
@@ -292,8 +305,8 @@ impl Database {
         self.judged(self.truncate(from))
     }
 
-    /// Removes the chunks of these records, the first one first, as many as are allowed at most, and counts down how many are. Gives the
-    /// first index of which some may be left.
+    /// Removes the chunks of these records, the first one first, as many as are allowed at most,
+    /// and counts down how many are. Gives the first index of which some may be left.
     ///
     /// # Errors
     /// Final.
@@ -366,7 +379,8 @@ impl Database {
     }
 }
 
-/// The size of segments that a database was made with, which stays. sled says it in a file of lines, and would take any size where that is empty.
+/// The size of segments that a database was made with, which stays. sled says it in a file of
+/// lines, and would take any size where that is empty.
 fn segment_bytes(path: &Path) -> io::Result<usize> {
     if !path.join("db").exists() {
         return Ok(SEGMENT_BYTES);

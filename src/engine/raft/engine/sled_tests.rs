@@ -52,7 +52,7 @@ fn after_a_failed_sync_the_database_is_never_closed() {
         }
         assert_eq!(engine.make_durable().is_err(), fails);
         drop(engine);
-        // Whoever holds the database holds its lock; sled's threads let go of it a little after a close.
+        // An open database holds its lock, and sled's threads release it a little after a close.
         assert_eq!(open_patiently(&directory.path().join("log")).is_err(), fails);
     }
 }

@@ -1,11 +1,13 @@
 //! A witness beside the log, which tells a torn end from damage.
 //!
-//! sled takes the first broken record of its log for the end of what was written, and the tail the first broken frame: after a power cut it
-//! usually is. But what was durable and rots later looks the same, and everything after it would be gone without a word. So each batch has a
-//! number, which is written with what makes it durable, and here afterwards. A log whose last number is below the one here
-//! lacks something that was durable: it is damaged.
+//! sled takes the first broken record of its log for the end of what was written, and the tail the
+//! first broken frame: after a power cut it usually is. But what was durable and rots later looks
+//! the same, and everything after it would be gone without a word. So each batch has a number,
+//! which is written with what makes it durable, and here afterwards. A log whose last number is
+//! below the one here lacks something that was durable: it is damaged.
 //!
-//! The file itself is never synced. After a power cut it may be older than the log, and finds less; it is never newer.
+//! The file itself is never synced. After a power cut it may be older than the log, and finds less;
+//! it is never newer.
 
 use std::{
     fs::File,

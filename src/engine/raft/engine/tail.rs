@@ -1,11 +1,15 @@
-//! The tail: a file in front of the database, into which each batch goes as a [frame] with one write and one `fdatasync`.
+//! The tail: a file in front of the database, into which each batch goes as a [frame] with one
+//! write and one `fdatasync`.
 //!
-//! The file is cut into *segments*, and frames follow one another within a segment. When it is full, the next frame begins another: one that is free, or
-//! the oldest, once the database has durably all that its frames hold; else the file grows, up to its limit. What lies behind the last frame of a
-//! segment is older: its numbers don't follow, nor does its salt. Which segment comes after which is told by the numbers alone.
+//! The file is cut into *segments*, and frames follow one another within a segment. When it is
+//! full, the next frame begins another: one that is free, or the oldest, once the database has
+//! durably all that its frames hold; else the file grows, up to its limit. What lies behind the
+//! last frame of a segment is older: its numbers don't follow, nor does its salt. Which segment
+//! comes after which is told by the numbers alone.
 //!
-//! A segment is written with zeroes before it is used, a piece at a time while the one before fills: the sync of a frame takes longer behind a piece, for
-//! the bytes and for the new length, but seldom, and not for long.
+//! A segment is written with zeroes before it is used, a piece at a time while the one before
+//! fills: the sync of a frame takes longer behind a piece, for the bytes and for the new length,
+//! but seldom, and not for long.
 
 use std::{
     collections::VecDeque,
@@ -64,8 +68,10 @@ impl TailFile {
         self.length.load(Ordering::Acquire)
     }
 
-    /// What the kernel keeps of the file is in pieces as large as what was written at once, each of which it goes through whole for every write into it, and
-    /// counts as written. Whole pages are written here, so that nothing of the former bytes is needed. It is advice: nothing is lost if it isn't taken.
+    /// What the kernel keeps of the file is in pieces as large as what was written at once, each of
+    /// which it goes through whole for every write into it, and counts as written. Whole pages are
+    /// written here, so that nothing of the former bytes is needed. It is advice: nothing is lost
+    /// if it isn't taken.
     fn leave_the_cache(&self, segment: u64) {
         let length = NonZero::new(SEGMENT_BYTES as u64);
         let _ = rustix::fs::fadvise(&self.file, begin_of(segment), length, rustix::fs::Advice::DontNeed);
@@ -110,15 +116,17 @@ pub enum Placed {
     TooLarge,
 }
 
-/// Frames up to this are written past the kernel's cache. Larger ones are rare, and what they cost is their bytes.
+/// Frames up to this are written past the kernel's cache. Larger ones are rare, and what they cost
+/// is their bytes.
 const DIRECT_BYTES_MAX: usize = 256 << 10;
 
-/// The way past the kernel's cache, from which nobody reads what is written: a sync has nothing to gather then, and takes a tenth less time and a third less of
-/// the processor.
+/// The way past the kernel's cache, from which nobody reads what is written: a sync has nothing to
+/// gather then, and takes a tenth less time and a third less of the processor.
 struct Direct {
     /// `None` where the file system has no such way, or wants other pages than these.
     file: Option<File>,
-    /// Holds a copy of what is written, which must begin at a page in memory, too. As long as the largest so far needs.
+    /// Holds a copy of what is written, which must begin at a page in memory, too. As long as the
+    /// largest so far needs.
     memory: Vec<u8>,
 }
 
@@ -175,12 +183,14 @@ struct Used {
 }
 
 impl Tail {
-    /// Opens the tail of the database in this directory, or makes it: a file beside it, which may grow to so many segments. Gives the batches, in
-    /// order, that follow the one with this number, which is the last one that the database has.
+    /// Opens the tail of the database in this directory, or makes it: a file beside it, which may
+    /// grow to so many segments. Gives the batches, in order, that follow the one with this number,
+    /// which is the last one that the database has.
     ///
     /// # Errors
-    /// If the file can't be opened, or there is no room for it. [`io::ErrorKind::InvalidData`] if some in between are missing, if what is whole can't
-    /// be understood, or if a newer version wrote it.
+    /// If the file can't be opened, or there is no room for it. [`io::ErrorKind::InvalidData`] if
+    /// some in between are missing, if what is whole can't be understood, or if a newer version
+    /// wrote it.
     pub fn open(database: &Path, segments_max: u64, number: u64) -> io::Result<(Self, Vec<Written>)> {
         let path = beside(database, ".tail");
         let file = File::options().create(true).truncate(false).read(true).write(true).open(&path)?;
@@ -276,7 +286,8 @@ impl Tail {
         let at = begin_of(current.segment) + current.place as u64;
         self.direct.write(&self.file.file, bytes, at)?;
         if kept(Rule::TailSynced) {
-            // What it says is never a mere lack of room: the kernel may have forgotten what it couldn't write.
+            // What it says is never a mere lack of room: the kernel may have forgotten what it
+            // couldn't write.
             self.file.file.sync_data().map_err(|error| io::Error::other(format!("a sync failed: {error}")))?;
         }
         current.place += bytes.len();
@@ -284,7 +295,8 @@ impl Tail {
         Ok(Placed::At(at, bytes.len()))
     }
 
-    /// Has the next frame begin a segment. False if none is free, when the database has durably all up to this batch.
+    /// Has the next frame begin a segment. False if none is free, when the database has durably all
+    /// up to this batch.
     pub fn begin_segment(&mut self, durable: u64) -> bool {
         self.end_segment();
         self.reclaim(durable);
@@ -306,18 +318,21 @@ impl Tail {
         }
     }
 
-    /// A segment is free for when the current one is full, if the database has durably all up to this batch.
+    /// A segment is free for when the current one is full, if the database has durably all up to
+    /// this batch.
     pub fn is_ready(&mut self, durable: u64) -> bool {
         self.reclaim(durable);
         !self.free.is_empty()
     }
 
-    /// The last batch of the oldest segment that is full: when the database has it durably, the segment is free.
+    /// The last batch of the oldest segment that is full: when the database has it durably, the
+    /// segment is free.
     pub fn oldest(&self) -> Option<u64> {
         self.used.front().map(|oldest| oldest.last)
     }
 
-    /// Lets the file grow by a segment, or by as much of it as the current one is full. False if it may not, or there is no room.
+    /// Lets the file grow by a segment, or by as much of it as the current one is full. False if it
+    /// may not, or there is no room.
     ///
     /// # Errors
     /// What the disk says.
@@ -342,7 +357,8 @@ impl Tail {
         Ok(true)
     }
 
-    /// Writes zeroes behind the end, up to there: a few pages after the other, since what holds them stays in memory.
+    /// Writes zeroes behind the end, up to there: a few pages after the other, since what holds
+    /// them stays in memory.
     fn zero(&self, upto: u64) -> io::Result<()> {
         const ZEROES: &[u8] = &[0; 8 * PAGE_BYTES];
         let mut length = self.file.bytes();

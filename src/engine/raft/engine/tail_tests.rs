@@ -68,7 +68,8 @@ fn every_kind_of_write_comes_back() {
 fn what_lies_behind_the_last_frame_is_never_taken_for_one() {
     let directory = tempfile::tempdir().unwrap();
     let mut tail = tail(directory.path(), 1);
-    // The second frame of the first time would follow the first one of the second time, if numbers were all.
+    // The second frame of the first time would follow the first one of the second time, if numbers
+    // were all.
     for number in [1, 2, 3] {
         assert!(is_placed(tail.append(number, &mut batch(&[mark(10)])).unwrap()));
     }

@@ -6,10 +6,12 @@ use tokio::time::Instant;
 
 use crate::types::{LogEntry, Payload};
 
-/// Bytes that the cache keeps once they are durable. A follower that lags by more is served from the disk.
+/// Bytes that the cache keeps once they are durable. A follower that lags by more is served from
+/// the disk.
 const CACHE_BYTES_MAX: usize = 4 << 20;
 
-/// Entries that are older by one to two of these go, too: with few writes those of a minute would fit, which nobody reads again.
+/// Entries that are older by one to two of these go, too: with few writes those of a minute would
+/// fit, which nobody reads again.
 const AGE: Duration = Duration::from_millis(500);
 
 /// Consecutive entries up to the end of the log.
@@ -98,7 +100,8 @@ pub fn size(entry: &LogEntry) -> usize {
     }
 }
 
-/// About the bytes of an entry in memory: the encoded one, and the decoded one that it carries along, whose requests are slices of that.
+/// About the bytes of an entry in memory: the encoded one, and the decoded one that it carries
+/// along, whose requests are slices of that.
 fn weight(entry: &LogEntry) -> usize {
     const ENTRY: usize = 384;
     const REQUEST: usize = 512;

@@ -1,4 +1,5 @@
-//! Where in the log how many bytes lie, in steps: enough to say which entries a bound on bytes leaves.
+//! Where in the log how many bytes lie, in steps: enough to say which entries a bound on bytes
+//! leaves.
 
 use std::collections::VecDeque;
 
@@ -23,7 +24,8 @@ impl Sizes {
         }
     }
 
-    /// This entry and all after it are gone. Those that are left of the last step don't count any more.
+    /// This entry and all after it are gone. Those that are left of the last step don't count any
+    /// more.
     pub fn truncate(&mut self, from: u64) {
         while self.steps.back().is_some_and(|(index, _)| *index >= from) {
             self.steps.pop_back();
@@ -38,7 +40,8 @@ impl Sizes {
         }
     }
 
-    /// The first index such that the entries after it, up to `last`, take no more than these bytes, but for a step. `None` if all together don't.
+    /// The first index such that the entries after it, up to `last`, take no more than these bytes,
+    /// but for a step. `None` if all together don't.
     pub fn before(&self, last: u64, bytes: u64) -> Option<u64> {
         let upto = self.steps.partition_point(|(index, _)| *index <= last);
         let (_, total) = self.steps.get(upto.checked_sub(1)?)?;

@@ -272,12 +272,12 @@ pub fn admin_response_from(message: pb::AdminResponse) -> Result<AdminDone, Admi
     }
 }
 
-/// Who leads, from one that doesn't.
+/// Encodes a follower's hint at the leader.
 pub fn not_leader_to(leader: Option<u64>) -> pb::NotLeader {
     pb::NotLeader { leader: leader.unwrap_or(0) }
 }
 
-/// Who leads, from one that doesn't.
+/// Decodes a follower's hint at the leader.
 pub fn not_leader_from(message: &pb::NotLeader) -> Option<u64> {
     (message.leader != 0).then_some(message.leader)
 }

@@ -1,8 +1,10 @@
 //! How often a member that can't be reached is tried.
 //!
-//! openraft waits between two tries only before a request on a stream, and a stream to a closed port never gets so far: opening it fails
-//! at once, and is tried again at once. Heartbeats, and the rounds that confirm reads, come on top. So the rate is bounded here, for all
-//! of them together: after a failure one try a pause is let through, whoever makes it, and whatever reaches the member opens the way to all.
+//! openraft waits between two tries only before a request on a stream, and a stream to a closed
+//! port never gets so far: opening it fails at once, and is tried again at once. Heartbeats, and
+//! the rounds that confirm reads, come on top. So the rate is bounded here, for all of them
+//! together: after a failure one try a pause is let through, whoever makes it, and whatever reaches
+//! the member opens the way to all.
 //!
 //! Votes and transfers don't ask: there are few of them, and each is in a hurry.
 
@@ -28,8 +30,8 @@ impl Gate {
         Self { pause, closed: Mutex::default() }
     }
 
-    /// Lets a try through that is made now, or says how long to wait. Who is let through tells with [`Self::reached`] or
-    /// [`Self::failed`] what came of it.
+    /// Lets a try through that is made now, or says how long to wait. An admitted caller reports
+    /// the result with [`Self::reached`] or [`Self::failed`].
     ///
     /// # Errors
     /// The time to wait. Somebody else may be let through first then.
@@ -50,8 +52,9 @@ impl Gate {
         self.closed.lock().remove(address);
     }
 
-    /// A try failed. Only what no connection was made for, or what a connection broke off under, counts: a member that is slow costs
-    /// no connections, and its heartbeats must not become rarer.
+    /// A try failed. Only what no connection was made for, or what a connection broke off under,
+    /// counts: a member that is slow costs no connections, and its heartbeats must not become
+    /// rarer.
     pub fn failed(&self, address: &str, status: &Status, now: Instant) {
         if matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled) {
             self.closed.lock().insert(address.to_owned(), now + self.pause);

@@ -31,12 +31,13 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// Makes the calls that are made all the time.
 #[cfg(not(madsim))]
 pub use link::asks::Asking;
-/// Makes the calls that are made all the time. There are no links in simulation, where messages cost nothing.
+/// Makes the calls that are made all the time. There are no links in simulation, where messages
+/// cost nothing.
 #[cfg(madsim)]
 pub type Asking = PeerClient<Channel>;
 
-/// What a connection carries. Each member is reached over several, so that a snapshot doesn't hold up the log, nor the log a
-/// heartbeat.
+/// What a connection carries. Each member is reached over several, so that a snapshot doesn't hold
+/// up the log, nor the log a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lane {
     /// Heartbeats, votes, transfers.
@@ -98,14 +99,15 @@ impl Pool {
         &self.inner.troubles
     }
 
-    /// Who speaks to whom.
+    /// Names the sender and the receiver of a message.
     pub fn sender(&self, to: u64) -> Sender {
         Sender { cluster: self.inner.cluster, node: self.inner.node, to, readmits: true }
     }
 
     /// The port at this address is surely closed: the machine answers that nobody listens.
     pub async fn is_closed(&self, address: &str) -> bool {
-        // Whether anybody listens is known before TLS begins; who only wants to know that leaves then.
+        // Whether anybody listens is known before TLS begins; who only wants to know that leaves
+        // then.
         #[cfg(not(madsim))]
         if self.inner.tls.is_some() {
             let knocked = Runtime::timeout(KNOCK_TIMEOUT, tokio::net::TcpStream::connect(address)).await;
@@ -133,7 +135,8 @@ impl Pool {
         Ok(asking)
     }
 
-    /// Makes the calls that go over a link, if the member has any. It is made with the first request.
+    /// Makes the calls that go over a link, if the member has any. It is made with the first
+    /// request.
     ///
     /// # Errors
     /// If the address can't be one.

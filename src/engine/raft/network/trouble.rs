@@ -1,4 +1,5 @@
-//! What keeps this node from a member: in words that say where to look, and in the log where it lasts.
+//! What keeps this node from a member: in words that say where to look, and in the log where it
+//! lasts.
 
 use std::{
     collections::HashMap,
@@ -15,7 +16,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The same is told no more often.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// Why a call to a member failed. Transports tend to leave their status bare, and to say at the end of a chain of sources what happened.
+/// Why a call to a member failed. Transports tend to leave their status bare, and to say at the end
+/// of a chain of sources what happened.
 pub fn reason(status: &Status) -> String {
     if let Some(why) = of_tls(status) {
         return why;
@@ -43,7 +45,8 @@ fn sources(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
     std::iter::successors(status.source(), |error| (*error).source())
 }
 
-/// Somebody is there, and has TLS where this node has none, or the other way round, or another's certificate.
+/// Somebody is there, and has TLS where this node has none, or the other way round, or another's
+/// certificate.
 #[cfg(not(madsim))]
 pub fn keeps_out(status: &Status) -> bool {
     use ringfence_tls::{ConnectFailure, TLS_ALONE};

@@ -37,7 +37,8 @@ pub trait Files: Send + Sync + 'static {
     /// If the directory can't be written.
     fn create(&self, name: &str) -> io::Result<Box<dyn FileWriter>>;
 
-    /// A file from its beginning, and its length. It can be read to its end even if it is removed meanwhile.
+    /// A file from its beginning, and its length. It can be read to its end even if it is removed
+    /// meanwhile.
     ///
     /// # Errors
     /// If it isn't there or can't be read.
@@ -85,8 +86,8 @@ impl RealFiles {
     }
 }
 
-/// Goes to the disk while it is written, a piece at a time. The log's syncs wait for all that the disk has to do: a whole snapshot at once would hold them
-/// up for as long as it takes.
+/// Goes to the disk while it is written, a piece at a time. The log's syncs wait for all that the
+/// disk has to do: a whole snapshot at once would hold them up for as long as it takes.
 struct Steady {
     file: File,
     unsynced: usize,

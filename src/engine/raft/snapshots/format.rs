@@ -1,7 +1,7 @@
 //! The layout of a snapshot file.
 //!
-//! It stands in [frames](ringfence_proto::frames). The first one holds a header, each further one some [`records`]. A file that
-//! was cut off, changed anywhere or put together from two is refused.
+//! It stands in [frames](ringfence_proto::frames). The first one holds a header, each further one
+//! some [`records`]. A file that was cut off, changed anywhere or put together from two is refused.
 
 use std::io::{self, Read, Write};
 
@@ -47,8 +47,8 @@ pub fn write(out: &mut dyn Write, cluster: u64, meta: &SnapshotMeta, state: &Sta
 /// Reads a whole snapshot, and refuses it unless all of it is right.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if the file can't be right, [`io::ErrorKind::Unsupported`] if
-/// it is of a newer version; else what the disk says.
+/// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if the file can't be right,
+/// [`io::ErrorKind::Unsupported`] if it is of a newer version; else what the disk says.
 pub fn read(input: &mut dyn Read, cluster: u64) -> io::Result<(SnapshotMeta, State)> {
     let (header, mut frames) = open(input)?;
     if header.cluster != cluster {

@@ -1,8 +1,9 @@
 //! Snapshot files: written beside the running state, kept by twos, refused unless whole.
 //!
-//! A file is written under a temporary name, synced, renamed, and the directory synced; only then does it exist. The newest two
-//! stay: if the newest turns out to be damaged, the one before it and the log after it still give the same state, since the
-//! log is kept back to there ([`super::log_store::LogStore::keep_above`]).
+//! A file is written under a temporary name, synced, renamed, and the directory synced; only then
+//! does it exist. The newest two stay: if the newest turns out to be damaged, the one before it and
+//! the log after it still give the same state, since the log is kept back to there
+//! ([`super::log_store::LogStore::keep_above`]).
 
 use std::{
     io::{self, Read},
@@ -32,7 +33,8 @@ const UNFINISHED: &str = ".tmp";
 /// End of the names of snapshots.
 pub const SUFFIX: &str = ".snapshot";
 
-/// A whole snapshot in a file. It goes about in a box: openraft makes room for thousands of commands, of which each may carry one.
+/// A whole snapshot in a file. It goes about in a box: openraft makes room for thousands of
+/// commands, of which each may carry one.
 pub struct SnapshotFile {
     /// Where it is.
     home: Snapshots,
@@ -76,8 +78,8 @@ struct Inner {
 }
 
 impl Snapshots {
-    /// Opens the directory, removes unfinished files and reads the newest snapshot that is whole; its file carries the state
-    /// then. Also says which newer files were refused, and why.
+    /// Opens the directory, removes unfinished files and reads the newest snapshot that is whole;
+    /// its file carries the state then. Also says which newer files were refused, and why.
     ///
     /// # Errors
     /// If the directory can't be read.
@@ -123,7 +125,8 @@ impl Snapshots {
         Some((current.meta.clone(), Box::new(SnapshotFile { home: self.clone(), name, state, received: None })))
     }
 
-    /// Makes a file the newest. False if it is that already; then the state that it carries is forgotten, so that memory isn't held for it.
+    /// Makes a file the newest. False if it is that already; then the state that it carries is
+    /// forgotten, so that memory isn't held for it.
     fn set_current(&self, meta: &SnapshotMeta, name: &str) -> io::Result<bool> {
         let mut current = self.inner.current.lock();
         if let Some(current) = current.as_mut().filter(|current| current.name == name) {
@@ -135,7 +138,8 @@ impl Snapshots {
         Ok(true)
     }
 
-    /// Writes a snapshot, which is durable when this returns. Older ones than the one before it are removed.
+    /// Writes a snapshot, which is durable when this returns. Older ones than the one before it are
+    /// removed.
     ///
     /// # Errors
     /// What the disk says. The node can go on: the log is kept.
@@ -251,7 +255,8 @@ impl Unfinished {
         self.out.bytes
     }
 
-    /// Reads all of what another member sent. It has no name yet: [`Snapshots::install`] gives it one.
+    /// Reads all of what another member sent. It has no name yet: [`Snapshots::install`] gives it
+    /// one.
     ///
     /// # Errors
     /// See [`format::read`].

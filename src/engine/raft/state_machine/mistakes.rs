@@ -17,8 +17,8 @@ use crate::{
 const MEANWHILE: Duration = Duration::from_millis(50);
 
 impl StateMachine {
-    /// Before a snapshot is put in place: tells where it comes, and whether this is a restart. By mistake the numbers are put in
-    /// place first, and the state after a while.
+    /// Before a snapshot is put in place: tells where it comes, and whether this is a restart. By
+    /// mistake the numbers are put in place first, and the state after a while.
     pub(super) async fn install_by_mistake(&self, meta: &SnapshotMeta, state: &State) -> bool {
         let restarted = self.last_applied.is_none();
         hit(if restarted { marks::STARTED_WITH_SNAPSHOT } else { marks::SNAPSHOT_INSTALLED });

@@ -1,4 +1,5 @@
-//! Three nodes: they elect, write, lose a leader, come back from their disks, and send each other snapshots.
+//! Three nodes: they elect, write, lose a leader, come back from their disks, and send each other
+//! snapshots.
 
 use std::time::Duration;
 
@@ -162,7 +163,8 @@ async fn a_leader_without_a_quorum_is_none_and_keeps_nobody_waiting() {
     until("a majority still answers the leader", || leads.status().leader == Some(id)).await;
     let left = nodes.pop().unwrap().node;
     left.die().await;
-    // Nobody takes it, and who waits learns that it isn't known what becomes of it, long before the time for a quorum is over.
+    // Nobody takes it, and who waits learns that it isn't known what becomes of it, long before the
+    // time for a quorum is over.
     assert_eq!(leads.propose(entry("c")).await, Err(ProposeError::Unknown));
     let seen = leads.leadership();
     assert!(seen.cut_off && !seen.is_me && seen.leader.is_none(), "{seen:?}");

@@ -76,7 +76,7 @@ async fn the_only_voter_waits_for_room() {
     assert!(seen.is_me);
 
     plan.disks.disk(1).set_room(0);
-    // Whoever waits for another leader hears of it, though nothing changed in raft.
+    // A waiter for another leader wakes up, although nothing changed in raft.
     let now = nodes[0].node.leadership_changed(&seen).await;
     assert_eq!((now.leader, now.is_me), (None, false));
     let refused = nodes[0].node.propose(ringfence_core::Entry::default()).await;

@@ -1,6 +1,7 @@
-//! What stands on disk, and what members say to each other, is read by every later version: the files in `tests/data/golden` hold both as the
-//! first version wrote them. A file that is missing is made by a test run with `RINGFENCE_GOLDEN=write`; one that is there is never
-//! changed, since versions that wrote it are in use.
+//! What stands on disk, and what members say to each other, is read by every later version: the
+//! files in `tests/data/golden` hold both as the first version wrote them. A file that is missing
+//! is made by a test run with `RINGFENCE_GOLDEN=write`; one that is there is never changed, since
+//! versions that wrote it are in use.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -71,7 +72,8 @@ fn entries() -> Vec<LogEntry> {
     (0..).zip(payloads).map(|(index, payload)| LogEntry { log_id: place(index), payload }).collect()
 }
 
-/// With one of everything that a state holds: sessions, keys with a history, numbered requests, owners and waiters of each mode.
+/// With one of everything that a state holds: sessions, keys with a history, numbered requests,
+/// owners and waiters of each mode.
 fn state() -> State {
     let session = SessionId(5);
     let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 10_000, format!("owner {id}")));
@@ -147,7 +149,8 @@ fn snapshots() {
     let (read_meta, read) = format::read(&mut &then[0][..], CLUSTER).unwrap();
     assert_eq!(read_meta, meta);
     assert_eq!(read.verify_invariants(), Ok(()));
-    // Also: what these requests do today is what they did then, or members of two versions would part.
+    // Also: what these requests do today is what they did then, or members of two versions would
+    // part.
     assert_eq!(read.read(&Stats), state().read(&Stats));
 }
 
@@ -186,7 +189,8 @@ fn peer_messages() -> Vec<Bytes> {
     ]
 }
 
-/// A message goes through this version as it came, and a field that only a newer one knows is no hindrance.
+/// A message goes through this version as it came, and a field that only a newer one knows is no
+/// hindrance.
 pub fn goes_through<M: Message + Default + PartialEq + std::fmt::Debug>(what: &'static str, part: &Bytes) {
     let read: M = codec::decode(what, part).unwrap();
     assert_eq!(&read.encode_to_vec(), part, "{what}");

@@ -126,10 +126,12 @@ impl Disks {
     }
 }
 
-/// Where nodes listen: below the ports that the system hands out, and not where clusters of real processes look for theirs.
+/// Where nodes listen: below the ports that the system hands out, and not where clusters of real
+/// processes look for theirs.
 const PORTS: Numbers<u16> = 10_000..20_000;
 
-/// An address that nobody else in this process is given. One that the system hands out may be given to somebody else while its node is down.
+/// An address that nobody else in this process is given. One that the system hands out may be given
+/// to somebody else while its node is down.
 fn address() -> SocketAddr {
     static TAKEN: AtomicU16 = AtomicU16::new(0);
     // Processes begin at different places, so that they seldom meet.
@@ -153,7 +155,8 @@ pub struct Plan {
 impl Plan {
     pub fn new(nodes: usize, disks: Disks) -> Self {
         let addresses = (0..nodes).map(|_| address()).collect();
-        // The machine of the tests may be busy: elections that come too early would only make them long.
+        // The machine of the tests may be busy: elections that come too early would only make them
+        // long.
         let election_timeout_ms = 1000;
         let (snapshot_entries, keep_entries, snapshot_bytes) = (100_000, 10_000, 64 << 20);
         Self { disks, addresses, snapshot_entries, keep_entries, snapshot_bytes, election_timeout_ms }
@@ -167,7 +170,7 @@ impl Plan {
         settings.snapshot_bytes = self.snapshot_bytes;
         settings.election_timeout_ms_min = self.election_timeout_ms;
         settings.election_timeout_ms_max = 2 * self.election_timeout_ms;
-        // Whoever learns that nobody knows the outcome learns it for another reason.
+        // The outcome may be unknown for another reason.
         settings.quorum_timeout = PATIENCE;
         settings
     }

@@ -1,4 +1,5 @@
-//! Tests of raft with everything under it: real sockets on the loopback, real sled in temporary directories.
+//! Tests of raft with everything under it: real sockets on the loopback, real sled in temporary
+//! directories.
 
 mod cluster;
 mod conformance;

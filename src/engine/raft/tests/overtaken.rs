@@ -1,5 +1,6 @@
-//! A snapshot that reaches a follower whose log goes beyond it: openraft 0.10.0-alpha.37 would take the log for one that ends with the snapshot.
-//! A debug build of it ends there, a release build applies nothing until another entry comes.
+//! A snapshot that reaches a follower whose log goes beyond it: openraft 0.10.0-alpha.37 would take
+//! the log for one that ends with the snapshot. A debug build of it ends there, a release build
+//! applies nothing until another entry comes.
 
 use std::time::Duration;
 

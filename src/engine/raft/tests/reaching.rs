@@ -41,7 +41,8 @@ impl Port {
         Self { address, taken }
     }
 
-    /// How many connections were made so far: one more is made, which stands behind all others, and taken off again.
+    /// How many connections were made so far: one more is made, which stands behind all others, and
+    /// taken off again.
     async fn connections(&self) -> usize {
         let before = self.taken.load(Ordering::SeqCst);
         let mut last = TcpStream::connect(self.address).unwrap();

@@ -1,4 +1,5 @@
-//! Voters go, and learners become some: not where that would leave the cluster without a majority that answers, unless it is forced.
+//! Voters go, and learners become some: not where that would leave the cluster without a majority
+//! that answers, unless it is forced.
 
 use ringfence_consensus::{Admin, AdminDone, AdminError, Consensus as _, Membership as _};
 

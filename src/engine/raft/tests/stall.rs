@@ -1,4 +1,5 @@
-//! Stalled disks: a leader whose syncs don't end gives up leading while the others' do, and comes back by itself.
+//! Stalled disks: a leader whose syncs don't end gives up leading while the others' do, and comes
+//! back by itself.
 
 use std::time::Duration;
 
@@ -39,7 +40,8 @@ async fn a_leader_whose_disk_stalls_gives_up_leading_and_comes_back() {
     let status = node.status();
     assert!(status.disk_stalled && status.leader != Some(stalled), "{status:?}");
 
-    // The others go on, and it forwards to them what it is asked, though raft on it still waits for its vote to be saved.
+    // The others go on, and it forwards to them what it is asked, though raft on it still waits for
+    // its vote to be saved.
     tokio::time::timeout(PATIENCE, node.held_up()).await.expect("raft doesn't wait for the disk");
     until("it hears who leads", || node.leadership().leader == Some(heir)).await;
     let refused = node.propose(ringfence_core::Entry::default()).await;
@@ -93,7 +95,7 @@ async fn where_all_disks_stall_all_goes_on_once_they_do() {
     (1..=3).for_each(|id| plan.disks.disk(id).hold_syncs(false));
     let index = propose(&nodes, vec![put("c", "3")]).await;
     same_everywhere(&nodes, index).await;
-    // Whatever became of it, it has ended.
+    // The call has ended, with any result.
     drop(tokio::time::timeout(PATIENCE, proposing).await.expect("the proposal never ends"));
     stop_all(nodes).await;
 }

@@ -38,7 +38,7 @@ async fn a_voter_that_is_down_is_not_handed_leadership() {
     assert!(matches!(&why[..], [(of, Ineligibility::Unreachable(_))] if *of == dead), "{why:?}");
     assert_eq!(leads.node.leadership(), seen, "it leads on, in the same term");
 
-    // Whoever can gets it: the one that lives.
+    // Leadership goes to the only living follower.
     assert_eq!(transfer(&leads, 0).await, Ok(AdminDone { leader: Some(lives.node.status().id) }));
     until("it leads", || lives.node.leadership().is_me).await;
     // It can give it back, and to nobody else.

@@ -1,4 +1,4 @@
-//! Who belongs to it, and who leads.
+//! The members and the leader.
 
 use ringfence_proto::v1;
 use ringfence_proto::v1::cluster_server::Cluster;

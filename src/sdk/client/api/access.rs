@@ -1,4 +1,4 @@
-//! Who may do what: users, roles, tokens.
+//! Access control: users, roles and tokens.
 
 use std::time::Duration;
 
@@ -76,7 +76,7 @@ pub struct User {
     pub has_password: bool,
 }
 
-/// Who may do what.
+/// The access rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AccessState {
@@ -112,8 +112,8 @@ impl Client {
 }
 
 impl Access {
-    /// A token for a user's password, good for so long, a year at most. Every member takes it, until
-    /// the password is changed: see [`Credentials`](crate::Credentials).
+    /// A token for a user's password, good for so long, a year at most. Every member takes it,
+    /// until the password is changed: see [`Credentials`](crate::Credentials).
     ///
     /// # Errors
     /// Refusal `UNIDENTIFIED`.
@@ -133,8 +133,8 @@ impl Access {
         Ok(WhoAmI { principal, roles, admin, machine, enforced })
     }
 
-    /// Whether somebody may do all this with all of these keys, by the rules as they stand, enforced
-    /// or not.
+    /// Whether somebody may do all this with all of these keys, by the rules as they stand,
+    /// enforced or not.
     ///
     /// # Errors
     /// Refusal `FORBIDDEN`, if it is about others and this client is no admin.

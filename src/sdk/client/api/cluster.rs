@@ -36,7 +36,7 @@ impl Cluster {
         Ok(cluster_status(self.client.call(plan, v1::ClusterStatusRequest { local }).await?.body))
     }
 
-    /// Who belongs to the cluster.
+    /// The members of the cluster.
     ///
     /// # Errors
     /// As any read.

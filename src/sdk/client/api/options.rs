@@ -155,13 +155,14 @@ impl GetOptions {
         self
     }
 
-    /// In another order than that of keys. The cluster looks at all keys of the range then, whatever
-    /// the limit, and what is over it can't be asked for by pages. Not with
+    /// In another order than that of keys. The cluster looks at all keys of the range then,
+    /// whatever the limit, and what is over it can't be asked for by pages. Not with
     /// [`GetOptions::children`]. Needs feature level 2.
     ///
     /// ```
     /// use ringfence_client::{GetOptions, SortBy};
-    /// let latest = GetOptions::prefix("jobs/").sort_by(SortBy::ModRevision).descending().limit(10);
+    /// let jobs = GetOptions::prefix("jobs/");
+    /// let latest = jobs.sort_by(SortBy::ModRevision).descending().limit(10);
     /// ```
     pub fn sort_by(mut self, sort: SortBy) -> Self {
         self.sort = sort;
@@ -388,8 +389,8 @@ impl WatchOptions {
         self
     }
 
-    /// Gives [`crate::WatchItem::Progress`] at least this often while nothing happens, 100 ms to an hour.
-    /// Without it none are given (the watcher itself asks for them, to resume from).
+    /// Gives [`crate::WatchItem::Progress`] at least this often while nothing happens, 100 ms to an
+    /// hour. Without it none are given (the watcher itself asks for them, to resume from).
     pub fn progress(mut self, interval: Duration) -> Self {
         self.progress = Some(interval);
         self

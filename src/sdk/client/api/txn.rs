@@ -155,8 +155,8 @@ impl Compare {
         Compare { select: KeySelector::key(name), relation: Relation::Equal, operand: Operand::Holds(token) }
     }
 
-    /// Every key that begins with the one that is named must satisfy it, and where there is none, an
-    /// absent key. At most 10000 keys. Needs feature level 2, as the next two do.
+    /// Every key that begins with the one that is named must satisfy it, and where there is none,
+    /// an absent key. At most 10000 keys. Needs feature level 2, as the next two do.
     ///
     /// ```
     /// use ringfence_client::Compare;
@@ -323,13 +323,15 @@ impl Op {
         Op::Range(options)
     }
 
-    /// Does a transaction in this one. Its comparisons, too, see the state before any write. At most
-    /// 16 deep, and 4096 comparisons and operations in all. Needs feature level 2.
+    /// Does a transaction in this one. Its comparisons, too, see the state before any write. At
+    /// most 16 deep, and 4096 comparisons and operations in all. Needs feature level 2.
     ///
     /// ```
     /// use ringfence_client::{Compare, Op, Txn};
-    /// let create = Txn::new().when(Compare::absent("config/rate")).then(Op::put("config/rate", "100"));
-    /// let txn = Txn::new().when_holds("deploy", 42).then(Op::txn(create)).then(Op::put("version", "7"));
+    /// let absent = Compare::absent("config/rate");
+    /// let create = Txn::new().when(absent).then(Op::put("config/rate", "100"));
+    /// let fenced = Txn::new().when_holds("deploy", 42);
+    /// let txn = fenced.then(Op::txn(create)).then(Op::put("version", "7"));
     /// ```
     pub fn txn(txn: Txn) -> Op {
         Op::Txn(txn)

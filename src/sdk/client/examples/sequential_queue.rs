@@ -34,7 +34,7 @@ async fn take(kv: &Kv) -> Result<Option<KeyValue>> {
         let Some(job) = kv.get_with(oldest).await?.kvs.pop() else {
             return Ok(None);
         };
-        // Whoever deletes it has it. Another consumer may have been faster.
+        // The consumer that deletes the item owns it. Another consumer may have been faster.
         let unchanged = Compare::mod_revision(&job.key).equals(job.mod_revision);
         let txn = Txn::new().when(unchanged).then(Op::delete(&job.key));
         if kv.txn(txn).await?.succeeded {

@@ -43,7 +43,7 @@ impl Client {
 }
 
 impl Election {
-    /// Who leads now?
+    /// Returns the current leader.
     ///
     /// # Errors
     /// As any read.

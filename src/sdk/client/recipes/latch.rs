@@ -189,7 +189,8 @@ impl LeaderLatch {
     /// Changes the value that observers see. Later leaderships of this latch use it as well.
     ///
     /// # Errors
-    /// [`Error::NotHeld`] if it doesn't lead; otherwise as [`Election::proclaim`](crate::Election::proclaim).
+    /// [`Error::NotHeld`] if it doesn't lead; otherwise as
+    /// [`Election::proclaim`](crate::Election::proclaim).
     pub async fn proclaim(&self, value: impl AsRef<[u8]>) -> Result<()> {
         let value = copy(value);
         let Candidacy::Leading { session, claim } = self.shared.candidacy.get() else {

@@ -27,7 +27,7 @@ const GRACE: Duration = Duration::from_millis(500);
 /// Calls open at a time for one wait.
 const OPEN_MAX: usize = 3;
 
-/// Who waits, for what, and how long.
+/// A waiter: its session, its claim and its deadline.
 pub(crate) struct QueueWait<'a> {
     pub(crate) what: &'static str,
     pub(crate) client: &'a Client,

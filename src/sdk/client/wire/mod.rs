@@ -1,9 +1,8 @@
 //! Connections to members, and the messages of `ringfence.v1` on them.
 //!
 //! A [`Member`] is reached in two ways. [Links](links) carry what is said all the time: short
-//! calls, waits, and the first watches. Whatever else there is goes over gRPC, and so does
-//! everything where a member has no links. Nothing here repeats a call, and nothing knows what an
-//! answer means.
+//! calls, waits, and the first watches. All other calls use gRPC, as do all calls to a member
+//! without links. Nothing here repeats a call, and nothing knows what an answer means.
 //!
 //! [`dial`] alone knows TLS, and how gRPC differs in the simulated world. Links are the same there,
 //! over streams of bytes that the world delays, stalls and breaks.

@@ -1,13 +1,14 @@
 //! The collector of traces: how people write its address, and the variables with which
-//! [OpenTelemetry](https://opentelemetry.io/docs/specs/otel/configuration/sdk-environment-variables/) lets them say
-//! whether and how traces are sent.
+//! OpenTelemetry's specification of SDK environment variables
+//! lets them say whether and how traces are sent.
 
 use ringfence_input::address;
 
 /// Where collectors take OTLP over gRPC, unless they are told otherwise.
 const PORT: u16 = 4317;
 
-/// Its address as `http://host:port` or `https://host:port`, of which the scheme and the port may be left out.
+/// Its address as `http://host:port` or `https://host:port`, of which the scheme and the port may
+/// be left out.
 ///
 /// # Errors
 /// What is wrong with it, as the rest of a sentence.
@@ -107,8 +108,8 @@ pub fn choose(configured: Option<&str>, variable: impl Fn(&str) -> Option<String
     Ok(Choice { endpoint: Some(endpoint), ignored })
 }
 
-/// What the environment says of the service whose traces these are, in the order in which later ones
-/// count more, beginning with these. A variable that can't be read doesn't count, and is told.
+/// What the environment says of the service whose traces these are, in the order in which later
+/// ones count more, beginning with these. A variable that can't be read doesn't count, and is told.
 pub fn resource(
     defaults: &[(&str, &str)],
     variable: impl Fn(&str) -> Option<String>,
@@ -203,7 +204,7 @@ mod tests {
                 Choice { endpoint: Some(AT.1.to_owned()), ignored: Vec::new() }
             );
         }
-        // Whoever wants an exporter and names no place means the usual one.
+        // An exporter without an endpoint uses the default one.
         assert_eq!(to(chosen(None, &[("OTEL_TRACES_EXPORTER", "otlp")])).as_deref(), Some("http://localhost:4317"));
     }
 

@@ -1,7 +1,8 @@
 //! Data of a server that is only tried: a directory that goes with it.
 //!
-//! A process that is killed can't take its directory along. So each directory holds a file that its process keeps locked as long as it
-//! lives, and the next server that is tried removes those whose file nobody has locked.
+//! A process that is killed can't take its directory along. So each directory holds a file that its
+//! process keeps locked as long as it lives, and the next server that is tried removes those whose
+//! file nobody has locked.
 
 use std::{
     fs::{self, File},
@@ -68,8 +69,8 @@ fn sweep(parent: &Path) {
         if !directory || !entry.file_name().to_string_lossy().starts_with(PREFIX) {
             continue;
         }
-        // Somebody else's can't be opened; one that is used can't be locked. The lock is held until the directory is gone, so that two who
-        // start at once don't both remove it.
+        // Somebody else's can't be opened; one that is used can't be locked. The lock is held until
+        // the directory is gone, so that two who start at once don't both remove it.
         let Ok(owner) = File::open(entry.path().join(OWNER)) else { continue };
         if owner.try_lock().is_ok() {
             let _ = fs::remove_dir_all(entry.path());

@@ -1,4 +1,5 @@
-//! What is wrong with a configuration, in words that say where it stands and what would be acceptable.
+//! What is wrong with a configuration, in words that say where it stands and what would be
+//! acceptable.
 
 use std::fmt;
 

@@ -1,4 +1,5 @@
-//! The command lines of what is done without a running server: `ringfenced restore`, `ringfenced check`.
+//! The command lines of what is done without a running server: `ringfenced restore`,
+//! `ringfenced check`.
 
 use std::path::PathBuf;
 
@@ -15,10 +16,11 @@ use super::{
     source::{Origin, Value, Values},
 };
 
-/// How far the revision jumps unless told otherwise: 14 hours of 20 000 changes a second, which is more than a cluster does,
-/// while there is room for thousands of millions of such jumps.
+/// How far the revision jumps unless told otherwise: 14 hours of 20 000 changes a second, which is
+/// more than a cluster does, while there is room for thousands of millions of such jumps.
 pub const REVISION_JUMP: u64 = 1_000_000_000;
-/// The least: a minute of that. A smaller jump could give tokens out again that the old cluster gave out after the backup.
+/// The least: a minute of that. A smaller jump could give tokens out again that the old cluster
+/// gave out after the backup.
 pub const REVISION_JUMP_MIN: u64 = 1_000_000;
 /// The most: with it there is still room for another one.
 const REVISION_JUMP_MAX: u64 = 1 << 61;
@@ -120,15 +122,16 @@ fn json() -> Arg {
     Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print one JSON object")
 }
 
-/// The settings of the member that is restored: as for a start of the server, but `members` need not be given, and names
-/// nobody else.
+/// The settings of the member that is restored: as for a start of the server, but `members` need
+/// not be given, and names nobody else.
 ///
 /// # Errors
 /// See [`ConfigError`].
 pub fn load_restore(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> Result<Settings, ConfigError> {
     let given = flags::given(Values::default(), matches, variable)?;
     let mut values = Values::default();
-    // A restore speaks to nobody, and the server may be the only one that has the files, as with systemd's credentials.
+    // A restore speaks to nobody, and the server may be the only one that has the files, as with
+    // systemd's credentials.
     for key in KEYS.iter().filter(|key| !key.name.contains("_tls_")) {
         if let Some((value, origin)) = given.get(key.name) {
             values.set(key.name, value.clone(), origin.clone());

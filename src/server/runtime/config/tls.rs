@@ -1,4 +1,5 @@
-//! The files that the keys of TLS name: what is wrong with them is wrong with the configuration, and is told with the rest.
+//! The files that the keys of TLS name: what is wrong with them is wrong with the configuration,
+//! and is told with the rest.
 
 use ringfence_tls::{Group, TlsError};
 

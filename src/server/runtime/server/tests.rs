@@ -23,7 +23,8 @@ fn free() -> SocketAddr {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap()
 }
 
-/// Starts a server of the version that understands this level. Whoever takes a free port first has it, so that others are tried.
+/// Starts a server of the version that understands this level. Another process may take a free port
+/// first, so it tries others.
 async fn start_version(directory: &TempDir, level: u32) -> Result<Server, StartError> {
     loop {
         let data = DataPlace::Directory(directory.path().join("data"));
@@ -254,7 +255,8 @@ async fn health_and_reflection_are_served() {
     assert!(list.service.iter().all(|service| !service.name.contains("peer")), "{list:?}");
 
     for service in list.service.iter().map(|service| &*service.name).chain([""]) {
-        // The first report may still be on its way, so that the status is followed until it is there.
+        // The first report may still be on its way, so that the status is followed until it is
+        // there.
         let mut told = health.watch(named(service)).await.unwrap().into_inner();
         while told.message().await.unwrap().unwrap().status() != ServingStatus::Serving {}
         assert_eq!(health.check(named(service)).await.unwrap().into_inner().status(), ServingStatus::Serving);

@@ -11,7 +11,8 @@ use super::{positive_duration, tls::file};
 /// By which token a command says who asks.
 #[derive(Debug, Clone, Default, Args)]
 pub struct TokenArgs {
-    /// File with the token that says who you are; by default what `ringfence login` left for these members.
+    /// File with the token that says who you are; by default what `ringfence login` left for these
+    /// members.
     #[arg(long, global = true, env = "RINGFENCE_CREDENTIALS", value_name = "FILE", value_parser = file("--credentials or RINGFENCE_CREDENTIALS"))]
     pub credentials: Option<PathBuf>,
 }
@@ -24,7 +25,7 @@ pub struct PasswordArgs {
     pub password_file: Option<PathBuf>,
 }
 
-/// Who logs in.
+/// The user who logs in.
 #[derive(Debug, Clone, Args)]
 pub struct LoginArgs {
     /// The user.
@@ -34,7 +35,8 @@ pub struct LoginArgs {
     /// How long the token is good; a year at most.
     #[arg(long = "for", value_name = "DURATION", default_value = "30days", value_parser = positive_duration)]
     pub life: Duration,
-    /// Write the token into this file, `-` for standard output, and not where the next commands find it.
+    /// Write the token into this file, `-` for standard output, and not where the next commands
+    /// find it.
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
     /// Stay, and replace the token whenever a third of its life is left.
@@ -155,7 +157,7 @@ Examples:
     },
     /// Change a user's password. Tokens that were given for the one before are no good any more.
     ///
-    /// Admins change anybody's. Whoever is no admin is asked for the present one.
+    /// Admins change anybody's. Other users must enter their current password.
     #[command(after_help = "\
 Examples:
   ringfence user password alice
@@ -166,7 +168,8 @@ Examples:
         name: String,
         #[command(flatten)]
         password: PasswordArgs,
-        /// Read the present password from this file, `-` for standard input, instead of asking for it.
+        /// Read the present password from this file, `-` for standard input, instead of asking for
+        /// it.
         #[arg(long, value_name = "FILE", value_parser = file("--present-password-file"), conflicts_with = "no_password")]
         present_password_file: Option<PathBuf>,
         /// Take the password away.

@@ -26,7 +26,8 @@ pub struct BackupArgs {
     /// The file to write; `-` is standard output.
     #[arg(required = true, value_name = "FILE")]
     pub file: Option<PathBuf>,
-    /// Even if there is such a file; it is replaced once the new one is whole. Not needed for pipes and devices.
+    /// Even if there is such a file; it is replaced once the new one is whole. Not needed for pipes
+    /// and devices.
     #[arg(long)]
     pub force: bool,
 }

@@ -25,11 +25,12 @@ pub struct BenchArgs {
     /// For how long the same is done before, without counting.
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = duration)]
     pub warmup: Duration,
-    /// Begin so many operations a second, of all clients together, and count each from the moment when it was to begin. Without it
-    /// each client begins the next when the last has ended.
+    /// Begin so many operations a second, of all clients together, and count each from the moment
+    /// when it was to begin. Without it each client begins the next when the last has ended.
     #[arg(long, value_name = "R", value_parser = rate)]
     pub rate: Option<f64>,
-    /// Connections to the cluster, which the clients share; as many as clients, up to 64, unless said.
+    /// Connections to the cluster, which the clients share; as many as clients, up to 64, unless
+    /// said.
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = number::<u32>(1..=10_000))]
     pub connections: Option<u32>,
     /// How many write what is watched, each as fast as it is answered.

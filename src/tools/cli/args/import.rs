@@ -57,7 +57,8 @@ pub struct EtcdArgs {
     /// Copy only keys that begin so.
     #[arg(long, value_name = "KEYS", default_value = "")]
     pub prefix: OsString,
-    /// Copy users with their roles, too, without passwords: `ringfence user password` sets them. Adds to those that the cluster has.
+    /// Copy users with their roles, too, without passwords: `ringfence user password` sets them.
+    /// Adds to those that the cluster has.
     #[arg(long)]
     pub users: bool,
     /// End the import once all is here. Refused while etcd is still written to.
@@ -75,7 +76,8 @@ pub struct EtcdArgs {
     /// The certificate's key, a PEM file.
     #[arg(long, value_name = "FILE", requires = "from_cert", value_parser = file("--from-cert-key"))]
     pub from_cert_key: Option<PathBuf>,
-    /// The user that logs in to etcd, where it asks for a password. It must be able to read all of the keys.
+    /// The user that logs in to etcd, where it asks for a password. It must be able to read all of
+    /// the keys.
     #[arg(long, value_name = "NAME")]
     pub from_user: Option<String>,
     /// Read that user's password from this file, `-` for standard input, instead of asking for it.

@@ -126,7 +126,8 @@ pub struct PutArgs {
     /// Bind the key to this session: it goes when the session ends.
     #[arg(long, value_name = "ID", value_parser = session_id)]
     pub session: Option<u64>,
-    /// Leave the value of the key, which must exist, as it is: only --session, or that there is none, is new.
+    /// Leave the value of the key, which must exist, as it is: only --session, or that there is
+    /// none, is new.
     #[arg(long, conflicts_with_all = ["value", "file", "sequential", "keep_session"])]
     pub keep_value: bool,
     /// Leave the key, which must exist, bound as it is.
@@ -190,7 +191,8 @@ pub struct ListArgs {
     /// Greatest first.
     #[arg(long)]
     pub reverse: bool,
-    /// In the order of their version, create or mod revision, or value; as many as one answer holds.
+    /// In the order of their version, create or mod revision, or value; as many as one answer
+    /// holds.
     #[arg(long, value_name = "ORDER", conflicts_with_all = ["children", "count"], value_parser = sort)]
     pub sort: Option<SortBy>,
     /// Only keys that were created in these revisions: 5..9 (both included), 5.., ..9.

@@ -126,7 +126,8 @@ pub struct ModeArgs {
     /// Share the lock with other shared holders.
     #[arg(long, conflicts_with = "permits")]
     pub shared: bool,
-    /// Be one of up to N holders; all who use the name must give the same N, 1 to 1048576, unless `lock permits` has set one.
+    /// Be one of up to N holders; all who use the name must give the same N, 1 to 1048576, unless
+    /// `lock permits` has set one.
     #[arg(long, value_name = "N", value_parser = number::<u32>(1..=1_048_576))]
     pub permits: Option<u32>,
     /// Text for people to read in `lock show`.

@@ -1,4 +1,5 @@
-//! The command line as a tree of types: every noun has its own file, which holds its help texts too.
+//! The command line as a tree of types: every noun has its own file, which holds its help texts
+//! too.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -55,7 +56,8 @@ pub struct Cli {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Global options")]
 pub struct Global {
-    /// Members of the cluster, separated by commas: URLs, host:port, or a port on the host before it.
+    /// Members of the cluster, separated by commas: URLs, host:port, or a port on the host before
+    /// it.
     #[arg(
         long,
         global = true,
@@ -72,7 +74,8 @@ pub struct Global {
     /// Print one JSON object a line, and errors as one on standard error.
     #[arg(long, global = true)]
     pub json: bool,
-    /// Longest time for one request, retries included. Waiting for a lock or for events isn't counted.
+    /// Longest time for one request, retries included. Waiting for a lock or for events isn't
+    /// counted.
     #[arg(long, global = true, value_name = "DURATION", default_value = "10s", value_parser = positive_duration)]
     pub timeout: Duration,
 }
@@ -155,7 +158,8 @@ Examples:
     /// Move in from another system while it runs: etcd or ZooKeeper.
     #[command(subcommand)]
     Import(import::ImportCommand),
-    /// Put clients to work on a cluster, and say how many operations it does and how long they take.
+    /// Put clients to work on a cluster, and say how many operations it does and how long they
+    /// take.
     Bench(bench::BenchArgs),
     /// Print a completion script for a shell.
     #[command(after_help = "\

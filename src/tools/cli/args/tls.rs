@@ -6,7 +6,8 @@ use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use ringfence_input::typed;
 
-/// Takes the name of a file that must be there, however it was quoted. `option` is what an error calls it.
+/// Takes the name of a file that must be there, however it was quoted. `option` is what an error
+/// calls it.
 pub fn file(option: &'static str) -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().try_map(move |name| typed::file(&name).map_err(|why| format!("{option} {why}")))
 }

@@ -42,7 +42,8 @@ async fn write(context: &Context, name: &Path, force: bool) -> Result<(), Failur
         Target::Stream(out) => pass(context, context.client.cluster().backup().await?, out, name).await?,
         Target::Output(out) => {
             let summary = pass(context, context.client.cluster().backup().await?, out, name).await?;
-            // Standard output has the backup itself. People who look are told beside it, programs that asked are, too.
+            // Standard output has the backup itself. People who look are told beside it, programs
+            // that asked are, too.
             if context.output.is_json() {
                 let _ = writeln!(io::stderr(), "{}", object(name, &summary).to_line());
             } else {
@@ -72,7 +73,8 @@ async fn write_file(context: &Context, file: &Path, force: bool) -> Result<Backu
     Ok(summary)
 }
 
-/// Writes all parts as they come, and checks them on the way: what went into a pipe can't be read again.
+/// Writes all parts as they come, and checks them on the way: what went into a pipe can't be read
+/// again.
 async fn pass(context: &Context, mut backup: Backup, out: File, name: &Path) -> Result<BackupSummary, Failure> {
     let (parts, taken) = channel(PARTS_WAITING);
     // A pipe that nobody empties must not keep the connection from being served.

@@ -1,5 +1,5 @@
-//! Where a backup goes: into a file, which has its name once it is whole, or into what takes bytes as they come: standard output, a pipe, a
-//! device.
+//! Where a backup goes: into a file, which has its name once it is whole, or into what takes bytes
+//! as they come: standard output, a pipe, a device.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -113,7 +113,8 @@ impl Partial {
         path.push(".partial");
         let path = PathBuf::from(path);
         let failed = |error: &io::Error| Failure::io(&path.display().to_string(), error).next(BESIDE);
-        // One of an earlier backup that was ended is written over, but not one that is being written.
+        // One of an earlier backup that was ended is written over, but not one that is being
+        // written.
         let file = File::options().create(true).truncate(false).write(true).open(&path);
         let file = file.map_err(|error| failed(&error))?;
         if file.try_lock().is_err() {
@@ -124,7 +125,7 @@ impl Partial {
         Ok(Self { path, file, finished: false })
     }
 
-    /// Gives it its name, durably. Whoever could read the file that it replaces can read this one, and nobody else.
+    /// Gives it its name, durably. The new file keeps the permissions of the file that it replaces.
     pub fn finish(mut self, whole: &Path) -> Result<(), Failure> {
         let failed = |error: io::Error| Failure::io(&whole.display().to_string(), &error);
         if let Ok(replaced) = fs::metadata(whole) {
@@ -140,7 +141,8 @@ impl Partial {
     }
 }
 
-/// Has a power cut spare the names of all directories above a file, too: one of them may be as new as the file.
+/// Has a power cut spare the names of all directories above a file, too: one of them may be as new
+/// as the file.
 fn sync_names(file: &Path) -> io::Result<()> {
     let names = [std::path::absolute(file)?, fs::canonicalize(file)?];
     for directory in names.iter().flat_map(|name| name.ancestors().skip(1)) {

@@ -88,7 +88,7 @@ fn tell(context: &Context, workload: Workload, plan: &Plan, progress: &Progress)
             .field("at_s", progress.at.as_secs())
             .field("ops_per_s", progress.since_last)
             .field("errors", progress.errors);
-        // Who reads no more doesn't read the result either, and that says so.
+        // If the reader is gone, printing the result reports it.
         let _ = context.output.object(object);
         return;
     }

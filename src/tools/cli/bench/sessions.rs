@@ -33,7 +33,7 @@ pub async fn run(
             }
         }
     };
-    // Who only looks isn't slowed down.
+    // Sampling doesn't slow the workload down.
     let rate = plan.rate.filter(|_| workload == Workload::Renew);
     let report = drive(&Plan { rate, ..plan.clone() }, worker, show).await;
     // One that can't be closed, or was lost, is told by the report, or expires.
@@ -52,7 +52,8 @@ async fn renew(session: &Session, meter: &Meter) {
     }
 }
 
-/// Looks now and then, whatever the rate: one timer for each client, so that 100 000 of them leave the processor to the cluster.
+/// Looks now and then, whatever the rate: one timer for each client, so that 100 000 of them leave
+/// the processor to the cluster.
 async fn hold(session: &Session, number: usize, meter: &Meter) {
     // Not all look at the same time.
     let mut look = Instant::now() + LOOK.mul_f64((number % 1000) as f64 / 1000.0);
@@ -68,7 +69,8 @@ async fn hold(session: &Session, number: usize, meter: &Meter) {
     }
 }
 
-/// How long ago the last renewal was sent that was acknowledged: what is gone of the lease, which is the TTL less 1 %.
+/// How long ago the last renewal was sent that was acknowledged: what is gone of the lease, which
+/// is the TTL less 1 %.
 fn age(session: &Session) -> Duration {
     session.ttl().mul_f64(0.99).saturating_sub(session.remaining())
 }

@@ -14,7 +14,7 @@ use super::trouble::Trouble;
 /// The role that may do everything, on both sides.
 const ROOT: &str = "root";
 
-/// Whether etcd has users. Who may not ask is told that it has.
+/// Whether etcd has users. If the caller may not ask, the answer is yes.
 pub async fn has_users(etcd: &Member) -> bool {
     match etcd.auth().user_list(AuthUserListRequest {}).await {
         Ok(answer) => !answer.into_inner().users.is_empty(),

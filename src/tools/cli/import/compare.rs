@@ -14,7 +14,8 @@ use super::server::Member;
 use super::trouble::Trouble;
 use super::writer::{Put, Writer, name_of_claim};
 
-/// Size of a page: about so many bytes, and at most so many keys. etcd counts all keys behind each page, so small pages cost it much.
+/// Size of a page: about so many bytes, and at most so many keys. etcd counts all keys behind each
+/// page, so small pages cost it much.
 const PAGE_BYTES: usize = 4 << 20;
 const PAGE_KEYS_MAX: i64 = 10_000;
 const FIRST_PAGE_KEYS: i64 = 16;
@@ -149,7 +150,7 @@ fn is_same(copy: &KeyValue, original: &KeyValue) -> bool {
     (&copy.value, copy.lease) == (&original.value, original.lease)
 }
 
-/// Who holds and awaits locks, by the locks' names: the queue is that of the revisions in which the keys were made.
+/// The owners and waiters of each lock, by its name, in the order of their keys' creation.
 #[derive(Default)]
 struct Claims(BTreeMap<Bytes, Vec<(KeyValue, Option<KeyValue>)>>);
 

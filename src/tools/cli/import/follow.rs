@@ -86,7 +86,8 @@ pub async fn follow(
         ..WatchCreateRequest::default()
     }));
     let failed = |status| Trouble::of("etcd", &status);
-    // etcd answers a watch whose token has ended with a canceled one. This call gets a new token before that.
+    // etcd answers a watch whose token has ended with a canceled one. This call gets a new token
+    // before that.
     let (_, newest) = scope.count(etcd).await?;
     let mut answers = etcd.watch().watch(asked).await.map_err(failed)?.into_inner();
     let mut looks = interval(LOOK_PERIOD);
@@ -151,7 +152,8 @@ async fn copy(answer: WatchResponse, writer: &mut Writer<'_>) -> Result<Copied, 
     if answer.canceled {
         return Err(Trouble::Passing(format!("etcd has ended the watch: {}", answer.cancel_reason)));
     }
-    // Beside changes, and when the watch begins, the header has a revision to which others may still lead up.
+    // Beside changes, and when the watch begins, the header has a revision to which others may
+    // still lead up.
     let is_progress = answer.events.is_empty() && !answer.created;
     let told = answer.header.filter(|_| is_progress).map_or(0, |header| header.revision);
     let mut copied = Copied { told, last: 0, changes: answer.events.len() as u64 };

@@ -20,8 +20,8 @@ const LOOK_PERIOD: Duration = Duration::from_millis(600);
 /// Leases that are asked about at a time.
 const ASKED_AT_ONCE: usize = 64;
 
-/// The leases that both sides have. The import never revokes one: without renewals a lease ends by itself, and another import that has
-/// taken over may keep it alive.
+/// The leases that both sides have. The import never revokes one: without renewals a lease ends by
+/// itself, and another import that has taken over may keep it alive.
 pub struct Leases<'a> {
     etcd: &'a Member,
     cluster: &'a Member,

@@ -14,7 +14,8 @@ use super::trouble::Trouble;
 /// It goes when the import ends, and is never taken for one of etcd's.
 pub const KEY: &[u8] = b"ringfence-import";
 
-/// The mark as this import has written it. Another import that writes it anew takes over: from then on the cluster refuses this one's writes.
+/// The mark as this import has written it. Another import that writes it anew takes over: from then
+/// on the cluster refuses this one's writes.
 #[derive(Clone, Copy)]
 pub struct Mark(i64);
 

@@ -108,7 +108,8 @@ impl Report {
         self.state.borrow().refusals
     }
 
-    /// So many changes are here, the last one of this revision. `newest` is etcd's, as it was lately.
+    /// So many changes are here, the last one of this revision. `newest` is etcd's, as it was
+    /// lately.
     pub fn followed(&self, revision: i64, newest: i64, changes: u64) -> Result<(), Trouble> {
         let mut state = self.state.borrow_mut();
         state.changes += changes;

@@ -10,8 +10,8 @@ use super::report::Report;
 use super::server::Member;
 use super::trouble::Trouble;
 
-/// How far the cluster is ahead when an import begins. At a thousand changes a second etcd needs ten
-/// days for that.
+/// How far the cluster is ahead when an import begins. At a thousand changes a second etcd needs
+/// ten days for that.
 const AHEAD: i64 = 1_000_000_000;
 /// How far it is ahead at least when a later one begins, which then leaves it where it is.
 const AHEAD_MIN: i64 = AHEAD / 2;

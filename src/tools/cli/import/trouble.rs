@@ -10,7 +10,8 @@ use crate::failure::Failure;
 /// An obstacle to a copy.
 #[derive(Debug)]
 pub enum Trouble {
-    /// It may be gone when the import begins again: members change, history is compacted, a lease ends.
+    /// It may be gone when the import begins again: members change, history is compacted, a lease
+    /// ends.
     Passing(String),
     /// The operator has to remove it.
     Final(Failure),

@@ -120,7 +120,8 @@ async fn renew(mut lease: Kept, meter: &Meter) {
     }
 }
 
-/// Renews it as an application would; what counts, each second, is how long ago the last renewal was sent that was acknowledged.
+/// Renews it as an application would; what counts, each second, is how long ago the last renewal
+/// was sent that was acknowledged.
 async fn hold(mut lease: Kept, number: usize, meter: &Meter) {
     // Not all look at the same time.
     let mut look = Instant::now() + LOOK.mul_f64((number % 1000) as f64 / 1000.0);

@@ -58,7 +58,8 @@ async fn take(mut client: Client, number: usize, board: Board) {
                     let _ = done(keeper.keep_alive()).await;
                 }
             }
-            // What was claimed meanwhile goes with the lease, or it would stand in the way of the next attempt.
+            // What was claimed meanwhile goes with the lease, or it would stand in the way of the
+            // next attempt.
             None => {
                 let _ = done(client.lease_revoke(id)).await;
                 lease = None;

@@ -1,8 +1,10 @@
-//! `ringfence-versus-failover`: clients of another system that write, take locks, and watch, all the time, as those of the failover example do
-//! on Ringfence. For `scripts/failover`, which kills who leads meanwhile.
+//! `ringfence-versus-failover`: clients of another system that write, take locks, and watch, all
+//! the time, as those of the failover example do on Ringfence. For `scripts/failover`, which kills
+//! who leads meanwhile.
 //!
-//! It is told what to do on standard input, a line each. `clear`: forget what was done. `tell`: print, as a JSON object, the longest since then that
-//! no write was done, no lock was granted, and no change was seen, by anybody. It ends with its input.
+//! It is told what to do on standard input, a line each. `clear`: forget what was done. `tell`:
+//! print, as a JSON object, the longest since then that no write was done, no lock was granted, and
+//! no change was seen, by anybody. It ends with its input.
 
 mod board;
 mod etcd;
@@ -24,7 +26,8 @@ const CLIENTS: usize = 8;
 const PAUSE: Duration = Duration::from_millis(5);
 /// Of sessions and leases; longer than anything that happens here.
 const TTL: Duration = Duration::from_secs(30);
-/// One call may take so long; then it is made again. It is short, since a call that was lost with a leader may else be waited for, for seconds.
+/// One call may take so long; then it is made again. It is short, since a call that was lost with a
+/// leader may else be waited for, for seconds.
 const CALL: Duration = Duration::from_millis(300);
 /// What is written, and watched, begins with this.
 const KEYS: &str = "failover/";

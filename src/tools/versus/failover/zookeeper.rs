@@ -77,7 +77,8 @@ async fn once(client: &Client, queue: &str, board: &Board) -> Result<(), Error> 
     client.delete(&format!("{queue}/{mine}"), None).await
 }
 
-/// Sees what the writers write; watches again where it has reconnected, since the watch isn't always kept then.
+/// Sees what the writers write; watches again where it has reconnected, since the watch isn't
+/// always kept then.
 async fn watch(client: Client, directory: String, board: Board) {
     loop {
         if let Ok(mut watcher) = client.watch(&directory, AddWatchMode::PersistentRecursive).await {

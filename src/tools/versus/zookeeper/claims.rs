@@ -1,4 +1,5 @@
-//! Locks, elections and semaphores, by the usual recipes: nodes in a row, of which the first ones own what they stand for.
+//! Locks, elections and semaphores, by the usual recipes: nodes in a row, of which the first ones
+//! own what they stand for.
 
 use ringfence_bench::{Meter, workload::PREFIX};
 use tokio::time::Instant;

@@ -28,7 +28,8 @@ pub async fn run(plan: &Plan, field: &Field, show: impl FnMut(&Progress)) -> Res
     Ok(fan_out(plan, watchers, load.writers, watching, writing, show).await)
 }
 
-/// An event names a node and no value: that is asked for, as who watches must. Several may be under way.
+/// An event names a node and no value: that is asked for, as who watches must. Several may be under
+/// way.
 async fn see(client: Client, mut watcher: PersistentWatcher, begun: Begun, meter: Meter) {
     let mut asked = FuturesUnordered::new();
     loop {

@@ -1,5 +1,6 @@
-//! The same verdict through every door: random roles, and random requests by gRPC, links, HTTP and etcd's API. What one
-//! door allows, each allows that can say it; and so does a model that fits on a page.
+//! The same verdict through every door: random roles, and random requests by gRPC, links, HTTP and
+//! etcd's API. What one door allows, each allows that can say it; and so does a model that fits on
+//! a page.
 
 mod protocols;
 
@@ -47,7 +48,7 @@ pub enum Ask {
     Sessions,
     Lock(&'static str),
     Campaign(&'static str),
-    /// Who has a lock.
+    /// The owner of a lock.
     Holder(&'static str),
     ForceRelease(&'static str),
     Compact,
@@ -74,8 +75,8 @@ fn holds(keys: &Keys, key: &str) -> bool {
     }
 }
 
-/// The model: each key that is touched must be allowed by some rule. Between two edges all keys are alike, so that the
-/// edges and what follows each stand for all.
+/// The model: each key that is touched must be allowed by some rule. Between two edges all keys are
+/// alike, so that the edges and what follows each stand for all.
 fn model(rules: &[Rule], ask: &Ask) -> bool {
     let all = || Keys::Prefix("".into());
     let touched = match ask {

@@ -215,7 +215,7 @@ impl Way {
         }
         let request = request.body(tonic::body::Body::empty()).expect("a request");
         poll_fn(|context| channel.poll_ready(context)).await.expect("a connection");
-        // Whoever doesn't read the answer gives up what it holds.
+        // A client that drops the answer releases its lock.
         let answer = channel.call(request).await.expect("an answer");
         match answer.status().as_u16() {
             403 => Some(false),

@@ -35,7 +35,8 @@ pub struct Pause {
     pub took: Duration,
 }
 
-/// What clients have done since it was last cleared, and whether they are to stop. Clones are the same.
+/// What clients have done since it was last cleared, and whether they are to stop. Clones are the
+/// same.
 #[derive(Clone, Default)]
 pub struct Board {
     done: Arc<Mutex<Vec<(Kind, Instant)>>>,
@@ -83,7 +84,8 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Starts so many that write, as many that take locks of their own, and one that watches. Each waits for so long between two of its calls.
+    /// Starts so many that write, as many that take locks of their own, and one that watches. Each
+    /// waits for so long between two of its calls.
     pub async fn start(cluster: &Cluster, count: usize, pause: Duration) -> Result<Self> {
         let (board, mut working) = (Board::default(), JoinSet::new());
         for number in 0..count {

@@ -1,7 +1,9 @@
-//! How long the disk itself takes meanwhile: a file beside the servers' data, of which a page is written and synced all the time.
+//! How long the disk itself takes meanwhile: a file beside the servers' data, of which a page is
+//! written and synced all the time.
 //!
-//! A disk that is shared with others stalls now and then, for a tenth of a second or more, and no server can acknowledge anything then: without this one
-//! couldn't tell it from what the loss of a leader costs.
+//! A disk that is shared with others stalls now and then, for a tenth of a second or more, and no
+//! server can acknowledge anything then: without this one couldn't tell it from what the loss of a
+//! leader costs.
 
 use std::{
     fs::File,

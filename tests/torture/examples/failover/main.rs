@@ -1,8 +1,9 @@
-//! How long clients wait when the leader goes: three servers as processes, and again and again whoever leads is killed, asked to stop, or cut off from
-//! the others. See `scripts/failover`.
+//! How long clients wait when the leader goes: three servers as processes, and again and again
+//! whoever leads is killed, asked to stop, or cut off from the others. See `scripts/failover`.
 //!
-//! Clients write, take locks, and watch, all the time. For each time, and over all of them, it prints the longest that no write was done, no lock
-//! was granted, and no change was seen, by anybody. A measurement, not a test: it judges nothing.
+//! Clients write, take locks, and watch, all the time. For each time, and over all of them, it
+//! prints the longest that no write was done, no lock was granted, and no change was seen, by
+//! anybody. A measurement, not a test: it judges nothing.
 
 mod arguments;
 mod clients;
@@ -98,7 +99,7 @@ async fn run(arguments: Arguments) -> Result<()> {
     for id in &servers {
         cluster = cluster.through(*id, net.there(Host::Machine(Machine::Server(*id))));
     }
-    // Whoever measures must be where the servers can be asked.
+    // The measuring process must be able to reach the servers.
     let there =
         machines::Machine::start("clients", Some(&net.file(CLIENTS_HOST))).context("start the clients' machine")?;
     let firewall = Firewall::new(net, servers);
@@ -138,7 +139,7 @@ async fn measure(arguments: &Arguments, loss: Loss) -> Result<()> {
     Ok(())
 }
 
-/// Whoever leads and is silent is given up after a tenth of a second to a fifth.
+/// Followers give up a silent leader after 100 to 200 ms.
 fn tightened(builder: Builder) -> Builder {
     builder.setting("heartbeat_ms", 20).setting("election_timeout_ms_min", 100).setting("election_timeout_ms_max", 200)
 }

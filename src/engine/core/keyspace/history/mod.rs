@@ -1,8 +1,8 @@
 //! What the keyspace was before: versions that are not the newest of a living key, and what each
 //! revision changed.
 //!
-//! Who reads it gets a [`PastVersion`], and the value by [`History::read`], wherever that stands:
-//! only this folder knows that versions may be in files.
+//! A reader gets a [`PastVersion`], and its value from [`History::read`]. Only this folder knows
+//! that versions may be in files.
 
 mod past_version;
 mod spills;

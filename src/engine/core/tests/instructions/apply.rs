@@ -1,6 +1,6 @@
 //! Work for `apply` that is counted in instructions, which are the same on every machine: see
-//! `scripts/instructions`. What it is called with: `put`, `get`, `lock` or `txn`, and among how many
-//! neighbours: keys, or claims that wait for the same lock.
+//! `scripts/instructions`. What it is called with: `put`, `get`, `lock` or `txn`, and among how
+//! many neighbours: keys, or claims that wait for the same lock.
 
 use std::hint::black_box;
 

@@ -1,5 +1,5 @@
-//! Random entries over a universe so small that things meet: a few sessions, keys and names, times about the length of a
-//! TTL. One number in a while is wild, because a log can hold anything.
+//! Random entries over a universe so small that things meet: a few sessions, keys and names, times
+//! about the length of a TTL. One number in a while is wild, because a log can hold anything.
 
 use bytes::Bytes;
 use proptest::collection::vec;

@@ -76,8 +76,8 @@ fn logs(length: std::ops::Range<usize>) -> impl Strategy<Value = Vec<Entry>> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// A snapshot that is written and read back at any point changes nothing: neither the state, nor what comes later, nor
-    /// the hash. And two replicas that apply the same have the same hash.
+    /// A snapshot that is written and read back at any point changes nothing: neither the state,
+    /// nor what comes later, nor the hash. And two replicas that apply the same have the same hash.
     #[test]
     fn a_restored_state_goes_on_as_the_original(entries in logs(1..40), cut in any::<prop::sample::Index>()) {
         let (before, after) = entries.split_at(cut.index(entries.len()));
@@ -101,7 +101,8 @@ proptest! {
         assert_same_answers(&original, &restored);
     }
 
-    /// Every invariant holds after every entry, and everything agrees with a model that is too simple to be wrong.
+    /// Every invariant holds after every entry, and everything agrees with a model that is too
+    /// simple to be wrong.
     #[test]
     fn the_state_agrees_with_the_model(entries in logs(1..40), ranges in prop::collection::vec(generate::range(), 3)) {
         let mut state = State::default();
@@ -118,7 +119,8 @@ proptest! {
         }
     }
 
-    /// A state whose replaced values are spilled answers as one that has them in memory, whenever that is done, and goes on as that.
+    /// A state whose replaced values are spilled answers as one that has them in memory, whenever
+    /// that is done, and goes on as that.
     #[test]
     fn a_spilled_state_is_the_same(entries in logs(1..40), each in 1..6_usize, step in 1..4_usize) {
         let (mut original, mut spilled) = (State::default(), State::default());
@@ -139,7 +141,7 @@ proptest! {
         prop_assert_eq!(records(&original), records(&spilled));
     }
 
-    /// Whatever is in a backup, a new cluster can begin with it.
+    /// A new cluster can start from any backup.
     #[test]
     fn a_backup_founds_a_cluster(entries in logs(1..40), later in logs(1..10), jump in 1..1_000_000_u64) {
         let mut state = State::default();
@@ -191,7 +193,8 @@ proptest! {
         prop_assert_eq!(clone.verify_invariants(), Ok(()));
     }
 
-    /// Records that were tampered with are refused, or make a state that keeps all invariants. Never a panic.
+    /// Records that were tampered with are refused, or make a state that keeps all invariants.
+    /// Never a panic.
     #[test]
     fn damaged_records_are_refused(
         entries in logs(1..20),

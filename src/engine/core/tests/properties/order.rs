@@ -9,8 +9,7 @@ use ringfence_core::{Command, Entry, Op, OpenSession, Put, Request, RequestId, S
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Whatever order they come in, in whatever entries, again and again: each is done once, after
-    /// the one before it.
+    /// Each request runs once, after its predecessor, in any order of arrival and with any repeats.
     #[test]
     fn writes_of_a_connection_are_done_in_their_order(entries in vec(vec(1..9_u64, 0..6), 1..20)) {
         let session = SessionId(1);

@@ -1,7 +1,8 @@
 //! Runs the scripts under `testscripts/`: commands, one a line, and below them what came of it.
 //!
-//! After a change that is meant to change outputs, run `UPDATE_GOLDENFILES=1 cargo test -p ringfence-core --test scripts`
-//! and read every line that differs before it is committed. The scripts' commands are listed in `testscripts/README.md`.
+//! After a change that is meant to change outputs, run `UPDATE_GOLDENFILES=1 cargo test -p
+//! ringfence-core --test scripts` and read every line that differs before it is committed. The
+//! scripts' commands are listed in `testscripts/README.md`.
 
 mod input;
 mod output;
@@ -22,7 +23,8 @@ use ringfence_core::{Entry, Request, State};
 
 use crate::input::{Input, Question};
 
-/// The leader's wall clock is this much ahead of the state's clock, so that the two can't be mistaken.
+/// The leader's wall clock is this much ahead of the state's clock, so that the two can't be
+/// mistaken.
 const WALL_AHEAD_MS: u64 = 1_000_000;
 
 /// One script's state, and how its commands reach it.

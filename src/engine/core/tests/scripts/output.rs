@@ -200,7 +200,7 @@ pub fn history(answer: &HistoryAnswer) -> String {
     if out.is_empty() { "nothing".to_owned() } else { out }
 }
 
-/// Who may act for a session, unless it is everybody.
+/// The user that may act for a session, if it is restricted.
 pub fn guard(principal: &str, kind: SessionKind, connection: u64) -> String {
     let principal = if principal.is_empty() { String::new() } else { format!("; of {principal}") };
     match kind {

@@ -91,7 +91,7 @@ impl Dialer {
             tls: self.tls.clone(),
             connect_timeout: self.connect_timeout,
             answer_timeout,
-            // Whoever reads a link asks whether the member is there.
+            // The link's reader checks that the member is alive.
             silence_max: None,
         })
     }

@@ -1,7 +1,8 @@
-//! Where the data are: the directory that is meant, unless they stand in one that was called as it was typed.
+//! Where the data are: the directory that is meant, unless they stand in one that was called as it
+//! was typed.
 //!
-//! Earlier versions took `"/data"`, quotes and all, for a name, and `~/rf` for a directory in one called `~`. Who starts a newer version must
-//! not find an empty cluster.
+//! Earlier versions took `"/data"`, quotes and all, for a name, and `~/rf` for a directory in one
+//! called `~`. An upgrade must not start with an empty cluster.
 
 use std::{
     fs,

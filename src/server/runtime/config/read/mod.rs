@@ -26,7 +26,8 @@ use super::{
 /// Largest node id: ids fit into signed 64 bits.
 pub const NODE_ID_MAX: u64 = i64::MAX as u64;
 
-/// Reads typed values, and notes what is wrong with them. A wrong value reads as if it weren't there.
+/// Reads typed values, and notes what is wrong with them. A wrong value reads as if it weren't
+/// there.
 pub struct Reader<'a> {
     /// What was given.
     pub values: &'a Values,
@@ -147,8 +148,8 @@ impl<'a> Reader<'a> {
         Some(name.to_owned())
     }
 
-    /// The files of a port's TLS, of the keys `client_tls_…` or `peer_tls_…`: certificate and key together, and the CA, too, where it
-    /// isn't left to choose.
+    /// The files of a port's TLS, of the keys `client_tls_…` or `peer_tls_…`: certificate and key
+    /// together, and the CA, too, where it isn't left to choose.
     pub fn tls(&mut self, port: &str, with_ca: bool) -> Option<TlsFiles> {
         let keys = ["cert", "key", "ca"].map(|part| format!("{port}_tls_{part}"));
         let given = keys.each_ref().map(|key| self.values.get(key).is_some());
@@ -205,7 +206,8 @@ impl<'a> Reader<'a> {
     pub fn log_level(&mut self) -> Option<String> {
         const FORM: &str = "error, warn, info, debug, trace, off, or directives such as info,ringfence_server=debug";
         let level = self.text("log_level", FORM)?;
-        // A lone word that is no level would be taken for a module's name, and nothing would be logged.
+        // A lone word that is no level would be taken for a module's name, and nothing would be
+        // logged.
         let lone = level.bytes().all(|byte| byte.is_ascii_alphanumeric());
         let known = ["error", "warn", "info", "debug", "trace", "off"].contains(&level.to_ascii_lowercase().as_str());
         let of_modules = |targets: Targets| targets.iter().all(|(target, _)| is_module(target));
@@ -216,7 +218,7 @@ impl<'a> Reader<'a> {
         Some(level.to_owned())
     }
 
-    /// Who founds the cluster: in a file a list of tables, elsewhere `1=client/peer,2=client/peer`.
+    /// The founders: in a file a list of tables, elsewhere `1=client/peer,2=client/peer`.
     pub fn members(&mut self) -> Option<Vec<Member>> {
         let (value, origin) = self.values.get("members")?;
         match value {
@@ -310,7 +312,8 @@ fn is_one_of(word: &str, known: &[&str]) -> bool {
     known.iter().any(|known| word.eq_ignore_ascii_case(known))
 }
 
-/// A directive is for a module by its path; anything else would be taken for one, and nothing would be logged for it.
+/// A directive is for a module by its path; anything else would be taken for one, and nothing would
+/// be logged for it.
 fn is_module(target: &str) -> bool {
     !target.is_empty() && target.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_:-".contains(&byte))
 }
