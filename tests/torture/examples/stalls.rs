@@ -5,7 +5,7 @@
 //! that one call took. A measurement, not a test: it judges nothing.
 //!
 //! ```console
-//! $ cargo build --release -p ringfence-server -p ringfence-torture-shim
+//! $ cargo build --release -p ringfenced -p ringfence-torture-shim
 //! $ RINGFENCED=target/release/ringfenced cargo run --release -p ringfence-torture \
 //!       --example stalls -- [STALLS] [--seconds S] [--json]
 //! ```
