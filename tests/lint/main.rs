@@ -173,7 +173,7 @@ fn branches_of_a_select_have_an_order() {
 
 /// Finds each `select!` that picks a branch at random in code that the simulation runs.
 fn drawn_selects(sources: &[Source]) -> Vec<String> {
-    let outside = ["src/tools/bench/", "src/sdk/client/examples/", "src/tools/cli/", "tests/"];
+    let outside = ["src/tools/bench/", "src/tools/versus/", "src/sdk/client/examples/", "src/tools/cli/", "tests/"];
     let inside = sources.iter().filter(|source| !outside.iter().any(|path| source.path.starts_with(path)));
     let lines = inside.flat_map(|source| {
         let lines: Vec<(usize, &str)> = measure::code(&source.text).collect();
