@@ -303,10 +303,8 @@ pub fn run_bank(
 pub fn broken(expected: &Expected, seed: u64, seconds: u32, without: Option<Technique>) -> Option<String> {
     use crate::run::{Options, run};
     let verdict = |bug| {
-        let mut broken = run(seed, &Options { profile: expected.profile, seconds, bug, without, ..Options::default() })
-            .verdict
-            .broken;
-        broken.sort_by_key(|broken| broken.at);
+        let options = Options { profile: Some(expected.profile), seconds, bug, without, ..Options::default() };
+        let broken = run(seed, &options).verdict.broken;
         broken.into_iter().map(|broken| broken.checker.to_owned()).collect::<Vec<_>>()
     };
     let found = verdict(Some(expected.bug));

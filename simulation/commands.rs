@@ -129,8 +129,8 @@ fn read(path: &Path) -> Result<Schedule, String> {
 /// The arguments on which a run depends beside its seed.
 fn depends_on(arguments: &Arguments) -> Vec<String> {
     let mut words = Vec::new();
-    if arguments.profile != Profile::Default {
-        words.extend(["--profile".to_owned(), arguments.profile.name().to_owned()]);
+    if let Some(profile) = arguments.profile {
+        words.extend(["--profile".to_owned(), profile.name().to_owned()]);
     }
     if arguments.seconds != SECONDS {
         words.extend(["--seconds".to_owned(), arguments.seconds.to_string()]);
@@ -162,7 +162,8 @@ fn single(arguments: &Arguments, options: &Options) -> bool {
         print_line(jsonl::line(&told));
     } else {
         println!(
-            "seed {seed}: trace {:016x}, {} lines, {:.3} simulated seconds, {} operations, {} faults",
+            "seed {seed} ({}): trace {:016x}, {} lines, {:.3} simulated seconds, {} operations, {} faults",
+            outcome.schedule.profile.name(),
             outcome.trace,
             outcome.lines,
             told.figures.simulated_seconds,
@@ -222,8 +223,8 @@ fn many(arguments: &Arguments, options: &Options) -> bool {
     );
     progress.bar.finish_and_clear();
     let wanted = match options.profile {
-        Profile::Fleet(pattern) => patterns::marks(pattern),
-        Profile::ZooKeeper => ringfence_simulation::workload::zookeeper::marks::ALL,
+        Some(Profile::Fleet(pattern)) => patterns::marks(pattern),
+        Some(Profile::ZooKeeper) => ringfence_simulation::workload::zookeeper::marks::ALL,
         _ => marks::ALL,
     };
     if arguments.json {

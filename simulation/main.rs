@@ -31,9 +31,10 @@ struct Arguments {
     /// So many at a time; as many as there are processors, unless said.
     #[arg(long, value_name = "JOBS")]
     jobs: Option<usize>,
-    /// What the faults are drawn for: see --list.
-    #[arg(long, value_name = "PROFILE", default_value = "default", value_parser = profile)]
-    profile: Profile,
+    /// Draw all faults from this profile: see --list. Without it, odd seeds use `default`, and even
+    /// seeds take the other profiles in turn.
+    #[arg(long, value_name = "PROFILE", value_parser = profile)]
+    profile: Option<Profile>,
     /// Simulated seconds with faults.
     #[arg(long, value_name = "SECONDS", default_value_t = SECONDS, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: u32,
@@ -117,7 +118,8 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if let Some(seed) = arguments.print_schedule {
-        print!("{}", Schedule::draw(seed, arguments.profile, arguments.seconds));
+        let profile = arguments.profile.unwrap_or(Profile::of_seed(seed));
+        print!("{}", Schedule::draw(seed, profile, arguments.seconds));
         return ExitCode::SUCCESS;
     }
     work(&arguments)

@@ -22,7 +22,7 @@ use ringfence_probes::{Bug, bugs, marks};
 use tracing::info;
 
 use crate::{
-    checkers::{self, Broken, Verdict},
+    checkers::{self, Broken, NO_PANIC, Verdict},
     history::{Fault, History, Liveness, Recorder, Time},
     report::{Figures, Run},
     schedule::{Injector, Profile, Schedule, draw::SECONDS, operator::Operator, simulated::SimulatedTarget},
@@ -48,8 +48,8 @@ pub(crate) const STACK: usize = 16 << 20;
 /// How a seed is run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The profile from which the faults are drawn.
-    pub profile: Profile,
+    /// The profile from which the faults are drawn. `None` leaves the choice to the seed.
+    pub profile: Option<Profile>,
     /// Simulated seconds with faults.
     pub seconds: u32,
     /// A mistake to be made.
@@ -69,7 +69,7 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Self {
         Self {
-            profile: Profile::Default,
+            profile: None,
             seconds: SECONDS,
             bug: None,
             without: None,
@@ -102,10 +102,10 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// The promise that was broken first.
+    /// The violation that a report leads with.
     #[must_use]
     pub fn first_broken(&self) -> Option<&Broken> {
-        self.verdict.broken.iter().min_by_key(|broken| broken.at)
+        self.verdict.broken.iter().min_by_key(|broken| broken.rank())
     }
 
     /// In figures.
@@ -121,7 +121,7 @@ impl Outcome {
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Outcome {
     hear_panics();
-    let drawn = || Schedule::draw(seed, options.profile, options.seconds);
+    let drawn = || Schedule::draw(seed, options.profile.unwrap_or(Profile::of_seed(seed)), options.seconds);
     let mut schedule = options.schedule.clone().unwrap_or_else(drawn);
     if let Some(technique) = options.without {
         technique.remove_from(&mut schedule);
@@ -145,7 +145,7 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
 
 /// The outcome of a world that couldn't be made.
 fn nothing(schedule: Schedule, why: &str) -> Outcome {
-    let broken = vec![Broken { checker: "no panic", at: 0, what: why.to_owned() }];
+    let broken = vec![Broken { checker: NO_PANIC, at: 0, what: why.to_owned() }];
     Outcome {
         schedule,
         history: History::default(),
@@ -240,7 +240,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
                     let limit = limit.as_secs();
                     ("no end", format!("the world isn't over after {limit} s: it waits for something that never comes"))
                 }
-                false => ("no panic", what),
+                false => (NO_PANIC, what),
             };
             let mut history = recorder.finish();
             history.end = history.end.max(at);
@@ -252,7 +252,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
     let mut verdict = checkers::check(&history);
     verdict.broken.retain(|broken| Some(broken.checker) != options.without.and_then(Technique::checker));
     verdict.broken.extend(wrong);
-    verdict.broken.sort_by_key(|broken| broken.at);
+    verdict.broken.sort_by_key(Broken::rank);
     Outcome {
         schedule: schedule.clone(),
         verdict,

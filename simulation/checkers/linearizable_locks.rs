@@ -5,6 +5,9 @@
 //! claim becomes an owner once, and leaves by a release, with its session's closing, or with its
 //! session's end, which may come at any time after the lease could be over: its TTL after the last
 //! acknowledged renewal was sent.
+//!
+//! Many waiters and shared owners allow too many orders to try. So the search first tries the order
+//! of the log, and looks at all others only if that one doesn't explain the answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -190,7 +193,11 @@ fn check_lock(
     }
     ops.sort_by_key(|(timed, _)| timed.start);
     let (timed, calls): (Vec<_>, Vec<_>) = ops.into_iter().unzip();
-    match search(&Lock { goes, permits }, &timed, State::default(), STEPS_MAX) {
+    let model = Lock { goes, permits };
+    if is_legal_as_logged(facts, &model, &timed) {
+        return;
+    }
+    match search(&model, &timed, State::default(), STEPS_MAX) {
         Order::Legal => {}
         Order::TooLong => findings.unknown(format!("{lock}: no order in {STEPS_MAX} steps")),
         Order::None { stuck, state } => {
@@ -203,6 +210,29 @@ fn check_lock(
             findings.broken(call.end, what);
         }
     }
+}
+
+/// Whether an order is legal in which claims become owners and leave when the log says so. This
+/// only narrows the choices that `model` and `ops` allow, so such an order is legal for them too.
+fn is_legal_as_logged(facts: &Facts<'_>, model: &Lock, ops: &[Timed<Op>]) -> bool {
+    let mut narrowed = Vec::new();
+    for timed in ops {
+        let Op::Grant(token, _) = timed.op else {
+            narrowed.push(timed.clone());
+            continue;
+        };
+        let claim = facts.claims.get(&token);
+        let granted = claim.and_then(|claim| facts.applied_at(claim.granted?));
+        let Some(granted) = granted.map(|at| at.max(timed.start).min(timed.end)) else { return false };
+        narrowed.push(Timed { start: granted, end: granted, op: timed.op.clone() });
+        let gone = claim.and_then(|claim| claim.ended).map(|ended| facts.gone_at(ended));
+        if let Some(gone) = gone.filter(|gone| model.goes.get(&token).is_some_and(|from| from <= gone)) {
+            narrowed.push(Timed { start: gone, end: gone, op: Op::Leave(BTreeSet::from([token])) });
+        }
+    }
+    narrowed.sort_by_key(|timed| timed.start);
+    let model = Lock { goes: BTreeMap::new(), permits: model.permits.clone() };
+    search(&model, &narrowed, State::default(), STEPS_MAX) == Order::Legal
 }
 
 impl Claim {
@@ -413,6 +443,29 @@ mod tests {
         rejects(check, &held(describe("l"), owners(&[], 0)), "no order");
         rejects(check, &held(fenced("l", 5, "k", "v"), unchanged(0)), "no order");
         rejects(check, &held(describe("l"), owners(&[5, 6], 0)), "no order");
+    }
+
+    #[test]
+    fn many_readers_that_may_go_at_any_time_are_decided_by_the_log() {
+        // Nobody got an answer to its claim. Each of the descriptions shows another forty owners.
+        let tokens = |round: u64| (1..=40).map(move |n| round * 100 + n);
+        let shown = |round| owners(&tokens(round).collect::<Vec<_>>(), 0);
+        let mut history =
+            calls(vec![call(1, 150, 151, describe("l"), shown(1)), call(1, 250, 251, describe("l"), shown(2))]);
+        let claims = |round| tokens(round).map(|token| ("l", token, token)).collect::<Vec<_>>();
+        log(
+            &mut history,
+            vec![(100, moves(&claims(1), &[])), (190, moves(&[], &claims(1))), (200, moves(&claims(2), &[]))],
+        );
+        accepts(check, &history);
+    }
+
+    #[test]
+    fn the_log_does_not_excuse_two_owners() {
+        let mut history =
+            locks(vec![call(1, 1, 2, acquire("l", X, 1), token(5)), call(2, 3, 4, acquire("l", X, 2), token(6))]);
+        log(&mut history, vec![(SECOND, claims("l", 1, 5, X, true)), (3 * SECOND, claims("l", 2, 6, X, true))]);
+        rejects(check, &history, "no order");
     }
 
     #[test]

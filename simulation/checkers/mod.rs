@@ -63,6 +63,18 @@ pub struct Broken {
     pub what: String,
 }
 
+/// The name under which a panic is reported, as if a checker had found it.
+pub const NO_PANIC: &str = "no panic";
+
+impl Broken {
+    /// Its place in a report: by time, but a panic comes first. A panic cuts the history short, so
+    /// checkers find violations that aren't any.
+    #[must_use]
+    pub fn rank(&self) -> (bool, Time) {
+        (self.checker != NO_PANIC, self.at)
+    }
+}
+
 /// The results of all checkers for one history.
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
@@ -153,6 +165,7 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("zk_reads", "a read sees its session's earlier writes, and no later ones", zookeeper::reads::check),
     ("zk_zxids", "a client's zxids never go back", zookeeper::zxids::check),
     ("zk_watches", "each event comes once, before any reply that shows the change", zookeeper::watches::check),
+    ("zk_sessions", "a session lasts one timeout after its client's last message", zookeeper::sessions::check),
     ("zk_lock", "the lock recipe has one owner, and its czxid grows", zookeeper::lock::check),
 ];
 

@@ -1,4 +1,4 @@
-//! The condition of machines and links, for reports. Only a bound on time depends on it: no other
+//! The condition of machines and links, for reports. Only bounds on time depend on it: no other
 //! promise has an exception for faults.
 
 use super::{ClientId, Server, Time};
@@ -34,4 +34,17 @@ pub struct Changed {
     pub at: Time,
     /// The new condition.
     pub now: Condition,
+}
+
+impl Condition {
+    /// The ends of the link that it concerns, or its machine twice, and whether that is broken now.
+    #[must_use]
+    pub fn subject(self) -> ([Machine; 2], bool) {
+        match self {
+            Self::Up(machine) => ([machine; 2], false),
+            Self::Down(machine) | Self::Paused(machine) => ([machine; 2], true),
+            Self::Cut(from, to) => ([from, to], true),
+            Self::Mended(from, to) => ([from, to], false),
+        }
+    }
 }

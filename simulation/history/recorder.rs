@@ -126,10 +126,15 @@ impl Recorder {
 
     /// Records a message on the connection with this index.
     pub fn zookeeper_message(&self, index: usize, message: zookeeper::Message) {
+        self.zookeeper_note(index, |connection, at| connection.messages.push((at, message)));
+    }
+
+    /// Lets `note` add to the connection with this index, and tells it the time.
+    pub fn zookeeper_note(&self, index: usize, note: impl FnOnce(&mut zookeeper::Connection, Time)) {
         let at = self.now();
         self.write(|book| {
             if let Some(connection) = book.history.zookeeper.get_mut(index) {
-                connection.messages.push((at, message));
+                note(connection, at);
             }
         });
     }

@@ -1,4 +1,4 @@
-//! The messages that ZooKeeper clients sent and received, without pings.
+//! The messages that ZooKeeper clients sent and received.
 
 use std::fmt;
 
@@ -13,10 +13,18 @@ pub struct Connection {
     pub server: Server,
     /// The session.
     pub session: u64,
+    /// The session's timeout, in milliseconds.
+    pub timeout_ms: u64,
+    /// When the client sent its handshake.
+    pub greeted: Time,
     /// The newest zxid that the client had seen before, also in an earlier session.
     pub last_zxid: u64,
     /// In the order in which the client sent and read them.
     pub messages: Vec<(Time, Message)>,
+    /// When the client sent each ping.
+    pub pings: Vec<Time>,
+    /// When it read the answer to each of them.
+    pub pongs: Vec<Time>,
 }
 
 /// A message, or the conclusion that the client drew from one.
@@ -93,7 +101,7 @@ pub enum Answer {
     /// The request succeeded.
     Done,
     /// A node, with its data if the request asked for it.
-    Node { data: Option<String>, czxid: u64, mzxid: u64 },
+    Node { data: Option<String>, stat: Stat },
     /// The sorted names of a node's children.
     Children(Vec<String>),
     /// The node or its parent doesn't exist.
@@ -102,6 +110,33 @@ pub enum Answer {
     Exists,
     /// Any other error, by its code.
     Failed(i32),
+}
+
+/// A node's counters and times, under ZooKeeper's names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stat {
+    /// The revision that created the node.
+    pub czxid: u64,
+    /// The revision that last wrote its data.
+    pub mzxid: u64,
+    /// The revision that last created or deleted a child, or else `czxid`.
+    pub pzxid: u64,
+    /// The leader's wall clock at `czxid`, in milliseconds.
+    pub ctime: u64,
+    /// The leader's wall clock at `mzxid`, in milliseconds.
+    pub mtime: u64,
+    /// How often its data was set.
+    pub version: u64,
+    /// How often a child was created or deleted.
+    pub cversion: u64,
+    /// How often its ACL was set.
+    pub aversion: u64,
+    /// The session of an ephemeral node, otherwise 0.
+    pub owner: u64,
+    /// The length of its data, in bytes.
+    pub data_length: u64,
+    /// The number of its children.
+    pub children: u64,
 }
 
 /// Returns the path of a node's parent; empty for the root's children.

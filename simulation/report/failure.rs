@@ -48,7 +48,7 @@ pub fn failure_text(history: &History, seed: u64, verdict: &Verdict, options: &s
 #[must_use]
 pub fn failure_story(history: &History, seed: u64, verdict: &Verdict) -> String {
     let mut broken: Vec<&Broken> = verdict.broken.iter().collect();
-    broken.sort_by_key(|broken| broken.at);
+    broken.sort_by_key(|broken| broken.rank());
     let Some((first, others)) = broken.split_first() else { return String::new() };
     let promise = promise(first.checker).map(|promise| format!(" ({promise})")).unwrap_or_default();
     let mut text = format!("SEED {seed} FAILED at {:.6} s: {}{promise}\n", seconds(first.at), first.checker);
@@ -200,7 +200,7 @@ fn further(others: &[&Broken]) -> String {
     of_each.sort_by_key(|(broken, _)| broken.at);
     let mut text = String::new();
     if !of_each.is_empty() {
-        text.push_str("\nBroken after that\n");
+        text.push_str("\nAlso broken\n");
     }
     for (broken, count) in of_each.iter().take(OTHERS_MAX) {
         let what = shortened(broken.what.lines().next().unwrap_or_default());
@@ -264,6 +264,15 @@ mod tests {
         let text = failure_text(&sample::history(), 1, &verdict, "");
         assert!(text.starts_with("SEED 1 FAILED at 0.000000 s: tokens (fencing tokens only grow"), "{text}");
         assert!(text.contains("tokens (and 1 more): goes back, 2\n    5.000000  one owner: 1 and 2 own"), "{text}");
+    }
+
+    #[test]
+    fn a_panic_leads_although_a_checker_names_an_earlier_moment() {
+        let mut verdict = sample::verdict();
+        verdict.broken.push(Broken { checker: crate::checkers::NO_PANIC, at: 6_000_000_000, what: "oops".into() });
+        let text = failure_text(&sample::history(), 1, &verdict, "");
+        assert!(text.starts_with("SEED 1 FAILED at 6.000000 s: no panic\n  oops\n"), "{text}");
+        assert!(text.contains("Also broken\n    5.000000  one owner"), "{text}");
     }
 
     #[test]

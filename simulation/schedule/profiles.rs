@@ -88,6 +88,17 @@ impl Profile {
         TABLE.iter().map(|(profile, ..)| *profile)
     }
 
+    /// The profile of a seed in a run that names none. Odd seeds have the default profile, and even
+    /// seeds take the others in turn.
+    #[must_use]
+    pub fn of_seed(seed: u64) -> Profile {
+        if !seed.is_multiple_of(2) {
+            return Profile::Default;
+        }
+        let others = &TABLE[1..];
+        others[(seed / 2 % others.len() as u64) as usize].0
+    }
+
     fn row(self) -> Option<&'static (Profile, &'static str, &'static str)> {
         TABLE.iter().find(|(profile, ..)| *profile == self)
     }

@@ -41,6 +41,14 @@ fn every_kind_of_fault_and_every_happening_is_drawn() {
 }
 
 #[test]
+fn forty_seeds_of_a_plain_run_have_every_profile() {
+    for first in [1, 7_310_027] {
+        let drawn: BTreeSet<Profile> = (first..first + 40).map(Profile::of_seed).collect();
+        assert_eq!(drawn, Profile::all().collect());
+    }
+}
+
+#[test]
 fn faults_lie_within_the_run_and_are_in_order() {
     for schedule in drawn() {
         let ids: Vec<u32> = schedule.faults.iter().map(|timed| timed.id).collect();

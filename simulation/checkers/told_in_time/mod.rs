@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Findings,
-    facts::{Facts, time},
+    facts::{Claim, Facts, acquired, time},
     weather::Weather,
 };
-use crate::history::{Applied, Awaited, Changed, Condition, History, Machine, Observed, Server, Time, Wait};
+use crate::history::{Action, Applied, Awaited, Changed, History, Machine, Observed, Server, Time, Wait};
 
 const SECOND: Time = 1_000_000_000;
 /// From the moment at which a server applies a change until its caller has the message.
@@ -61,11 +61,7 @@ fn late_grant(
     if wait.until - wait.from < MOVE_MAX.min(CLAIM_MAX) {
         return None;
     }
-    // An earlier call of the session may have left a claim, which is older.
-    let (first, last) = (facts.newest_at(wait.from)?, facts.newest_at(wait.until)?);
-    let mut made = facts.claims.range(first..=last).filter(|(token, _)| **token > first);
-    let (token, claim) = made.rfind(|(_, claim)| claim.name == lock && claim.session == session)?;
-    let index = claim.granted.or(claim.ended)?;
+    let (index, token, claim) = awaited_claim(facts, wait, (lock, session))?;
     let decided = facts.applied_at(index)?;
     let due = match wait.server {
         Some(_) => {
@@ -77,6 +73,29 @@ fn late_grant(
     let fate = if claim.granted.is_some() { "was granted" } else { "ended" };
     let what = || format!("{lock}: token {token} {fate} at {}, and its caller wasn't told", time(decided));
     (due < wait.until).then(|| (due, what()))
+}
+
+/// Returns the claim that the caller waited for, after the entry that decided it and its token.
+///
+/// A late request of an earlier call can give the session a second claim during the wait. If the
+/// caller's answer doesn't say which one is its own, the claim that was decided last counts.
+fn awaited_claim<'f, 'a>(
+    facts: &'f Facts<'a>,
+    wait: &Wait,
+    (lock, session): (&str, u64),
+) -> Option<(u64, u64, &'f Claim<'a>)> {
+    let answered = acquired(facts.history).find(|(call, _)| {
+        let is_same =
+            matches!(&call.action, Action::Acquire { lock: name, session: id, .. } if name == lock && *id == session);
+        is_same && call.client == wait.client && call.start == wait.from
+    });
+    let (first, last) = (facts.newest_at(wait.from)?, facts.newest_at(wait.until)?);
+    let made = facts.claims.range(first..=last).filter(|(token, claim)| {
+        let may_be_own = answered.is_none_or(|(_, own)| own == **token);
+        may_be_own && **token > first && claim.name == lock && claim.session == session
+    });
+    let decided = made.map(|(token, claim)| Some((claim.granted.or(claim.ended)?, *token, claim)));
+    decided.collect::<Option<Vec<_>>>()?.into_iter().max_by_key(|(index, ..)| *index)
 }
 
 /// Returns the first moment at which the observer's last view was outdated for too long.
@@ -107,12 +126,7 @@ fn is_excused(history: &History, wait: &Wait, due: Time) -> bool {
     };
     let mut broken = BTreeSet::new();
     let conditions = history.conditions.iter().map(|Changed { at, now }| {
-        let (ends, is_broken) = match *now {
-            Condition::Up(machine) => ([machine; 2], false),
-            Condition::Down(machine) | Condition::Paused(machine) => ([machine; 2], true),
-            Condition::Cut(from, to) => ([from, to], true),
-            Condition::Mended(from, to) => ([from, to], false),
-        };
+        let (ends, is_broken) = now.subject();
         match is_broken && matters(ends) {
             true => broken.insert(ends),
             false => broken.remove(&ends),

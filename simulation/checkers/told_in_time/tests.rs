@@ -33,6 +33,26 @@ fn a_grant_that_is_told_late_is_rejected() {
 }
 
 #[test]
+fn a_second_claim_of_the_session_is_not_taken_for_the_callers() {
+    // A late request of an earlier call makes claim 3, which its client withdraws in second 4.
+    let with_second_claim = |until, is_withdrawn| {
+        let mut history = granted(None, until);
+        history.entries.insert(3, claims("l", 2, 3, Mode::Exclusive, false));
+        history.entries.insert(12, leaves("l", 1, 1, 5, &[("l", 2, 2)]));
+        if is_withdrawn {
+            history.entries.insert(4, leaves("l", 2, 3, 4, &[]));
+        }
+        history
+    };
+    accepts(check, &with_second_claim(22, true));
+    rejects(check, &with_second_claim(23, true), "token 2 was granted");
+    // While claim 3 waits, only the caller's answer shows that it waited for the other one.
+    accepts(check, &with_second_claim(23, false));
+    let calls = vec![call(1, SECOND, 23 * SECOND, acquire("l", Mode::Exclusive, 2), token(2))];
+    rejects(check, &History { calls, ..with_second_claim(23, false) }, "token 2 was granted");
+}
+
+#[test]
 fn only_faults_between_the_caller_and_its_server_are_excuses() {
     let (client, own, other) = (Machine::Client(1), Machine::Server(1), Machine::Server(2));
     let late = |conditions: &[(u64, Condition)]| with(conditions, granted(Some(1), 30));

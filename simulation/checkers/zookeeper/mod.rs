@@ -4,6 +4,7 @@ mod calls;
 pub(super) mod lock;
 pub(super) mod reads;
 pub(super) mod replies;
+pub(super) mod sessions;
 mod tree;
 pub(super) mod watches;
 pub(super) mod writes;

@@ -1,5 +1,5 @@
-//! A read shows the state at its zxid. It sees all writes that its session sent before it, and none
-//! that the session sent after it.
+//! A read shows the state at its zxid, with the node's whole stat. It sees all writes that its
+//! session sent before it, and none that the session sent after it.
 
 use super::{
     calls::{self, Reply},
@@ -43,7 +43,7 @@ fn read(tree: &Tree<'_>, kind: ReadKind, path: &str, revision: u64) -> Answer {
     if kind == ReadKind::Children {
         return Answer::Children(tree.children(path, revision));
     }
-    Answer::Node { data: (kind == ReadKind::Data).then(|| node.data.to_owned()), czxid: node.czxid, mzxid: node.mzxid }
+    Answer::Node { data: (kind == ReadKind::Data).then(|| node.data.to_owned()), stat: tree.stat(path, node, revision) }
 }
 
 /// Whether a read of `path` can show the change. Other changes may overtake the read.

@@ -1,7 +1,7 @@
-use super::{lock, reads, replies, watches, writes, zxids};
+use super::{lock, reads, replies, sessions, watches, writes, zxids};
 use crate::{
     checkers::hand::{accepts, calls, changes, log, rejects, version},
-    history::{History, zookeeper::*},
+    history::{Changed, Condition, Entry, History, Machine, zookeeper::*},
 };
 
 /// Revisions 1 and up.
@@ -53,7 +53,8 @@ fn done(xid: i32, zxid: u64) -> Message {
 }
 
 fn got(xid: i32, zxid: u64, mzxid: u64) -> Message {
-    reply(xid, zxid, Answer::Node { data: Some(format!("v{mzxid}")), czxid: 2, mzxid })
+    let stat = Stat { czxid: 2, mzxid, pzxid: 2, version: mzxid - 2, data_length: 2, ..Stat::default() };
+    reply(xid, zxid, Answer::Node { data: Some(format!("v{mzxid}")), stat })
 }
 
 fn event(kind: EventKind, path: &str) -> Message {
@@ -112,6 +113,60 @@ fn a_read_must_see_exactly_the_earlier_writes() {
     let listed = |zxid| history(&[list(), reply(1, zxid, Answer::Children(vec!["b".into()]))]);
     accepts(check, &listed(5));
     rejects(check, &listed(4), "the state had");
+}
+
+#[test]
+fn each_counter_of_a_stat_is_compared() {
+    // By revision 5, the children `a` and `b` were created, and `a` was deleted.
+    let right = Stat { czxid: 1, mzxid: 1, pzxid: 5, cversion: 3, data_length: 2, children: 1, ..Stat::default() };
+    let answered = |stat| {
+        let exists = Request::Read { kind: ReadKind::Exists, path: "/d".into(), watch: false };
+        history(&[ask(1, exists), reply(1, 5, Answer::Node { data: None, stat })])
+    };
+    accepts(reads::check, &answered(right));
+    for wrong in [
+        Stat { pzxid: 4, ..right },
+        Stat { cversion: 2, ..right },
+        Stat { children: 2, ..right },
+        Stat { version: 1, ..right },
+        Stat { owner: 7, ..right },
+        Stat { mtime: 1, ..right },
+    ] {
+        rejects(reads::check, &answered(wrong), "the state had");
+    }
+}
+
+const SECOND: u64 = 1_000_000_000;
+
+/// Session 7 has a timeout of 6 s. Its client connects in second 1, and pings in second 10.
+fn pinged(second: u64, entry: Entry) -> History {
+    let (pings, pongs) = (vec![10 * SECOND], vec![10 * SECOND + 1]);
+    let connection =
+        Connection { session: 7, timeout_ms: 6_000, greeted: SECOND, pings, pongs, ..Connection::default() };
+    let mut history = History { zookeeper: vec![connection], ..calls(Vec::new()) };
+    log(&mut history, vec![(second * SECOND, entry)]);
+    history
+}
+
+fn with_a_server_down(history: History) -> History {
+    History { conditions: vec![Changed { at: 11 * SECOND, now: Condition::Down(Machine::Server(1)) }], ..history }
+}
+
+#[test]
+fn a_session_that_expires_too_soon_after_a_ping_is_rejected() {
+    let expired = |second| pinged(second, Entry { expired: vec![7], ..Entry::default() });
+    accepts(sessions::check, &expired(16));
+    rejects(sessions::check, &expired(15), "too soon");
+    accepts(sessions::check, &with_a_server_down(expired(14)));
+    rejects(sessions::check, &with_a_server_down(expired(13)), "too soon");
+}
+
+#[test]
+fn a_renewal_for_a_silent_client_is_rejected() {
+    let renewed = |second| pinged(second, Entry { renewed: vec![7], ..Entry::default() });
+    accepts(sessions::check, &renewed(13));
+    rejects(sessions::check, &renewed(14), "is silent");
+    accepts(sessions::check, &with_a_server_down(renewed(14)));
 }
 
 #[test]

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     checkers::facts::Facts,
     history::{
-        Time,
-        zookeeper::{Change, EventKind, Request, parent},
+        History, Time,
+        zookeeper::{Change, EventKind, Message, Request, Stat, parent},
     },
 };
 
@@ -15,6 +15,8 @@ pub(super) struct Node<'a> {
     pub data: &'a str,
     pub czxid: u64,
     pub mzxid: u64,
+    /// How often its data was set.
+    version: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,14 +35,19 @@ pub(super) struct Tree<'a> {
     /// The revisions that wrote each data.
     written: BTreeMap<&'a str, Vec<u64>>,
     events: Vec<Event<'a>>,
+    /// The leader's wall clock at each revision that wrote a key, in milliseconds.
+    wall_ms: BTreeMap<u64, u64>,
+    /// The sessions that asked for ephemeral nodes, by the nodes' data.
+    owners: BTreeMap<&'a str, u64>,
 }
 
 impl<'a> Tree<'a> {
     pub fn of(facts: &Facts<'a>) -> Self {
         let stored = facts.history.entries.values().flat_map(|entry| &entry.versions);
+        let wall_ms = stored.clone().map(|version| (version.mod_revision, version.wall_ms)).collect();
         let created = stored.filter(|version| version.create_revision == version.mod_revision);
         let created: BTreeSet<_> = created.map(|version| (version.mod_revision, &version.key[..])).collect();
-        let mut tree = Self::default();
+        let mut tree = Self { wall_ms, owners: owners(facts.history), ..Self::default() };
         for (_, version) in &facts.versions {
             let Some(path) = version.key.strip_prefix("zk") else { continue };
             let is_new = created.contains(&(version.revision, version.key.as_bytes()));
@@ -51,11 +58,11 @@ impl<'a> Tree<'a> {
 
     fn add(&mut self, revision: u64, path: &'a str, data: Option<&'a str>, is_new: bool) {
         use EventKind::{Changed, Children, Created, Deleted};
-        let (czxid, kinds): (u64, &[EventKind]) = match (self.node(path, revision), data) {
-            (_, None) => (0, &[Deleted, Children]),
-            (None, _) => (revision, &[Created, Children]),
-            (Some(_), _) if is_new => (revision, &[Deleted, Children, Created, Children]),
-            (Some(before), _) => (before.czxid, &[Changed]),
+        let (czxid, version, kinds): (u64, u64, &[EventKind]) = match (self.node(path, revision), data) {
+            (_, None) => (0, 0, &[Deleted, Children]),
+            (None, _) => (revision, 0, &[Created, Children]),
+            (Some(_), _) if is_new => (revision, 0, &[Deleted, Children, Created, Children]),
+            (Some(before), _) => (before.czxid, before.version + 1, &[Changed]),
         };
         for &kind in kinds {
             self.events.push(Event {
@@ -65,7 +72,10 @@ impl<'a> Tree<'a> {
                 index: self.events.len(),
             });
         }
-        self.versions.entry(path).or_default().insert(revision, data.map(|data| Node { data, czxid, mzxid: revision }));
+        self.versions
+            .entry(path)
+            .or_default()
+            .insert(revision, data.map(|data| Node { data, czxid, mzxid: revision, version }));
         if let Some(data) = data {
             self.written.entry(data).or_default().push(revision);
         }
@@ -73,6 +83,28 @@ impl<'a> Tree<'a> {
 
     pub fn node(&self, path: &str, revision: u64) -> Option<Node<'a>> {
         *self.versions.get(path)?.range(..=revision).next_back()?.1
+    }
+
+    /// The stat that ZooKeeper would give for this node at a revision. No client sets an ACL.
+    pub fn stat(&self, path: &str, node: Node<'a>, revision: u64) -> Stat {
+        let Node { data, czxid, mzxid, version } = node;
+        let of_children =
+            self.events(czxid, revision).filter(|event| event.kind == EventKind::Children && event.path == path);
+        let (cversion, pzxid) = of_children.fold((0, czxid), |(count, _), event| (count + 1, event.revision));
+        let wall_ms = |revision| self.wall_ms.get(&revision).copied().unwrap_or_default();
+        Stat {
+            czxid,
+            mzxid,
+            pzxid,
+            ctime: wall_ms(czxid),
+            mtime: wall_ms(mzxid),
+            version,
+            cversion,
+            aversion: 0,
+            owner: self.owners.get(data).copied().unwrap_or_default(),
+            data_length: data.len() as u64,
+            children: self.children(path, revision).len() as u64,
+        }
     }
 
     /// The sorted names of a node's children.
@@ -97,6 +129,22 @@ impl<'a> Tree<'a> {
     pub fn revision(&self, request: &Request) -> Option<u64> {
         request.changes().iter().filter_map(Change::data).find_map(|data| self.revisions(data).first().copied())
     }
+}
+
+/// The sessions that asked for ephemeral nodes, by the nodes' data. No client sets that data anew.
+fn owners(history: &History) -> BTreeMap<&str, u64> {
+    let mut owners = BTreeMap::new();
+    for connection in &history.zookeeper {
+        for (_, message) in &connection.messages {
+            let Message::Request { request, .. } = message else { continue };
+            for change in request.changes() {
+                if let Change::Create { data, is_queued: true, .. } = change {
+                    owners.insert(data.as_str(), connection.session);
+                }
+            }
+        }
+    }
+    owners
 }
 
 /// The moment at which the first server applied a revision.

@@ -18,11 +18,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{marks, wire};
+use super::{marks, pipeline::GROUP, wire};
 use crate::{
     history::{
         ClientId, Recorder, Server,
-        zookeeper::{Answer, Connection, Message, Request, WatchKind},
+        zookeeper::{Answer, Connection, EventKind, Message, Request, WatchKind},
     },
     workload::worker::Worker,
     world::zookeeper_address,
@@ -105,6 +105,7 @@ impl Session {
             password: self.password.clone(),
             read_only: Some(false),
         };
+        let greeted = recorder.now();
         socket.write(|out| request.encode(out)).await?;
         let response = ConnectResponse::decode(&socket.read().await?).expect("a server sends a valid handshake");
         if response.timeout_ms == 0 {
@@ -120,8 +121,10 @@ impl Session {
         }
         (self.id, self.password) = (response.session, response.password);
         let (session, last_zxid, watches) = (self.id as u64, self.last_zxid, Vec::from_iter(self.watches.clone()));
-        let index =
-            recorder.zookeeper_connection(Connection { client, server, session, last_zxid, messages: Vec::new() });
+        let timeout_ms = response.timeout_ms as u64;
+        let connection =
+            Connection { client, server, session, timeout_ms, greeted, last_zxid, ..Connection::default() };
+        let index = recorder.zookeeper_connection(connection);
         let mut client = Client { session: self, socket, recorder, index, unanswered: VecDeque::new() };
         if !watches.is_empty() {
             client.send(vec![Request::SetWatches { zxid: last_zxid, watches }]).await?;
@@ -185,6 +188,7 @@ impl Client<'_> {
     /// Waits for one reply or event. May return before `patience` is over.
     async fn receive(&mut self, patience: Duration) -> Option<Option<Message>> {
         if self.socket.last_sent.elapsed() >= PING_AFTER {
+            self.recorder.zookeeper_note(self.index, |connection, at| connection.pings.push(at));
             self.socket.write(|out| Ping.encode(xid::PING, out)).await?;
         }
         let patience = patience.min(PING_AFTER.saturating_sub(self.socket.last_sent.elapsed()));
@@ -204,10 +208,16 @@ impl Client<'_> {
                 let is_restoring = matches!(self.unanswered.front(), Some((xid::SET_WATCHES, ..)));
                 hit(if is_restoring { marks::MISSED_EVENT } else { marks::EVENT });
                 let kind = wire::event_kind(event.kind);
+                if is_restoring && kind == EventKind::Children && event.path == GROUP {
+                    hit(marks::MISSED_EPHEMERAL);
+                }
                 self.session.watches.retain(|(watch, path)| watch.persists() || !watch.gets(path, kind, &event.path));
                 return Some(Message::Event(kind, event.path));
             }
-            (None, _) if xid == xid::PING => return None,
+            (None, _) if xid == xid::PING => {
+                self.recorder.zookeeper_note(self.index, |connection, at| connection.pongs.push(at));
+                return None;
+            }
             (None, _) => Answer::Done,
             (Some((.., request)), result) => {
                 let answer = wire::answer(&request, result);

@@ -50,13 +50,13 @@ async fn step(worker: &mut Worker, client: &mut Client<'_>, attempt: &mut Attemp
     };
     let path = format!("{LOCK}/{}", queue[place.saturating_sub(1)]);
     let read = Request::Read { kind: ReadKind::Data, path: path.clone(), watch: place > 0 };
-    let Answer::Node { czxid, .. } = client.call(read).await? else { return Some(()) };
+    let Answer::Node { stat, .. } = client.call(read).await? else { return Some(()) };
     if place > 0 {
         return client.listen(WAIT_MAX, |message| matches!(message, Message::Event(..))).await;
     }
     if !std::mem::replace(&mut attempt.has_owned, true) {
         hit(marks::OWNED);
-        client.record(Message::Owns { path: path.clone(), czxid, zxid });
+        client.record(Message::Owns { path: path.clone(), czxid: stat.czxid, zxid });
     }
     client.listen(worker.time(10.0, 2_000.0), |_| false).await?;
     client.send(vec![Request::Write(vec![Change::Delete { path }])]).await

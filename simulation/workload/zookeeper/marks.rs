@@ -3,10 +3,11 @@
 pub(super) const REPLIED: &str = "ZooKeeper request was answered";
 pub(super) const EVENT: &str = "ZooKeeper watch fired";
 pub(super) const MISSED_EVENT: &str = "setWatches reported a missed change";
+pub(super) const MISSED_EPHEMERAL: &str = "setWatches reported that ephemeral children came or went";
 pub(super) const MOVED: &str = "ZooKeeper session continued on a new connection";
 pub(super) const UNANSWERED: &str = "ZooKeeper connection ended with writes in flight";
 pub(super) const EXPIRED: &str = "ZooKeeper client learned that its session had expired";
 pub(super) const OWNED: &str = "ZooKeeper lock recipe got an owner";
 
 /// All of them.
-pub const ALL: &[&str] = &[REPLIED, EVENT, MISSED_EVENT, MOVED, UNANSWERED, EXPIRED, OWNED];
+pub const ALL: &[&str] = &[REPLIED, EVENT, MISSED_EVENT, MISSED_EPHEMERAL, MOVED, UNANSWERED, EXPIRED, OWNED];

@@ -7,6 +7,8 @@ use crate::{
 };
 
 const PARENT: &str = "/app";
+/// Its children are ephemeral, and only the ends of their sessions delete them.
+pub(super) const GROUP: &str = "/group";
 /// So few that requests and watches meet.
 const CHILDREN: usize = 3;
 
@@ -53,6 +55,12 @@ fn request(worker: &mut Worker) -> Request {
         35..75 => Request::Read { kind: ReadKind::Data, path, watch },
         75..85 => Request::Read { kind: ReadKind::Children, path, watch },
         85..105 => Request::Read { kind: ReadKind::Children, path: PARENT.to_owned(), watch },
+        105..115 => Request::Read { kind: ReadKind::Children, path: GROUP.to_owned(), watch: true },
+        115..118 => Request::Read { kind: ReadKind::Exists, path: GROUP.to_owned(), watch },
+        118 => Request::Write(vec![Change::Create { path: GROUP.to_owned(), data: worker.value(), is_queued: false }]),
+        119 | 120 => {
+            Request::Write(vec![Change::Create { path: format!("{GROUP}/m-"), data: worker.value(), is_queued: true }])
+        }
         _ => Request::Write(changes(worker)),
     }
 }

@@ -1,8 +1,8 @@
 //! Translates between the history's messages and those of the protocol.
 
-use ringfence_zookeeper_wire::{self as wire, Create, Response, SetWatches, Stat, code, event, flags, watch_mode};
+use ringfence_zookeeper_wire::{self as wire, Create, Response, SetWatches, code, event, flags, watch_mode};
 
-use crate::history::zookeeper::{Answer, Change, EventKind, ReadKind, Request, WatchKind};
+use crate::history::zookeeper::{Answer, Change, EventKind, ReadKind, Request, Stat, WatchKind};
 
 const ANY_VERSION: i32 = -1;
 
@@ -45,7 +45,7 @@ fn change(change: Change) -> wire::Request {
 }
 
 pub(super) fn answer(request: &Request, result: Result<Response, i32>) -> Answer {
-    let node = |data, stat: Stat| Answer::Node { data, czxid: stat.czxid as u64, mzxid: stat.mzxid as u64 };
+    let node = |data, on_wire| Answer::Node { data, stat: stat(&on_wire) };
     match result {
         Ok(Response::Stat(stat)) if matches!(request, Request::Read { .. }) => node(None, stat),
         Ok(Response::Data(data, stat)) => node(data.map(|data| String::from_utf8_lossy(&data).into_owned()), stat),
@@ -58,6 +58,22 @@ pub(super) fn answer(request: &Request, result: Result<Response, i32>) -> Answer
         }
         Ok(_) => Answer::Done,
         Err(code) => error(code),
+    }
+}
+
+fn stat(stat: &wire::Stat) -> Stat {
+    Stat {
+        czxid: stat.czxid as u64,
+        mzxid: stat.mzxid as u64,
+        pzxid: stat.pzxid as u64,
+        ctime: stat.ctime as u64,
+        mtime: stat.mtime as u64,
+        version: stat.version as u64,
+        cversion: stat.cversion as u64,
+        aversion: stat.aversion as u64,
+        owner: stat.owner as u64,
+        data_length: stat.data_length as u64,
+        children: stat.children as u64,
     }
 }
 

@@ -1,0 +1,94 @@
+//! A session lasts one timeout after its client's last message, and its server renews it no later
+//! than a third of the timeout after that message.
+//!
+//! Both bounds need a cluster without faults. Under faults, a session still lasts a whole timeout
+//! after a handshake that was answered, and two thirds of it after a ping that was.
+
+use std::collections::BTreeMap;
+
+use super::calls;
+use crate::{
+    checkers::{
+        Findings,
+        facts::{Facts, time},
+        weather::Weather,
+    },
+    history::{Machine, Time, zookeeper::Connection},
+};
+
+const MS: Time = 1_000_000;
+/// A renewal's wait for its window, and its way into the log.
+const RENEWAL_MAX: Time = 1_000 * MS;
+/// The members need up to this long to work together again after a repair or a change of voters.
+const RECOVERY_MAX: Time = 5_000 * MS;
+/// With slower links and disks than this, a server may give a renewal up.
+const DELAY_MAX: Time = 100 * MS;
+
+/// A message of a client.
+struct Sent {
+    at: Time,
+    answered: Option<Time>,
+    /// The part of the timeout, in thirds, that an answer promises whatever fails.
+    thirds: u64,
+}
+
+pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+    let mut sessions: BTreeMap<u64, (Time, Vec<Sent>)> = BTreeMap::new();
+    for connection in &facts.history.zookeeper {
+        let (_, sent) = sessions.entry(connection.session).or_insert((connection.timeout_ms * MS, Vec::new()));
+        sent.extend(messages(connection));
+    }
+    let weather = Weather::of(facts);
+    for (index, entry) in &facts.history.entries {
+        let at = facts.shown_at(*index);
+        for (id, (timeout, sent)) in entry.expired.iter().filter_map(|id| sessions.get_key_value(id)) {
+            // Clocks may run half a percent fast.
+            let lives = |thirds| timeout * thirds / 3 * 99 / 100;
+            let is_early = |sent: &&Sent| {
+                let is_owed = || is_calm(facts, &weather, sent.at, sent.at + timeout);
+                at < sent.at + lives(sent.thirds) || (at < sent.at + lives(3) && sent.at < at && is_owed())
+            };
+            if let Some(sent) = sent.iter().filter(|sent| sent.answered.is_some_and(|then| then < at)).find(is_early) {
+                findings.broken(at, format!("session {id} expired too soon after its message of {}", time(sent.at)));
+            }
+        }
+        for (id, (timeout, sent)) in entry.renewed.iter().filter_map(|id| sessions.get_key_value(id)) {
+            // A message without an answer may still be on its way.
+            let heard = sent.iter().filter(|sent| sent.at <= at).map(|sent| sent.answered);
+            let Some(heard) = heard.collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max()) else { continue };
+            if at > heard + timeout / 3 + RENEWAL_MAX && is_calm(facts, &weather, heard, at) {
+                findings
+                    .broken(at, format!("session {id} was renewed, but its client is silent since {}", time(heard)));
+            }
+        }
+    }
+}
+
+fn messages(connection: &Connection) -> Vec<Sent> {
+    let greeted = connection.greeted;
+    // The client records a connection when the handshake is answered, before it sends more.
+    let first =
+        connection.messages.first().map(|(at, _)| *at).into_iter().chain(connection.pings.first().copied()).min();
+    let handshake = Sent { at: greeted, answered: first, thirds: 3 };
+    let pings = connection.pings.iter().enumerate();
+    let pings = pings.map(|(nth, at)| Sent { at: *at, answered: connection.pongs.get(nth).copied(), thirds: 2 });
+    let calls = calls::of_connection(connection);
+    let requests =
+        calls.iter().map(|call| Sent { at: call.sent, answered: call.reply.map(|reply| reply.at), thirds: 0 });
+    std::iter::once(handshake).chain(pings).chain(requests).collect()
+}
+
+/// Whether the servers and the links between them worked all this time.
+fn is_calm(facts: &Facts<'_>, weather: &Weather, from: Time, to: Time) -> bool {
+    let mut broken = BTreeMap::new();
+    for changed in facts.history.conditions.iter().take_while(|changed| changed.at <= to) {
+        let (ends, is_broken) = changed.now.subject();
+        if ends.iter().all(|end| matches!(end, Machine::Server(_))) {
+            // A repair counts too: the server or link was broken until then.
+            broken.insert(ends, is_broken || changed.at + RECOVERY_MAX >= from);
+        }
+    }
+    let mut changes = facts.history.voters.iter().map(|voters| facts.shown_at(voters.index));
+    let has_same_voters = changes.all(|at| at > to || at + RECOVERY_MAX < from);
+    has_same_voters && !broken.values().any(|is_broken| *is_broken) && weather.delay(from, to) <= DELAY_MAX
+}
