@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ringfence_core::{
     Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, Request, RequestId,
     Revision, SessionId, SessionKind, SetEnd, Span, Target, Txn, Which,
+    levels::LEVEL_INSTANCE,
     query::{Filter, Range, Select, Sort},
 };
 use ringfence_proto::storage as pb;
@@ -82,7 +83,10 @@ fn command_to(command: &Command) -> pb::request::Command {
         }),
         Command::AdvanceRevision { to } => Message::AdvanceRevision(pb::AdvanceRevision { to: *to }),
         Command::ChangeAccess(change) => Message::ChangeAccess(access::change_to(change)),
-        Command::RaiseLevel { level } => Message::RaiseLevel(pb::RaiseLevel { level: *level }),
+        Command::RaiseLevel { level } => Message::RaiseLevel(pb::RaiseLevel { level: *level, instance: 0 }),
+        Command::SetInstance { instance } => {
+            Message::RaiseLevel(pb::RaiseLevel { level: LEVEL_INSTANCE, instance: *instance })
+        }
     }
 }
 
@@ -134,6 +138,9 @@ fn command_from(message: pb::request::Command) -> Result<Command, DecodeError> {
         },
         Message::AdvanceRevision(advance) => Command::AdvanceRevision { to: advance.to },
         Message::ChangeAccess(change) => Command::ChangeAccess(access::change_from(change)?),
+        Message::RaiseLevel(pb::RaiseLevel { level: LEVEL_INSTANCE, instance: instance @ 1.. }) => {
+            Command::SetInstance { instance }
+        }
         Message::RaiseLevel(raise) => Command::RaiseLevel { level: raise.level },
     })
 }

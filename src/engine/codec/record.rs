@@ -74,6 +74,7 @@ pub fn record_to(record: Record) -> pb::StateRecord {
         Record::User(user) => Message::User(access::user_to(&user)),
         Record::Node(key, node) => Message::Node(tree::record_to(key, &node)),
         Record::End(key, end_ms) => Message::End(pb::StateEnd { key, end_ms }),
+        Record::Instance(instance) => Message::Instance(instance),
         Record::Trailer(trailer) => Message::Trailer(pb::StateTrailer { records: trailer.records }),
     };
     pb::StateRecord { record: Some(record) }
@@ -144,6 +145,7 @@ pub fn record_from(message: pb::StateRecord) -> Result<Record, DecodeError> {
         Message::User(user) => Record::User(access::user_from(user).into()),
         Message::Node(node) => Record::Node(own(&node.key), tree::record_from(node)?),
         Message::End(end) => Record::End(own(&end.key), end.end_ms),
+        Message::Instance(instance) => Record::Instance(instance),
         Message::Trailer(trailer) => Record::Trailer(Trailer { records: trailer.records }),
     })
 }

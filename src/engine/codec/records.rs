@@ -29,12 +29,17 @@ pub struct Gathered {
     pub records: u64,
 }
 
-/// The state's records, gathered for one frame after the other.
+/// The records of a backup of this state, gathered for one frame after the other.
 ///
 /// # Errors
 /// See [`State::records`].
 pub fn gathered(state: &State) -> impl Iterator<Item = io::Result<Gathered>> + Send + '_ {
-    let mut all = state.records();
+    in_frames(state.backup_records())
+}
+
+fn in_frames(
+    mut all: impl Iterator<Item = io::Result<Record>> + Send,
+) -> impl Iterator<Item = io::Result<Gathered>> + Send {
     iter::from_fn(move || {
         let (mut raw, mut records) = (Vec::with_capacity(FRAME_BYTES + LAST_BYTES), 0);
         for record in all.by_ref() {
@@ -58,7 +63,7 @@ pub fn gathered(state: &State) -> impl Iterator<Item = io::Result<Gathered>> + S
 /// # Errors
 /// What the disk says, also of history that was spilled.
 pub fn write<W: Write>(frames: &mut FrameWriter<W>, state: &State) -> io::Result<()> {
-    for gathered in gathered(state) {
+    for gathered in in_frames(state.records()) {
         frames.write(&gathered?.raw)?;
     }
     frames.end()

@@ -7,11 +7,13 @@
 //! A crate of its own, so that the service is built and tested without openraft, its log or a disk,
 //! and knows neither.
 
+mod alarms;
 mod consensus;
 mod errors;
 mod forwards;
 mod views;
 
+pub use alarms::{Alarm, AlarmKind};
 pub use consensus::{Consensus, Membership};
 pub use errors::{AdminError, ForwardError, Ineligibility, Ineligible, ProposeError, ReadIndexError, listed};
 pub use forwards::Forwards;

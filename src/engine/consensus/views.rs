@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use ringfence_core::{Refusal, Reply};
 
+use crate::Alarm;
+
 /// A member of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
@@ -66,6 +68,8 @@ pub struct NodeStatus {
     pub waits_for: Option<String>,
     /// On the leader: how many entries of its log each other member lacks, by node id.
     pub lags: BTreeMap<u64, u64>,
+    /// The conditions that need an operator, the gravest first.
+    pub alarms: Vec<Alarm>,
 }
 
 /// An entry that was applied on this node after a quorum had it.

@@ -4,6 +4,7 @@
 //! doesn't know. The new cluster must not repeat them. So:
 //!
 //! - *The revision jumps ahead*, further than the old cluster can have come since.
+//! - *The instance id is cleared*, so that the new cluster draws its own.
 //! - *History up to the new revision is compacted*, so a watcher of an old revision gets an error
 //!   rather than a silent gap. Keys keep their revisions and ends, and claims their tokens.
 //! - *Waiting claims are removed.* Granted later, they would have smaller tokens than some that the
@@ -54,6 +55,7 @@ impl State {
         let jump = if ringfence_probes::on(ringfence_probes::Bug::RestoreWithoutJump) { 1 } else { jump };
         let newest = revision.checked_add(jump).filter(|newest| *newest <= FIRST_REVISION_MAX);
         let newest = newest.ok_or(BadJump::TooFar { revision, jump })?;
+        self.instance = 0;
         self.keyspace.revision = newest - 1;
         self.drop_waiters_and_attached();
         self.keyspace.revision = newest;

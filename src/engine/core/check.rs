@@ -28,7 +28,7 @@ impl Command {
             Self::Txn(txn) => check_txn(txn, level, false),
             Self::Tree(tree) => tree.check(level),
             Self::Compact { revision: 0 } => Err(Refusal::InvalidArgument("revisions begin at 1".to_owned())),
-            Self::Compact { .. } | Self::RaiseLevel { .. } => Ok(()),
+            Self::Compact { .. } | Self::RaiseLevel { .. } | Self::SetInstance { .. } => Ok(()),
             Self::OpenSession(OpenSession { id, ttl_ms, owner, principal, kind, password, connection }) => {
                 check_session(*id)?;
                 let max_ms = limits::at(level).ttl_ms_max;

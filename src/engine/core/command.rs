@@ -143,6 +143,12 @@ pub enum Command {
         /// A level that every member supports.
         level: u32,
     },
+    /// Raise the level to [`LEVEL_INSTANCE`](crate::levels::LEVEL_INSTANCE), and give the cluster
+    /// its instance id unless it has one. Clients never send this command.
+    SetInstance {
+        /// A random number from the leader, never 0.
+        instance: u64,
+    },
 }
 
 /// A session to open.

@@ -21,10 +21,11 @@ impl State {
         KeysByRevision(keys)
     }
 
-    /// All but the keys. Only the [records](State::records) of such a state are of use.
+    /// All but the keys and the instance id. Only the [records](State::records) of such a state are
+    /// of use.
     #[must_use]
     pub fn without_keys(&self) -> Self {
-        Self { keyspace: Keyspace::at(self.keyspace.revision, self.keyspace.compacted), ..self.clone() }
+        Self { keyspace: Keyspace::at(self.keyspace.revision, self.keyspace.compacted), instance: 0, ..self.clone() }
     }
 }
 

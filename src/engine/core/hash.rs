@@ -164,6 +164,7 @@ fn feed_command(digest: &mut Digest, command: &Command) {
             digest.tag(10).number(*to);
         }
         Command::ChangeAccess(change) => digest.tag(13).access(change),
+        Command::SetInstance { instance } => drop(digest.tag(15).number(*instance)),
         Command::RaiseLevel { level } => {
             digest.tag(9).number(u64::from(*level));
         }

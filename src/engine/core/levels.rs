@@ -9,6 +9,7 @@
 //! | 1 | the level itself |
 //! | 2 | nested transactions, attached sessions, users and roles |
 //! | 3 | the tree of nodes, keys that expire |
+//! | 4 | the instance id |
 
 use crate::command::{
     Command, Compare, Delete, Op, OpenSession, Put, PutClaim, PutEnd, Request, SessionKind, Span, Target, Txn,
@@ -18,7 +19,7 @@ use crate::query::{Filter, Range, Select, Sort};
 use crate::step::Step;
 
 /// The newest level that this version understands.
-pub const LEVEL_NEWEST: u32 = 3;
+pub const LEVEL_NEWEST: u32 = 4;
 
 /// The level of nested transactions, of claims by transaction, and of what came with them.
 pub const LEVEL_DOORS: u32 = 2;
@@ -26,14 +27,22 @@ pub const LEVEL_DOORS: u32 = 2;
 /// The level of the [tree](crate::tree) and of keys that expire.
 pub const LEVEL_TREE: u32 = 3;
 
-/// Returns the format of snapshots, backups and data directories at a level. An older version then
+/// The level of the cluster's instance id.
+pub const LEVEL_INSTANCE: u32 = 4;
+
+/// Returns the format of snapshots and data directories at a level. An older version then
 /// asks for a newer one, rather than taking unknown records for damage.
 pub const fn file_format(level: u32) -> u32 {
-    if level < LEVEL_TREE { 1 } else { 2 }
+    match level {
+        ..LEVEL_TREE => 1,
+        LEVEL_TREE => 2,
+        LEVEL_INSTANCE.. => 3,
+    }
 }
 
-/// The tag in the digest.
+/// The tags in the digest.
 const TAG_LEVEL: u8 = 23;
+const TAG_INSTANCE: u8 = 90;
 
 impl Step<'_> {
     /// Raises the level. One that isn't higher changes nothing: it was raised already.
@@ -50,6 +59,15 @@ impl Step<'_> {
             }
         }
         Reply::LevelRaised { level: self.state.level }
+    }
+
+    /// Gives the cluster its instance id. The first one in the log counts.
+    pub fn set_instance(&mut self, instance: u64) -> Reply {
+        if self.state.instance == 0 {
+            self.state.instance = instance;
+            self.digest.tag(TAG_INSTANCE).number(instance);
+        }
+        self.raise_level(LEVEL_INSTANCE)
     }
 }
 
@@ -84,7 +102,9 @@ fn command_level(command: &Command) -> u32 {
         | Command::Release { .. }
         | Command::ForceRelease { .. }
         | Command::Proclaim { .. }
-        | Command::RaiseLevel { .. } => 0,
+        | Command::RaiseLevel { .. }
+        // An older member reads it as a level that it doesn't support, and says so.
+        | Command::SetInstance { .. } => 0,
     }
 }
 

@@ -13,6 +13,7 @@ use crate::access::{AccessChange, Role, Rules, User};
 use crate::claims::{claim_key, split_claim_key};
 use crate::command::{Command, Mode, OpenSession, Revision, SessionId};
 use crate::keyspace::{Keyspace, PackedVersion, name as readable};
+use crate::levels::LEVEL_INSTANCE;
 use crate::limits;
 use crate::queues::QueuedClaim;
 use crate::retry::{FirstReply, Retries};
@@ -82,7 +83,8 @@ impl Restoring {
             Record::User(_) => 6,
             Record::Node(..) => 7,
             Record::End(..) => 8,
-            Record::Trailer(_) => 9,
+            Record::Instance(_) => 9,
+            Record::Trailer(_) => 10,
         };
         if (kind == 0) != (self.records == 0) || kind < self.kind {
             return Err(format!("record {} is out of order", self.records));
@@ -107,6 +109,11 @@ impl Restoring {
                 Ok(())
             }
             Record::Node(key, _) | Record::End(key, _) => Err(format!("node or end {} is there twice", readable(&key))),
+            Record::Instance(instance) if self.state.instance == 0 && self.state.level >= LEVEL_INSTANCE => {
+                self.state.instance = instance;
+                Ok(())
+            }
+            Record::Instance(_) => Err("the instance id is there twice, or below its level".to_owned()),
             Record::Trailer(_) => Ok(()),
         }
     }

@@ -5,8 +5,8 @@
 //! how the order of the events within a revision survives), then each session followed by its
 //! remembered replies in the order of their sequence, then the permits that were set in the order
 //! of names, then the claims in the order of names and tokens, then roles and users in the order of
-//! their names, then nodes and ends in the order of their keys, then one [`Trailer`]. Everything
-//! else (indexes, owners, figures) follows from these.
+//! their names, then nodes and ends in the order of their keys, then the instance id, then one
+//! [`Trailer`]. Everything else (indexes, owners, figures) follows from these.
 //!
 //! Records are plain values. The server encodes them, so that this crate depends on no format, and
 //! one by one, so that a snapshot is never in memory as a whole a second time.
@@ -55,6 +55,8 @@ pub enum Record {
     Node(Bytes, NodeRecord),
     /// A key, and its end by the state's clock in milliseconds.
     End(Bytes, u64),
+    /// The cluster's instance id, if it has one.
+    Instance(u64),
     /// The last one: without it the sequence was cut off.
     Trailer(Trailer),
 }
@@ -168,6 +170,18 @@ impl State {
     /// # Errors
     /// If history can't be read back. What follows is of no use then.
     pub fn records(&self) -> Box<dyn Iterator<Item = io::Result<Record>> + Send + '_> {
+        self.records_with(self.instance)
+    }
+
+    /// The [records](Self::records) without the instance id, which doesn't belong in a backup.
+    ///
+    /// # Errors
+    /// As for [`Self::records`].
+    pub fn backup_records(&self) -> Box<dyn Iterator<Item = io::Result<Record>> + Send + '_> {
+        self.records_with(0)
+    }
+
+    fn records_with(&self, instance: u64) -> Box<dyn Iterator<Item = io::Result<Record>> + Send + '_> {
         let header = Record::Header(Header {
             format: FORMAT,
             revision: self.keyspace.revision,
@@ -207,6 +221,7 @@ impl State {
         let counted = std::iter::once(Ok(header))
             .chain(versions)
             .chain(sessions.chain(permits).chain(claims).chain(roles).chain(users).chain(nodes).chain(ends).map(Ok))
+            .chain((instance != 0).then_some(Ok(Record::Instance(instance))))
             .map(Some);
         // The end marker is asked for last, when all others were counted.
         Box::new(counted.chain(std::iter::once(None)).map(move |record| match record {

@@ -30,6 +30,8 @@ pub struct State {
     pub(crate) hash: u64,
     /// See [`crate::levels`].
     pub(crate) level: u32,
+    /// Tells this cluster from others of its name; 0 until its leader has drawn one.
+    pub(crate) instance: u64,
     pub(crate) keyspace: Keyspace,
     pub(crate) sessions: Sessions,
     pub(crate) queues: Queues,
@@ -50,6 +52,16 @@ impl State {
             step.request(request);
         }
         step.finish()
+    }
+
+    /// The cluster's instance id; 0 until its leader has drawn one.
+    pub fn instance(&self) -> u64 {
+        self.instance
+    }
+
+    /// The running hash over everything applied. It is equal on all replicas at equal indexes.
+    pub fn hash(&self) -> u64 {
+        self.hash
     }
 
     /// Answers one question.

@@ -177,6 +177,7 @@ impl<'a> Step<'a> {
             Command::AdvanceRevision { to } => Ok(self.advance_revision(*to)),
             Command::ChangeAccess(change) => self.change_access(change, by.as_ref()),
             Command::RaiseLevel { level } => Ok(self.raise_level(*level)),
+            Command::SetInstance { instance } => Ok(self.set_instance(*instance)),
         }
     }
 

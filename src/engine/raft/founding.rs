@@ -70,13 +70,15 @@ enum Next {
     AwaitFounders,
 }
 
-/// Chooses the next step from this founder's stage and the others' answers; `None` means no answer.
-fn next(own: Stage, others: &BTreeMap<u64, Option<Stage>>) -> Next {
+/// Chooses the next step from this founder's stage, whether an existing cluster has called it, and
+/// the others' answers; `None` means no answer.
+fn next(own: Stage, was_contacted: bool, others: &BTreeMap<u64, Option<Stage>>) -> Next {
     let is = |stage| others.values().any(|answer| *answer == Some(stage));
     let silent: BTreeSet<u64> = others.iter().filter(|(_, answer)| answer.is_none()).map(|(id, _)| *id).collect();
     match own {
         Stage::Founding if is(Stage::TakesPart) => Next::TakePart,
-        Stage::Blank if is(Stage::TakesPart) => Next::AwaitReadmission,
+        Stage::Blank if was_contacted || is(Stage::TakesPart) || is(Stage::Quarantined) => Next::AwaitReadmission,
+        Stage::Quarantined => Next::AwaitReadmission,
         _ if !silent.is_empty() => Next::Ask(silent),
         Stage::Blank => Next::Found,
         Stage::Founding if is(Stage::Blank) => Next::AwaitFounders,
@@ -88,19 +90,14 @@ impl Founder {
     /// Founds the cluster, or finds out that there is one. Ends when this member takes part, or
     /// stops.
     pub async fn run(self) {
-        self.warn_if_alone();
         if self.founders.len() == 1 && self.standing.stage() == Stage::Blank {
             Runtime::sleep(self.listens).await;
         }
         let mut round = 0;
-        while self.standing.stage() != Stage::TakesPart && !self.stopping.is_stopping() {
+        while self.standing.is_arriving() && !self.stopping.is_stopping() {
             let others = self.ask_others().await;
             round += 1;
-            let pause = match next(self.standing.stage(), &others) {
-                Next::Found if self.founders.len() == 1 && self.standing.was_contacted() => {
-                    self.standing.set_waits_for(self.readmission(&others));
-                    LONG_PAUSE
-                }
+            let pause = match next(self.standing.stage(), self.standing.contacted_by().is_some(), &others) {
                 Next::Found => {
                     if !self.found().await {
                         return;
@@ -129,21 +126,6 @@ impl Founder {
                 () = self.stopping.wait() => return,
                 () = Runtime::sleep(pause) => {}
             }
-        }
-    }
-
-    /// Warns of a list of founders that would leave this member without anybody to ask.
-    fn warn_if_alone(&self) {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let own = self.raft.node_id();
-        let members: Vec<u64> = metrics.membership_config.nodes().map(|(id, _)| *id).filter(|id| id != own).collect();
-        if !members.is_empty() && members.iter().all(|id| !self.founders.contains_key(id)) {
-            tracing::warn!(
-                ?members,
-                "the key members names none of the cluster's other members: list them, or this member could found a cluster of its own if it \
-                 lost its disk"
-            );
         }
     }
 
@@ -218,6 +200,11 @@ impl Founder {
         } else {
             format!("; a majority without this member must run, and {} doesn't answer", self.names(&silent))
         };
+        // The caller may be a forgotten member of an earlier cluster, which the operator must find.
+        let is_unlisted = |id: &u64| !self.founders.contains_key(id);
+        let caller =
+            self.standing.contacted_by().filter(is_unlisted).map(|id| format!("; member {id} has called this one"));
+        let needed = needed + &caller.unwrap_or_default();
         format!(
             "this member's disk is empty, but its cluster exists: it votes again once the leader has sent it everything{needed}"
         )
@@ -249,19 +236,20 @@ mod tests {
                 let exists = [one, other].contains(&Some(Stage::TakesPart));
                 let silent = [one, other].contains(&None);
                 let blank = [one, other].contains(&Some(Stage::Blank));
-                let is_founding = match next(Stage::Blank, &others) {
+                let is_founding = match next(Stage::Blank, false, &others) {
                     Next::Found => true,
                     Next::AwaitReadmission if exists => false,
                     Next::Ask(_) if silent && !exists => false,
                     wrong => panic!("{others:?}: {wrong:?}"),
                 };
                 assert_eq!(is_founding, !exists && !silent, "{others:?}");
+                assert_eq!(next(Stage::Blank, true, &others), Next::AwaitReadmission, "a cluster has called it");
                 // With the first entry a member takes part as soon as all have it, or somebody saw
                 // that all had.
-                let takes_part = next(Stage::Founding, &others) == Next::TakePart;
+                let takes_part = next(Stage::Founding, false, &others) == Next::TakePart;
                 assert_eq!(takes_part, exists || (!silent && !blank), "{others:?}");
             }
         }
-        assert_eq!(next(Stage::Blank, &BTreeMap::new()), Next::Found, "it founds alone");
+        assert_eq!(next(Stage::Blank, false, &BTreeMap::new()), Next::Found, "it founds alone");
     }
 }

@@ -6,9 +6,11 @@
 //! on the wire; `runtime` and `watch` are what openraft runs on, in reality and in simulation.
 
 mod admin;
+mod alarms;
 #[cfg(not(madsim))]
 pub mod check;
 pub mod codec;
+mod comparison;
 pub mod disk;
 mod eligibility;
 pub mod engine;
@@ -41,6 +43,7 @@ mod stall;
 mod state_machine;
 mod successor;
 pub mod types;
+mod unsafe_founding;
 mod upkeep;
 mod watch;
 

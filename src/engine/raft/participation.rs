@@ -9,9 +9,9 @@ use std::{
     io,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU8, Ordering},
+        atomic::{AtomicU8, AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use openraft_rt::AsyncRuntime;
@@ -34,11 +34,14 @@ pub enum Stage {
     Blank,
     /// It founds the cluster, and waits until all other founders do.
     Founding,
+    /// Its state differs from the majority's; see [`crate::comparison`]. It never takes part again
+    /// with this disk.
+    Quarantined,
 }
 
 impl Stage {
     fn from_u8(number: u8) -> Self {
-        [Self::TakesPart, Self::Blank, Self::Founding][usize::from(number)]
+        [Self::TakesPart, Self::Blank, Self::Founding, Self::Quarantined][usize::from(number)]
     }
 
     /// Converts the stage for a message to another member.
@@ -47,6 +50,7 @@ impl Stage {
             Self::TakesPart => pb::Stage::TakesPart,
             Self::Blank => pb::Stage::Blank,
             Self::Founding => pb::Stage::Founding,
+            Self::Quarantined => pb::Stage::Quarantined,
         }
     }
 
@@ -56,6 +60,7 @@ impl Stage {
         match pb::Stage::try_from(response.stage) {
             Ok(pb::Stage::TakesPart) => Self::TakesPart,
             Ok(pb::Stage::Founding) => Self::Founding,
+            Ok(pb::Stage::Quarantined) => Self::Quarantined,
             Ok(pb::Stage::Blank) | Err(_) => Self::Blank,
         }
     }
@@ -75,8 +80,12 @@ struct Inner {
     /// The member joins, or joined, an existing cluster, so it names no founders.
     joins: bool,
     waits_for: Mutex<Option<String>>,
-    /// A raft message arrived while this member took no part, so a cluster exists.
-    contacted: AtomicBool,
+    /// A member of an existing cluster that has called this one while it took no part; 0 if none
+    /// has.
+    contacted_by: AtomicU64,
+    /// The start of a quarantine from before this start, in milliseconds since 1970; 0 if there is
+    /// none.
+    quarantined_wall_ms: u64,
     identity: StoredIdentity,
 }
 
@@ -89,6 +98,7 @@ impl Participation {
         let is_empty = disk.log.is_empty() && disk.snapshots.current().is_none();
         let identity = disk.identity.get().await;
         let stage = match identity {
+            Identity { quarantined_wall_ms: 1.., .. } => Stage::Quarantined,
             Identity { takes_part: true, .. } => Stage::TakesPart,
             Identity { founding: true, .. } if !is_empty => Stage::Founding,
             Identity { founding: false, .. } if !is_empty => Stage::TakesPart,
@@ -99,7 +109,8 @@ impl Participation {
             start: rand::random_range(1..=u64::MAX),
             joins,
             waits_for: Mutex::default(),
-            contacted: AtomicBool::default(),
+            contacted_by: AtomicU64::default(),
+            quarantined_wall_ms: identity.quarantined_wall_ms,
             identity: disk.identity.clone(),
         };
         let standing = Self { inner: Arc::new(inner) };
@@ -118,24 +129,52 @@ impl Participation {
         Stage::from_u8(self.inner.stage.load(Ordering::Acquire))
     }
 
+    /// Whether this member is on its way to taking part.
+    pub fn is_arriving(&self) -> bool {
+        matches!(self.stage(), Stage::Blank | Stage::Founding)
+    }
+
     /// The number of this start, never 0.
     pub fn start(&self) -> u64 {
         self.inner.start
     }
 
-    /// A leader or a candidate has spoken to this member, though it took no part: there is a
-    /// cluster.
-    pub fn was_contacted(&self) -> bool {
-        self.inner.contacted.load(Ordering::Acquire)
+    /// A member of an existing cluster that has called this one while it took no part.
+    pub fn contacted_by(&self) -> Option<u64> {
+        Some(self.inner.contacted_by.load(Ordering::Acquire)).filter(|member| *member != 0)
+    }
+
+    /// Records a call from a member of an existing cluster.
+    pub fn note_contact(&self, member: u64) {
+        self.inner.contacted_by.store(member, Ordering::Release);
+    }
+
+    /// When this member was quarantined, if that was before its start.
+    pub fn quarantined_since(&self) -> Option<SystemTime> {
+        let wall_ms = self.inner.quarantined_wall_ms;
+        (wall_ms != 0).then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(wall_ms))
+    }
+
+    /// Stops taking part at once, and for all later starts. Durable when this returns.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub async fn quarantine(&self, since: SystemTime) -> io::Result<()> {
+        self.set(Stage::Quarantined);
+        let wall_ms = since.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
+        let wall_ms = u64::try_from(wall_ms).unwrap_or(u64::MAX).max(1);
+        self.inner.identity.change(|identity| identity.quarantined_wall_ms = wall_ms).await
     }
 
     /// Returns a sentence that says what the member waits for; `None` if it takes part.
     pub fn waits_for(&self) -> Option<String> {
-        if self.stage() == Stage::TakesPart {
-            return None;
+        match self.stage() {
+            Stage::TakesPart => None,
+            Stage::Quarantined => Some(QUARANTINED.to_owned()),
+            Stage::Blank | Stage::Founding => {
+                Some(self.inner.waits_for.lock().clone().unwrap_or_else(|| EMPTY_DISK.to_owned()))
+            }
         }
-        let known = self.inner.waits_for.lock().clone();
-        Some(known.unwrap_or_else(|| EMPTY_DISK.to_owned()))
     }
 
     /// Waits up to `patience` until the member takes part, or is known to need longer than a normal
@@ -145,7 +184,7 @@ impl Participation {
     /// The sentence from [`Self::waits_for`].
     pub async fn taking_part(&self, patience: Duration) -> Result<(), String> {
         let known = async {
-            while self.stage() != Stage::TakesPart && self.inner.waits_for.lock().is_none() {
+            while self.is_arriving() && self.inner.waits_for.lock().is_none() {
                 Runtime::sleep(LOOK_EVERY).await;
             }
         };
@@ -177,11 +216,11 @@ impl Participation {
         }
         // A leader of an earlier version can't readmit anybody. Members that were added take its
         // log, as they always did.
-        if self.inner.joins && sender.is_some_and(|sender| !sender.readmits) {
+        if self.is_arriving() && self.inner.joins && sender.is_some_and(|sender| !sender.readmits) {
             self.set(Stage::TakesPart);
             return Ok(());
         }
-        self.inner.contacted.store(true, Ordering::Release);
+        sender.inspect(|sender| self.note_contact(sender.node));
         Err(Status::resource_exhausted(self.waits_for().unwrap_or_default()))
     }
 
@@ -205,7 +244,7 @@ impl Participation {
     /// If the member needs to be readmitted, and the snapshot isn't a readmission, or was meant for
     /// an earlier start.
     pub fn expect_readmission(&self, sent: &pb::SnapshotStart) -> Result<bool, Status> {
-        if self.stage() != Stage::TakesPart && sent.readmits == self.inner.start {
+        if self.is_arriving() && sent.readmits == self.inner.start {
             return Ok(true);
         }
         self.expect_takes_part(sent.sender.as_ref()).map(|()| false)
@@ -240,9 +279,13 @@ impl Participation {
     }
 
     fn set(&self, stage: Stage) {
-        self.inner.stage.store(stage as u8, Ordering::Release);
+        let unless_quarantined = |before| (before != Stage::Quarantined as u8).then_some(stage as u8);
+        let _ = self.inner.stage.fetch_update(Ordering::AcqRel, Ordering::Acquire, unless_quarantined);
     }
 }
 
 /// The reason for waiting until a more specific one is known.
 const EMPTY_DISK: &str = "this member's disk is empty: it takes part once the leader has sent it everything";
+/// The reason why a quarantined member refuses calls.
+const QUARANTINED: &str = "this member is quarantined, because its state differs from the majority's: stop it, move its data \
+    directory away, and start it again";

@@ -314,7 +314,8 @@ fn write(directory: &Path, founding: &Founding, state: &State) -> io::Result<()>
     }
     let engine = DiskEngine::open(&directory.join("log"), 0)?;
     let format = file_format(state.read(&Stats).map_err(io::Error::other)?.level);
-    let identity = pb::Identity { format, cluster: *cluster, node: founder.id, founding: false, takes_part: true };
+    let identity =
+        pb::Identity { format, cluster: *cluster, node: founder.id, takes_part: true, ..pb::Identity::default() };
     let place = codec::log_id_to(&first).encode_to_vec();
     let vote = codec::vote_to(&Vote::new_committed(FIRST, founder.id)).encode_to_vec();
     let marks = [

@@ -141,10 +141,9 @@ impl NodeSettings {
             enable_pre_vote: Some(true),
             // A restarted leader is elected anew, like anyone else.
             enable_leader_restore: Some(false),
-            // Members of an earlier version take part with an empty disk, too. Then the leader must
-            // not end, or count them as having what they lost, but send them the log again. In
-            // simulation a log that got lost is a mistake to be found.
-            allow_log_reversion: Some(!cfg!(madsim)),
+            // If a follower has lost entries, the leader sends them again rather than end. The
+            // network raises the alarm.
+            allow_log_reversion: Some(true),
             ..Config::default()
         };
         config.validate().map_err(|error| StartError::Settings(error.to_string()))

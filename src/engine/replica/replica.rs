@@ -40,6 +40,8 @@ pub struct Replica {
     index: AtomicU64,
     /// The same of the feature level.
     level: AtomicU32,
+    /// The same of the instance id.
+    instance: AtomicU64,
     /// By which rules it is decided who may do what, and, in the lowest bit, whether they are
     /// enforced: each request asks.
     rules: AtomicU64,
@@ -63,6 +65,7 @@ impl Replica {
             applied: RwLock::default(),
             index: AtomicU64::new(0),
             level: AtomicU32::new(0),
+            instance: AtomicU64::new(0),
             rules: AtomicU64::new(0),
             observers: RwLock::default(),
             indexes: Waits::default(),
@@ -93,7 +96,7 @@ impl Replica {
             let outcome = entry.map(|entry| applied.state.apply(entry)).unwrap_or_default();
             if entry.is_some() {
                 applied.revision = outcome.revision;
-                self.note_rules(&applied.state);
+                self.publish(&applied.state);
             }
             if let Some(level) = outcome.level {
                 self.level.store(level, Ordering::Release);
@@ -122,7 +125,7 @@ impl Replica {
             let mut applied = self.applied.write();
             self.level.store(level, Ordering::Release);
             *applied = Applied { index, revision, state: state.clone() };
-            self.note_rules(&state);
+            self.publish(&state);
             self.index.store(index, Ordering::Release);
         }
         for observer in observers.iter() {
@@ -132,7 +135,9 @@ impl Replica {
         self.revisions.reached(revision);
     }
 
-    fn note_rules(&self, state: &State) {
+    /// Copies the values that requests read without the lock.
+    fn publish(&self, state: &State) {
+        self.instance.store(state.instance(), Ordering::Release);
         let InForceAnswer { rules, enforced } = state.read(&InForce).unwrap_or_default();
         self.rules.store(rules << 1 | u64::from(enforced), Ordering::Release);
     }
@@ -226,6 +231,16 @@ impl Replica {
     /// The cluster's feature level, as far as it is applied here.
     pub fn level(&self) -> u32 {
         self.level.load(Ordering::Acquire)
+    }
+
+    /// The cluster's instance id; 0 until it is applied here.
+    pub fn instance(&self) -> u64 {
+        self.instance.load(Ordering::Acquire)
+    }
+
+    /// The state's running hash.
+    pub fn hash(&self) -> u64 {
+        self.applied.read().state.hash()
     }
 
     /// The newest revision that was applied; 0 before the first.

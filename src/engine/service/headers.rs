@@ -16,7 +16,9 @@ use crate::errors::ServiceError;
 pub struct Header {
     /// The cluster's id.
     pub cluster: u64,
-    /// The member's.
+    /// The cluster's instance id; 0 until this member has applied one.
+    pub instance: u64,
+    /// The member's id.
     pub member: u64,
     /// The answer holds everything up to here.
     pub revision: Revision,
@@ -53,7 +55,7 @@ impl Headers {
     /// For an answer made from this revision.
     pub fn at(&self, revision: Revision) -> Header {
         let term = self.consensus.leadership().term;
-        Header { cluster: self.cluster, member: self.member, revision, term }
+        Header { cluster: self.cluster, instance: self.replica.instance(), member: self.member, revision, term }
     }
 
     /// Answers a question from what is applied now, with the header of just that state: a watch

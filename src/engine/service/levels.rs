@@ -1,17 +1,17 @@
-//! Raises the cluster's feature level when all members understand more.
+//! Raises the cluster's feature level when all members understand more, and draws its instance id.
 //!
 //! The leader asks the members what they understand for as long as it understands more itself than
 //! the cluster uses. One that doesn't answer may be of an older version, so all must: learners too,
 //! and those that are down. A member that is added meanwhile and understands less stops, and says
 //! what to install.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use ringfence_consensus::Membership;
-use ringfence_core::{Command, query::Stats};
+use ringfence_core::{Command, levels::LEVEL_INSTANCE};
 use ringfence_replica::{Replica, Stopping};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::{limits::STATUS_TIMEOUT, proposer::Proposer};
 
@@ -20,39 +20,94 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// The same in a new cluster, whose members may not answer yet: clients wait for the level.
 const LOOK_EVERY_WHEN_NEW: Duration = Duration::from_millis(50);
 
-/// Looks, until the server stops.
-pub async fn run(node: Arc<dyn Membership>, replica: Arc<Replica>, proposer: Proposer, stopping: Stopping) {
-    let mut seen = node.leadership();
-    loop {
-        let is_new = replica.read(&Stats).is_ok_and(|stats| stats.level == 0);
+/// How long a new cluster with a leader holds writes back for its instance id. A founder that
+/// stopped at once delays the id until it returns, and the other founders must be able to serve
+/// meanwhile.
+const INSTANCE_PATIENCE: Duration = Duration::from_secs(3);
+
+/// Holds clients' writes back until a new cluster has its instance id, and returns the task that
+/// raises the level. A new cluster doesn't wait for the founders in `never_ran`.
+pub fn run(
+    node: Arc<dyn Membership>,
+    replica: Arc<Replica>,
+    proposer: Proposer,
+    never_ran: BTreeSet<u64>,
+    stopping: Stopping,
+) -> impl Future<Output = ()> {
+    let opening = proposer.hold_writes();
+    async move {
+        let opens = async {
+            await_instance(&*node, &replica).await;
+            opening.stop();
+        };
         tokio::select! {
             biased;
-            () = stopping.wait() => return,
+            () = stopping.wait() => opening.stop(),
+            _ = futures::future::join(opens, raise(&*node, &replica, &proposer, &never_ran)) => {}
+        }
+    }
+}
+
+/// Returns when the cluster has its id, or won't get it soon.
+async fn await_instance(node: &dyn Membership, replica: &Replica) {
+    let mut led_since = None;
+    while node.level() >= LEVEL_INSTANCE && replica.instance() == 0 && !(1..LEVEL_INSTANCE).contains(&replica.level()) {
+        led_since = node.leadership().leader.map(|_| led_since.unwrap_or_else(Instant::now));
+        if led_since.is_some_and(|since| since.elapsed() >= INSTANCE_PATIENCE) {
+            return;
+        }
+        let _ = tokio::time::timeout(LOOK_EVERY_WHEN_NEW, replica.wait_applied(replica.applied() + 1)).await;
+    }
+}
+
+async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, never_ran: &BTreeSet<u64>) {
+    let mut seen = node.leadership();
+    loop {
+        let is_new = replica.level() == 0 || (replica.level() >= LEVEL_INSTANCE && replica.instance() == 0);
+        tokio::select! {
+            biased;
             // A leader looks at once, so that a new cluster has its level from the first moment on.
             now = node.leadership_changed(&seen) => seen = now,
             () = sleep(if is_new { LOOK_EVERY_WHEN_NEW } else { LOOK_EVERY }) => {}
         }
-        let level = replica.read(&Stats).map_or(0, |stats| stats.level);
-        if !seen.is_me || level >= node.level() {
+        if !seen.is_me {
             continue;
         }
-        let Some(common) = common(&*node).await.filter(|common| *common > level) else { continue };
-        tracing::info!(from = level, to = common, "all members understand more: raising the cluster's feature level");
+        let level = replica.level();
+        let is_optional = |id| level == 0 && never_ran.contains(&id);
+        let common = if level < node.level() { common(node, is_optional).await.unwrap_or(level) } else { level };
+        let command = if common.max(level) >= LEVEL_INSTANCE && replica.instance() == 0 {
+            Command::SetInstance { instance: rand::random_range(1..=u64::MAX) }
+        } else if common > level {
+            Command::RaiseLevel { level: common }
+        } else {
+            continue;
+        };
+        if common > level {
+            tracing::info!(
+                from = level,
+                to = common,
+                "all members understand more: raising the cluster's feature level"
+            );
+        }
         // If it isn't done, the next look finds so.
-        if let Err(error) = proposer.propose_here(vec![Command::RaiseLevel { level: common }.into()]).await {
+        if let Err(error) = proposer.propose_here(vec![command.into()]).await {
             tracing::debug!(?error, "the feature level could not be raised now");
         }
     }
 }
 
-/// The newest level that all members understand; `None` if one doesn't answer.
-async fn common(node: &dyn Membership) -> Option<u32> {
+/// The newest level that all members understand; `None` if one doesn't answer that isn't optional.
+async fn common(node: &dyn Membership, is_optional: impl Fn(u64) -> bool) -> Option<u32> {
     let own = node.status().id;
     let others = node.members().into_iter().filter(|member| member.id != own);
     let mut answers: FuturesUnordered<_> =
-        others.map(|other| async move { node.forward_status(other.id, STATUS_TIMEOUT).await }).collect();
+        others.map(|other| async move { (other.id, node.forward_status(other.id, STATUS_TIMEOUT).await) }).collect();
     let mut common = node.level();
-    while let Some(answer) = answers.next().await {
+    while let Some((id, answer)) = answers.next().await {
+        if answer.is_err() && is_optional(id) {
+            continue;
+        }
         #[cfg(madsim)]
         if answer.is_err() && ringfence_probes::on(ringfence_probes::Bug::LevelRaisedTooEarly) {
             continue;

@@ -120,7 +120,7 @@ fn subject(command: &Command) -> (&'static str, &[u8]) {
         Command::CloseSession { .. } => ("close session", &[]),
         Command::Compact { .. } => ("compact", &[]),
         Command::ChangeAccess(_) => ("change access", &[]),
-        Command::AdvanceRevision { .. } | Command::RaiseLevel { .. } => ("upkeep", &[]),
+        Command::AdvanceRevision { .. } | Command::RaiseLevel { .. } | Command::SetInstance { .. } => ("upkeep", &[]),
     }
 }
 

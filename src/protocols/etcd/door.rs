@@ -118,7 +118,7 @@ pub fn until<T: Send + 'static>(
 
 /// A header, as etcd's answers have it.
 pub fn header(header: Header) -> Option<ResponseHeader> {
-    let Header { cluster, member, revision, term } = header;
+    let Header { cluster, member, revision, term, .. } = header;
     Some(ResponseHeader { cluster_id: cluster, member_id: member, revision: signed(revision), raft_term: term })
 }
 

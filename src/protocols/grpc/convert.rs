@@ -9,8 +9,8 @@ use ringfence_service::Header;
 
 /// A header.
 pub fn response_header(header: Header) -> v1::ResponseHeader {
-    let Header { cluster, member, revision, term } = header;
-    v1::ResponseHeader { cluster_id: cluster, node_id: member, revision, term }
+    let Header { cluster, instance, member, revision, term } = header;
+    v1::ResponseHeader { cluster_id: cluster, instance_id: instance, node_id: member, revision, term }
 }
 
 /// A version of a key.

@@ -149,5 +149,11 @@ pub fn no_leader() -> Fault {
 }
 
 pub fn header(world: &FakeCluster, id: u64) -> Option<v1::ResponseHeader> {
-    Some(v1::ResponseHeader { cluster_id: 77, node_id: id, revision: world.revision(), term: world.term() })
+    Some(v1::ResponseHeader {
+        cluster_id: 77,
+        instance_id: 0,
+        node_id: id,
+        revision: world.revision(),
+        term: world.term(),
+    })
 }

@@ -102,7 +102,7 @@ impl State {
 /// Whether members send this command without a caller, for themselves or for the machine's token.
 fn is_members_own(command: &Command) -> bool {
     match command {
-        Command::RaiseLevel { .. } | Command::ChangeAccess(_) => true,
+        Command::RaiseLevel { .. } | Command::SetInstance { .. } | Command::ChangeAccess(_) => true,
         // A wait that was given up.
         Command::Release { which, .. } => matches!(which, Which::Attempt { .. }),
         _ => false,

@@ -3,7 +3,10 @@
 use std::{
     future::Future,
     io::Read,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -14,12 +17,13 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::SnapshotOf,
 };
 use openraft_rt::{AsyncRuntime, BoxFuture, BoxStream};
+use ringfence_consensus::AlarmKind;
 use ringfence_proto::peer as pb;
 use ringfence_replica::blocking;
 use tokio::sync::Notify;
@@ -31,6 +35,7 @@ use super::{
     trouble::reason,
 };
 use crate::{
+    alarms::{Alarms, alarm},
     codec,
     participation::{Participation, Stage},
     runtime::Runtime,
@@ -48,6 +53,9 @@ const BACKOFF_MAX: Duration = Duration::from_millis(400);
 /// needs to sync and install the snapshot after the last piece.
 const SNAPSHOT_STALL: Duration = Duration::from_secs(30);
 
+/// How long the alarm about a lost entry lasts: long enough for an alert to reach an operator.
+const REVERSION_ALARM_LASTS: Duration = Duration::from_secs(3600);
+
 /// Creates the links to other members.
 #[derive(Clone)]
 pub struct Network {
@@ -59,6 +67,8 @@ pub struct Network {
     pub standing: Participation,
     /// The longest that an answer on the log's stream may be owed.
     pub reply_timeout: Duration,
+    /// Reports followers that have lost entries.
+    pub alarms: Alarms,
 }
 
 /// The link to one member.
@@ -67,11 +77,14 @@ pub struct Link {
     target: u64,
     address: String,
     lane: Lane,
+    /// The number of entries that the member has acknowledged on this link, which lasts one term at
+    /// most.
+    acknowledged: AtomicU64,
 }
 
 impl Network {
     fn link(&self, target: u64, node: &Addresses, lane: Lane) -> Link {
-        Link { network: self.clone(), target, address: node.peer.clone(), lane }
+        Link { network: self.clone(), target, address: node.peer.clone(), lane, acknowledged: AtomicU64::new(0) }
     }
 
     /// Sends a snapshot that readmits a member, whose disk was empty at its start with this number.
@@ -122,6 +135,36 @@ impl Link {
 
     fn sender(&self) -> Option<pb::Sender> {
         Some(self.network.pool.sender(self.target))
+    }
+
+    /// Keeps a quarantined member from leading, if it couldn't hand leadership over.
+    async fn expect_not_quarantined(&self) -> Result<(), Status> {
+        if self.network.standing.stage() != Stage::Quarantined {
+            return Ok(());
+        }
+        // openraft would try again at once.
+        Runtime::sleep(BACKOFF_MAX).await;
+        Err(Status::unavailable("this member is quarantined"))
+    }
+
+    /// Notices if the member rejects an entry that it has acknowledged on the log's stream.
+    fn note_answer(&self, answer: &StreamAppendResult<TypeConfig>) {
+        match answer {
+            Ok(Some(last)) => drop(self.acknowledged.fetch_max(last.index + 1, Ordering::Relaxed)),
+            Err(StreamAppendError::Conflict(at)) if at.index < self.acknowledged.swap(0, Ordering::Relaxed) => {
+                self.report_reversion();
+            }
+            _ => {}
+        }
+    }
+
+    fn report_reversion(&self) {
+        let message = format!(
+            "member {} has lost entries that it had acknowledged: its disk was rolled back, or doesn't sync. The leader sends \
+             them again, so no write is lost this time. Check that disk, and empty a data directory instead of restoring it",
+            self.target
+        );
+        self.network.alarms.raise_for(REVERSION_ALARM_LASTS, self.target, alarm(AlarmKind::LogReverted, message));
     }
 
     /// Waits for this link's turn to try, if the member was not reached at the last try.
@@ -187,6 +230,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.expect_not_quarantined().await.map_err(|status| rpc_error(&status))?;
         // A heartbeat doesn't wait for its turn: the next one comes soon.
         let entered = self.network.pool.gate().enter(&self.address, Instant::now());
         entered.map_err(|_| rpc_error(&not_now()))?;
@@ -194,7 +238,12 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let client = self.network.pool.asking(&self.address, self.lane);
         let mut client = client.map_err(|status| rpc_error(&status))?;
         let answer = self.told(within(option.soft_ttl(), ask!("append", self.target, client.append(request))).await)?;
-        convert::append_response_from(&answer).map_err(|error| network_error(&error))
+        let answer = convert::append_response_from(&answer).map_err(|error| network_error(&error))?;
+        // A heartbeat names the last entry that the member has acknowledged.
+        if answer == AppendEntriesResponse::Conflict {
+            self.report_reversion();
+        }
+        Ok(answer)
     }
 
     fn stream_append<'s, S>(
@@ -212,12 +261,20 @@ impl RaftNetworkV2<TypeConfig> for Link {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
+            self.expect_not_quarantined().await.map_err(|status| rpc_error(&status))?;
             self.turn().await?;
+            let standing = self.network.standing.clone();
+            let input = input.take_while(move |_| std::future::ready(standing.stage() != Stage::Quarantined));
             let way = self.told(self.network.pool.way_for_the_log(&self.address).await)?;
             let replies = self.told(append::open(way, self.sender(), input, self.network.reply_timeout).await)?;
-            let replies: BoxStream<'s, _> = Box::pin(replies.map(|reply| match reply {
-                Ok(answer) => convert::stream_response_from(&answer).map_err(|error| network_error(&error)),
-                Err(status) => Err(rpc_error(&status)),
+            let link: &'s Self = self;
+            let replies: BoxStream<'s, _> = Box::pin(replies.map(move |reply| {
+                match reply {
+                    Ok(answer) => convert::stream_response_from(&answer)
+                        .inspect(|answer| link.note_answer(answer))
+                        .map_err(|error| network_error(&error)),
+                    Err(status) => Err(rpc_error(&status)),
+                }
             }));
             Ok(replies)
         })
@@ -246,6 +303,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        self.expect_not_quarantined().await.map_err(|status| streaming_error(&status))?;
         let client = self.network.pool.client(&self.address, Lane::Bulk).map_err(|status| streaming_error(&status))?;
         let snapshots = self.network.snapshots.clone();
         let header = pb::SnapshotStart {

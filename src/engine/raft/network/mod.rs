@@ -2,10 +2,10 @@
 //!
 //! openraft reaches a member through [`client`]. [`append`] pipelines the log's stream, and
 //! [`commit_notice`] times the commit notices in it. [`forward`] sends the requests of the rest of
-//! the server. [`service`] answers all of them. [`pool`] holds the connections, [`gate`] paces
-//! connection attempts, [`trouble`] explains their failures, and [`listen`] opens the port. `link`
-//! carries frequent messages in our own frames. [`dead_leader`] detects a dead leader, and
-//! [`leader_contact`] records when a leader last spoke.
+//! the server. [`service`] answers all of them, once [`admission`] has checked the sender. [`pool`]
+//! holds the connections, [`gate`] paces connection attempts, [`trouble`] explains their failures,
+//! and [`listen`] opens the port. `link` carries frequent messages in our own frames.
+//! [`dead_leader`] detects a dead leader, and [`leader_contact`] records when a leader last spoke.
 
 /// Calls a member. In simulation the world decides what becomes of the message.
 macro_rules! ask {
@@ -25,11 +25,14 @@ macro_rules! ask {
     }};
 }
 
+pub mod admission;
 pub mod append;
 pub mod client;
 pub mod commit_notice;
+pub mod compare;
 pub mod convert;
 pub mod dead_leader;
+mod foreign_history;
 pub mod forward;
 pub mod gate;
 pub mod leader_contact;

@@ -15,7 +15,7 @@ use tonic::{
 #[cfg(not(madsim))]
 use super::link;
 use super::{MESSAGE_BYTES_MAX, append::Way, gate::Gate, trouble::Troubles};
-use crate::runtime::Runtime;
+use crate::{identity::InstanceId, runtime::Runtime};
 
 /// How long a connection may take to be made.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -54,6 +54,7 @@ pub enum Lane {
 #[derive(Clone)]
 pub struct Pool {
     inner: Arc<Inner>,
+    instance: InstanceId,
 }
 
 struct Inner {
@@ -78,7 +79,7 @@ impl Pool {
             #[cfg(not(madsim))]
             tls: None,
         };
-        Self { inner: Arc::new(inner) }
+        Self { inner: Arc::new(inner), instance: InstanceId::default() }
     }
 
     /// A pool as [`Pool::new`] makes it, that connects with TLS alone.
@@ -86,10 +87,16 @@ impl Pool {
     pub fn with_tls(cluster: u64, node: u64, pause: Duration, connector: ringfence_tls::Connector) -> Self {
         let (reached, gate, troubles) = (Mutex::default(), Gate::new(pause), Troubles::default());
         let inner = Inner { cluster, node, reached, gate, troubles, tls: Some(connector) };
-        Self { inner: Arc::new(inner) }
+        Self { inner: Arc::new(inner), instance: InstanceId::default() }
     }
 
-    /// Whom there is a point in trying now.
+    /// Sends this instance id with every message.
+    #[must_use]
+    pub fn of_instance(self, instance: InstanceId) -> Self {
+        Self { instance, ..self }
+    }
+
+    /// Paces attempts to reach members.
     pub fn gate(&self) -> &Gate {
         &self.inner.gate
     }
@@ -101,7 +108,7 @@ impl Pool {
 
     /// Names the sender and the receiver of a message.
     pub fn sender(&self, to: u64) -> Sender {
-        Sender { cluster: self.inner.cluster, node: self.inner.node, to, readmits: true }
+        Sender { cluster: self.inner.cluster, node: self.inner.node, to, readmits: true, instance: self.instance.get() }
     }
 
     /// The port at this address is surely closed: the machine answers that nobody listens.

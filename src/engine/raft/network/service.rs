@@ -1,38 +1,42 @@
 //! The peer service: what this member answers to others.
 
-use std::{io, pin::Pin, sync::Arc};
+use std::{collections::BTreeMap, io, pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt};
 use openraft::{
     raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest},
     type_config::alias::SnapshotOf,
 };
+use openraft_rt::WatchReceiver;
 use parking_lot::Mutex;
 use ringfence_consensus::{Forwards, ProposeError, ReadIndexError};
 use ringfence_proto::{peer as pb, storage};
 use ringfence_replica::Stopping;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{convert, dead_leader::DeadLeaderDetector, leader_contact::LeaderContact};
+use super::{
+    admission::Admission, convert, dead_leader::DeadLeaderDetector, foreign_history, leader_contact::LeaderContact,
+};
 use crate::{
     admin::Administrator,
     codec::{self, DecodeError},
+    comparison::Comparison,
     eligibility::Eligibility,
     free_space::FreeSpace,
     handle::Raft,
     participation::Participation,
     snapshots::{SnapshotFile, Snapshots, Unfinished},
-    types::{TypeConfig, Vote},
+    types::{LogId, TypeConfig, Vote},
 };
 
 type Snapshot = SnapshotOf<TypeConfig, Box<SnapshotFile>>;
 
 /// Answers members.
 pub struct PeerService {
-    /// The cluster id that requests must carry.
-    pub cluster: u64,
-    /// The node id that requests must address.
-    pub node: u64,
+    /// Checks each request's sender.
+    pub admission: Admission,
+    /// Answers questions about the state's hash.
+    pub comparison: Comparison,
     /// Whether this member takes part. If not, it refuses all raft messages.
     pub standing: Participation,
     /// This member's raft.
@@ -60,7 +64,15 @@ pub type AppendAnswers = Pin<Box<dyn Stream<Item = Result<pb::AppendResponse, St
 
 impl PeerService {
     fn check(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
-        check(self.cluster, self.node, sender)
+        self.admission.check(sender)
+    }
+
+    async fn append_entries(
+        &self,
+        mut request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, Status> {
+        foreign_history::trim(&mut request, committed(&self.raft))?;
+        self.raft.append_entries(request).await.map_err(unavailable)
     }
 
     /// Hands a snapshot to raft, unless the log has its last entry: a heartbeat asks for that, and
@@ -73,7 +85,7 @@ impl PeerService {
     async fn install(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
         let last = snapshot.meta.last_log_id;
         let heartbeat = AppendEntriesRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
-        if self.raft.append_entries(heartbeat).await.map_err(unavailable)? == AppendEntriesResponse::Success {
+        if self.append_entries(heartbeat).await? == AppendEntriesResponse::Success {
             return Ok(vote);
         }
         Ok(self.raft.install_full_snapshot(vote, snapshot).await.map_err(unavailable)?.vote)
@@ -85,24 +97,33 @@ impl PeerService {
         &self,
         messages: impl Stream<Item = Result<pb::AppendRequest, Status>> + Send + 'static,
     ) -> AppendAnswers {
-        let (cluster, node) = (self.cluster, self.node);
+        let (admission, metrics) = (self.admission.clone(), self.raft.data_metrics());
+        // The log ids that trimmed requests expect in their answers, by the requests' numbers.
+        let expected: Arc<Mutex<BTreeMap<usize, LogId>>> = Arc::default();
+        let (trimmed, mut received) = (expected.clone(), 0);
         let refused: Arc<Mutex<Option<Status>>> = Arc::default();
         let refusal = refused.clone();
         let mut breaking = Breaking { leader: None, dead_leader: self.dead_leader.clone() };
         let heard = self.heard.clone();
         let (free_space, standing) = (self.free_space.clone(), self.standing.clone());
         let convert = move |message: pb::AppendRequest| {
-            check(cluster, node, message.sender.as_ref())?;
+            admission.check(message.sender.as_ref())?;
             standing.expect_follows(message.sender.as_ref())?;
             let leader = message.sender.map(|sender| sender.node);
             breaking.is_of(leader);
             leader.inspect(|leader| heard.note(*leader));
             has_room(!free_space.is_full() || message.records.is_empty())?;
-            convert::append_request_from(message).map_err(|error| invalid(&error))
+            let mut request = convert::append_request_from(message).map_err(|error| invalid(&error))?;
+            let committed = metrics.borrow_watched().local_committed;
+            if let Some(last) = foreign_history::trim(&mut request, committed)? {
+                trimmed.lock().insert(received, last);
+            }
+            received += 1;
+            Ok(request)
         };
         let requests = until_refused(messages, convert, refusal);
-        let answers = self.raft.stream_append(requests).map(|answer| match answer {
-            Ok(answer) => Ok(convert::stream_response_to(&answer)),
+        let answers = self.raft.stream_append(requests).enumerate().map(move |(number, answer)| match answer {
+            Ok(answer) => Ok(convert::stream_response_to(&answer.map(|last| expected.lock().remove(&number).or(last)))),
             Err(fatal) => Err(Status::unavailable(fatal.to_string())),
         });
         let last_word = futures::stream::once(async move { refused.lock().take() });
@@ -112,21 +133,9 @@ impl PeerService {
     }
 }
 
-fn check(cluster: u64, node: u64, sender: Option<&pb::Sender>) -> Result<(), Status> {
-    let sender = sender.ok_or_else(|| Status::invalid_argument("the request doesn't say whom it is from"))?;
-    if sender.cluster != cluster {
-        return Err(Status::failed_precondition(format!(
-            "this is a member of cluster {cluster:016x}, and the request is from node {} of cluster {:016x}",
-            sender.node, sender.cluster
-        )));
-    }
-    if sender.to != node {
-        return Err(Status::failed_precondition(format!(
-            "this is node {node}, and the request means node {}: an address is wrong",
-            sender.to
-        )));
-    }
-    Ok(())
+/// The newest entry that this member knows to be committed.
+fn committed(raft: &Raft) -> Option<LogId> {
+    raft.data_metrics().borrow_watched().local_committed
 }
 
 #[tonic::async_trait]
@@ -147,7 +156,7 @@ impl pb::peer_server::Peer for PeerService {
         message.sender.inspect(|sender| self.heard.note(sender.node));
         has_room(!self.free_space.is_full() || message.records.is_empty())?;
         let request = convert::append_request_from(message).map_err(|error| invalid(&error))?;
-        let answer = self.raft.append_entries(request).await.map_err(unavailable)?;
+        let answer = self.append_entries(request).await?;
         Ok(Response::new(convert::append_response_to(&answer)))
     }
 
@@ -205,7 +214,7 @@ impl pb::peer_server::Peer for PeerService {
         let message = request.into_inner();
         self.check(message.sender.as_ref())?;
         self.standing.expect_takes_part(message.sender.as_ref())?;
-        if message.to == self.node && !self.eligibility.may_stand() {
+        if message.to == self.admission.node && !self.eligibility.may_stand() {
             return Err(Status::resource_exhausted("the member's disk is full, or stalls"));
         }
         let from = codec::vote_from(message.from.as_ref()).map_err(|error| invalid(&error))?;
@@ -272,6 +281,12 @@ impl pb::peer_server::Peer for PeerService {
         self.check(sender.as_ref())?;
         let from = sender.map_or(0, |sender| sender.node);
         Ok(Response::new(self.forwards.exchange(from, report.unwrap_or_default())))
+    }
+
+    async fn compare(&self, request: Request<pb::CompareRequest>) -> Result<Response<pb::CompareResponse>, Status> {
+        let pb::CompareRequest { sender, index } = request.into_inner();
+        let sender = self.admission.check_names(sender.as_ref())?;
+        Ok(Response::new(self.comparison.answer(sender, index).await))
     }
 }
 

@@ -52,7 +52,8 @@ impl Consensus for Node {
         let timeout = self.inner.settings.quorum_timeout;
         let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
         match self.by_quorum(self.inner.raft.get_read_log_id(option)).await {
-            Some(Ok((read, _))) => Ok(read.index()),
+            Some(Ok((read, _))) if self.inner.comparison.allows_read(read.index()).await => Ok(read.index()),
+            Some(Ok(_)) => Err(ReadIndexError::NoQuorum),
             Some(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
                 Err(ReadIndexError::NotLeader { leader: forward.leader_id })
             }
@@ -76,7 +77,11 @@ impl Consensus for Node {
 
     async fn forward_read_index(&self, to: u64, deadline: Duration) -> Result<u64, ForwardError> {
         let address = self.address(to)?;
-        self.forwarder(to, &address, deadline).read_index().await
+        let index = self.forwarder(to, &address, deadline).read_index().await?;
+        let is_allowed = self.inner.comparison.allows_read(index).await;
+        is_allowed
+            .then_some(index)
+            .ok_or_else(|| ForwardError::Unreachable("this member's state may differ".to_owned()))
     }
 
     fn leadership(&self) -> Leadership {
@@ -130,6 +135,7 @@ impl Consensus for Node {
 #[async_trait]
 impl Membership for Node {
     fn status(&self) -> NodeStatus {
+        let alarms = self.alarms();
         let (server, data) = (self.inner.raft.server_metrics(), self.inner.raft.data_metrics());
         let (server, data) = (server.borrow_watched(), data.borrow_watched());
         NodeStatus {
@@ -150,6 +156,7 @@ impl Membership for Node {
             disk_stalled: self.inner.stall.is_unsteady(),
             waits_for: self.inner.standing.waits_for(),
             lags: self.lags(server.id, data.last_log.map_or(0, |id| id.index)),
+            alarms,
         }
     }
 

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fs::File, future::Future, sync::Arc, time::Dura
 use openraft::errors::Fatal;
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use parking_lot::Mutex;
-use ringfence_consensus::{AdminError, Consensus as _, Forwards, Member};
+use ringfence_consensus::{AdminError, Alarm, Consensus as _, Forwards, Member};
 #[cfg(not(madsim))]
 use ringfence_listen::BetweenMembers;
 use ringfence_replica::{Replica, Stopping, blocking};
@@ -15,7 +15,9 @@ use ringfence_replica::{Replica, Stopping, blocking};
 use super::{
     BootstrapError, NodeSettings, StartError,
     admin::{Administrator, check_member},
-    disk,
+    alarms::Alarms,
+    comparison::{Checkpoints, Comparison},
+    disk::{self, Disk},
     eligibility::Eligibility,
     failure::{Ending, Failure},
     founding::Founder,
@@ -24,6 +26,7 @@ use super::{
     handle::Raft,
     log_store::LogStore,
     network::{
+        admission::Admission,
         client::Network,
         dead_leader::DeadLeaderDetector,
         leader_contact::LeaderContact,
@@ -39,6 +42,7 @@ use super::{
     stall::Stall,
     state_machine::StateMachine,
     types::{Addresses, TypeConfig},
+    unsafe_founding::FoundingCheck,
     upkeep::{self, Kept},
 };
 
@@ -62,6 +66,8 @@ struct Inner {
     quorum: Quorum,
     eligibility: Eligibility,
     standing: Participation,
+    comparison: Comparison,
+    founding_check: FoundingCheck,
     pool: Pool,
     administrator: Administrator,
     heard: LeaderContact,
@@ -71,6 +77,16 @@ struct Inner {
     lock: Mutex<Option<File>>,
     /// Held by the task that stops the node; true once it is stopped.
     stopped: tokio::sync::Mutex<bool>,
+}
+
+/// The parts of a node whose creation can fail.
+struct Opened {
+    disk: Disk,
+    raft: Raft,
+    network: Network,
+    checkpoints: Checkpoints,
+    listener: Listener,
+    failure: Arc<Failure>,
 }
 
 impl Inner {
@@ -89,6 +105,8 @@ impl Inner {
         Runtime::spawn(self.quorum.clone().watch(raft(), self.pool.clone(), settings.silence_max(), stopping()));
         let stalls_after = Duration::from_millis(settings.election_timeout_ms_min);
         Runtime::spawn(self.stall.clone().watch(stalls_after, self.eligibility.clone(), stopping()));
+        let founding_check = self.founding_check.clone();
+        Runtime::spawn(self.comparison.clone().run(move || founding_check.review()));
     }
 }
 
@@ -110,14 +128,7 @@ impl Node {
         #[cfg(not(madsim))]
         let tls = tls.map(|files| BetweenMembers::read(files, &settings.peer_address)).transpose()?;
         let failure = Arc::new(Failure::default());
-        let opened = {
-            let (settings, failure) = (settings.clone(), failure.clone());
-            blocking(move || disk::open(&settings, failure)).await
-        };
-        // The database has read whole segments.
-        #[cfg(not(madsim))]
-        ringfence_allocator::give_back();
-        let disk = opened.map_err(|error| StartError::Raft(error.to_string()))??;
+        let disk = open_disk(settings.clone(), failure.clone()).await?;
         let listener = Listener::open(settings.peer_listen).await?;
         let pause = TRY_PAUSE_MAX.min(Duration::from_millis(settings.heartbeat_ms));
         let pool = Pool::new(settings.cluster, settings.id, pause);
@@ -129,16 +140,26 @@ impl Node {
             }
             None => (listener, pool),
         };
+        let pool = pool.of_instance(disk.identity.instance().clone());
         let patience = (settings.silence_max() * 2).max(Duration::from_secs(1));
-        let standing = Participation::open(&disk, settings.joins).await;
-        let standing = standing.map_err(|error| StartError::Raft(error.to_string()))?;
-        let snapshots = disk.snapshots.clone();
-        let network = Network { pool: pool.clone(), snapshots, standing: standing.clone(), reply_timeout: patience };
-        let machine = StateMachine::new(replica, &disk, settings.level);
+        let standing = Participation::open(&disk, settings.joins).await.map_err(raft_error)?;
+        let (snapshots, alarms) = (disk.snapshots.clone(), Alarms::default());
+        let network =
+            Network { pool: pool.clone(), snapshots, standing: standing.clone(), reply_timeout: patience, alarms };
+        let machine = StateMachine::new(replica.clone(), &disk, settings.level);
+        let checkpoints = machine.checkpoints();
         let raft = Raft::new(settings.id, Arc::new(config), network.clone(), disk.log.clone(), machine).await;
-        let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
+        let raft = raft.map_err(raft_error)?;
         // Until openraft answers, its metrics claim term 0 and an empty log.
-        raft.with_raft_state(|_| ()).await.map_err(|error| StartError::Raft(error.to_string()))?;
+        raft.with_raft_state(|_| ()).await.map_err(raft_error)?;
+        let opened = Opened { disk, raft, network, checkpoints, listener, failure };
+        Ok(Self::serve(settings, opened, replica, forwards))
+    }
+
+    /// Serves the peer port, and starts the tasks beside Raft.
+    fn serve(settings: NodeSettings, opened: Opened, replica: Arc<Replica>, forwards: Arc<dyn Forwards>) -> Self {
+        let Opened { disk, raft, network, checkpoints, listener, failure } = opened;
+        let Network { pool, standing, reply_timeout: patience, alarms, .. } = network.clone();
         let stopping = Stopping::new();
         let administrator = Administrator {
             raft: raft.clone(),
@@ -152,9 +173,24 @@ impl Node {
         let eligibility = Eligibility::new(administrator.clone(), free_space, stall, quorum.clone(), heard.clone());
         let dead_leader =
             DeadLeaderDetector::new(raft.clone(), pool.clone(), settings.id, eligibility.clone(), stopping.clone());
-        let service = PeerService {
+        let admission = Admission {
             cluster: settings.cluster,
             node: settings.id,
+            instance: disk.identity.instance().clone(),
+            participation: standing.clone(),
+            alarms: alarms.clone(),
+        };
+        let comparison = Comparison::new(administrator.clone(), admission.clone(), replica, checkpoints);
+        let founding_check = FoundingCheck {
+            raft: raft.clone(),
+            comparison: comparison.clone(),
+            alarms,
+            founders: Arc::default(),
+            without: settings.found_without.clone(),
+        };
+        let service = PeerService {
+            admission,
+            comparison: comparison.clone(),
             standing: standing.clone(),
             raft: raft.clone(),
             snapshots: disk.snapshots.clone(),
@@ -178,6 +214,8 @@ impl Node {
             quorum,
             eligibility,
             standing,
+            comparison,
+            founding_check,
             pool,
             administrator,
             heard,
@@ -188,7 +226,7 @@ impl Node {
             stopped: tokio::sync::Mutex::new(false),
         };
         inner.watch_over_itself(disk.growth, network);
-        Ok(Self { inner: Arc::new(inner) })
+        Self { inner: Arc::new(inner) }
     }
 
     /// Makes a new cluster of these voters. Every initial member calls it with the same list at its
@@ -212,6 +250,7 @@ impl Node {
         if self.inner.stopping.is_stopping() {
             return Err(BootstrapError::Stopped);
         }
+        *self.inner.founding_check.founders.lock() = nodes.keys().copied().collect();
         let founder = Founder {
             raft: self.inner.raft.clone(),
             pool: self.inner.pool.clone(),
@@ -224,6 +263,12 @@ impl Node {
         };
         Runtime::spawn(founder.run());
         Ok(())
+    }
+
+    fn alarms(&self) -> Vec<Alarm> {
+        // A change of the members must show in the very next status.
+        self.inner.founding_check.review();
+        self.inner.founding_check.alarms.list()
     }
 
     /// Builds a snapshot now, and lets the log go up to it. Returns when that is begun.
@@ -301,6 +346,18 @@ impl Node {
         let failure = self.inner.failure.clone();
         async move { failure.wait().await }
     }
+}
+
+async fn open_disk(settings: NodeSettings, failure: Arc<Failure>) -> Result<Disk, StartError> {
+    let opened = blocking(move || disk::open(&settings, failure)).await;
+    // The database has read whole segments.
+    #[cfg(not(madsim))]
+    ringfence_allocator::give_back();
+    opened.map_err(raft_error)?
+}
+
+fn raft_error(error: impl ToString) -> StartError {
+    StartError::Raft(error.to_string())
 }
 
 /// Fails the node when openraft fails: storage errors arrive through openraft as well as through

@@ -17,6 +17,7 @@ use ringfence_replica::{Replica, blocking};
 use tokio::time::Instant;
 
 use super::{
+    comparison::Checkpoints,
     disk::Disk,
     free_space::FreeSpace,
     growth::Growth,
@@ -37,6 +38,7 @@ pub struct StateMachine {
     growth: Arc<Growth>,
     free_space: FreeSpace,
     identity: StoredIdentity,
+    checkpoints: Checkpoints,
     last_applied: Option<LogId>,
     membership: StoredMembership,
     /// The newest feature level that this node understands.
@@ -54,9 +56,28 @@ impl StateMachine {
             growth: disk.growth.clone(),
             free_space: disk.free_space.clone(),
             identity: disk.identity.clone(),
+            checkpoints: Checkpoints::default(),
             last_applied: None,
             membership: StoredMembership::default(),
             level,
+        }
+    }
+
+    /// The hashes of the states that this machine has had.
+    pub fn checkpoints(&self) -> Checkpoints {
+        self.checkpoints.clone()
+    }
+
+    /// Stores the state's instance id, so that this member refuses other instances from its next
+    /// start on, too.
+    async fn store_instance(&self, instance: u64) -> io::Result<()> {
+        match self.identity.instance().get() {
+            stored if stored == instance || instance == 0 => Ok(()),
+            0 => self.identity.change(|identity| identity.instance = instance).await,
+            stored => Err(io::Error::other(format!(
+                "this member belongs to instance {stored:016x} of its cluster, and was given the state of instance \
+                 {instance:016x}: move its data directory away, and start it again"
+            ))),
         }
     }
 
@@ -126,9 +147,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 }
             };
             self.last_applied = Some(entry.log_id);
+            self.checkpoints.applied(index, self.replica.hash());
             if let Some(level) = outcome.level {
                 self.enter_level(level).await?;
             }
+            self.store_instance(self.replica.instance()).await?;
             if let Some(responder) = responder {
                 responder.send(Applied { unblocked: outcome.unblocked_callers(), replies: outcome.replies });
             }
@@ -163,6 +186,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let (snapshots, installed) = (self.snapshots.clone(), meta.clone());
         let state = blocking(move || snapshots.install(&installed, file)).await??;
         self.enter_level(state.read(&Stats).map_or(0, |stats| stats.level)).await?;
+        self.store_instance(state.instance()).await?;
         #[cfg(madsim)]
         self.log.file_written().await;
         #[cfg(madsim)]
@@ -170,7 +194,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.log.keep_above(self.snapshots.previous_covered().unwrap_or(u64::MAX));
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.replica.install(meta.last_log_id.map_or(0, |last| last.index), state);
+        let index = meta.last_log_id.map_or(0, |last| last.index);
+        self.checkpoints.installed(index, state.hash());
+        self.replica.install(index, state);
         #[cfg(madsim)]
         if restarted {
             self.apply_again_by_mistake(meta).await?;

@@ -155,7 +155,7 @@ fn snapshots() {
 }
 
 fn peer_messages() -> Vec<Bytes> {
-    let sender = Some(peer::Sender { cluster: CLUSTER, node: 2, to: 3, readmits: false });
+    let sender = Some(peer::Sender { cluster: CLUSTER, node: 2, to: 3, readmits: false, instance: 0 });
     let vote = Some(pb::Vote { term: 3, node: 2, committed: false });
     let id = |index| Some(codec::log_id_to(&place(index)));
     let append = peer::AppendRequest {
@@ -220,7 +220,7 @@ fn a_newer_snapshot_is_refused_by_its_number() {
     frames.end().unwrap();
     let bytes = std::mem::take(frames.out());
     let error = format::read(&mut &bytes[..], CLUSTER).unwrap_err();
-    assert_eq!(error.to_string(), "it is of format 3, and this version reads format 2");
+    assert_eq!(error.to_string(), "it is of format 4, and this version reads format 3");
     assert_eq!(error.kind(), io::ErrorKind::Unsupported);
 }
 

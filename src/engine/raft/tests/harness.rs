@@ -14,7 +14,7 @@ use std::{
 
 use bytes::Bytes;
 use ringfence_consensus::{
-    AdminDone, AdminError, Consensus as _, Forwards, Member, Membership as _, ProposeError, ReadIndexError,
+    AdminDone, AdminError, AlarmKind, Consensus as _, Forwards, Member, Membership as _, ProposeError, ReadIndexError,
 };
 use ringfence_core::{
     Command, Entry, Op, Put, Refusal, Reply, Request, Span, Txn,
@@ -314,5 +314,24 @@ pub async fn network(pause: Duration) -> Network {
     let settings = NodeSettings::new(CLUSTER, 1, address, DataPlace::Memory(MemoryDisk::new()));
     let disk = disk::open(&settings, Arc::default()).unwrap();
     let standing = Participation::open(&disk, false).await.unwrap();
-    Network { pool: Pool::new(CLUSTER, 1, pause), snapshots: disk.snapshots, standing, reply_timeout: PATIENCE }
+    Network {
+        alarms: crate::alarms::Alarms::default(),
+        pool: Pool::new(CLUSTER, 1, pause),
+        snapshots: disk.snapshots,
+        standing,
+        reply_timeout: PATIENCE,
+    }
+}
+
+/// The kinds of a node's alarms, each once.
+pub fn alarms(running: &Running) -> Vec<AlarmKind> {
+    let mut kinds: Vec<AlarmKind> = running.node.status().alarms.iter().map(|alarm| alarm.kind).collect();
+    kinds.dedup();
+    kinds
+}
+
+/// Stops a node without handing leadership over.
+pub async fn kill(running: Running) {
+    running.node.die().await;
+    running.stop().await;
 }

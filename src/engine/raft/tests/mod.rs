@@ -2,11 +2,13 @@
 //! directories.
 
 mod cluster;
+mod comparing;
 mod conformance;
 mod free_space;
 mod golden;
 mod golden_levels;
 mod harness;
+mod instances;
 mod keeping;
 mod level_3_samples;
 mod overtaken;

@@ -126,7 +126,8 @@ fn of_command(command: &Command) -> Option<Event> {
         | Command::CloseSession { .. }
         | Command::Proclaim { .. }
         | Command::AdvanceRevision { .. }
-        | Command::RaiseLevel { .. } => return None,
+        | Command::RaiseLevel { .. }
+        | Command::SetInstance { .. } => return None,
     })
 }
 

@@ -63,7 +63,7 @@ fn each_session(request: &Request, check: &mut Check<'_>) -> Result<(), ServiceE
         | Command::SetPermits { .. }
         | Command::AdvanceRevision { .. }
         | Command::ChangeAccess(_)
-        | Command::RaiseLevel { .. } => Ok(()),
+        | Command::RaiseLevel { .. } | Command::SetInstance { .. } => Ok(()),
     }
 }
 

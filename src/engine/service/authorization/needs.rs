@@ -120,7 +120,8 @@ impl Guarded for Command {
             | Self::Compact { .. }
             | Self::AdvanceRevision { .. }
             | Self::ChangeAccess(_)
-            | Self::RaiseLevel { .. } => vec![Need::Admin],
+            | Self::RaiseLevel { .. }
+            | Self::SetInstance { .. } => vec![Need::Admin],
         }
     }
 }

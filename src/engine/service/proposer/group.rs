@@ -205,7 +205,8 @@ pub fn weight(request: &Request) -> usize {
         Command::AdvanceRevision { .. }
         | Command::Compact { .. }
         | Command::CloseSession { .. }
-        | Command::RaiseLevel { .. } => 0,
+        | Command::RaiseLevel { .. }
+        | Command::SetInstance { .. } => 0,
     };
     FIXED + command
 }

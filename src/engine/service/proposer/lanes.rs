@@ -50,7 +50,8 @@ impl Kind {
             | Command::AdvanceRevision { .. }
             | Command::Compact { .. }
             | Command::OpenSession(_)
-            | Command::RaiseLevel { .. } => Self::Data,
+            | Command::RaiseLevel { .. }
+            | Command::SetInstance { .. } => Self::Data,
         }
     }
 

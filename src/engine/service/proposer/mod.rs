@@ -32,7 +32,7 @@ mod turns;
 #[cfg(test)]
 mod turns_tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
 use ringfence_consensus::Consensus;
@@ -60,6 +60,8 @@ use crate::{
 pub struct Proposer {
     inner: Arc<Inner>,
     renewals: Arc<Renewals>,
+    /// Once it is set, clients' writes wait for this signal.
+    opening: Arc<OnceLock<Stopping>>,
 }
 
 impl Proposer {
@@ -81,6 +83,7 @@ impl Proposer {
                 slow: Arc::default(),
             }),
             renewals: Arc::default(),
+            opening: Arc::default(),
         }
     }
 
@@ -101,6 +104,11 @@ impl Proposer {
     #[cfg(not(madsim))]
     pub(crate) fn slow_log(&self) -> Arc<SlowLog> {
         self.inner.slow.clone()
+    }
+
+    /// Holds clients' writes back until the returned signal is raised.
+    pub(crate) fn hold_writes(&self) -> Stopping {
+        self.opening.get_or_init(Stopping::new).clone()
     }
 
     /// Where consensus is, for the reader.
@@ -136,6 +144,9 @@ impl Proposer {
         trace: Option<Trace>,
         requests: Vec<Request>,
     ) -> Result<Replies, WriteError> {
+        if let Some(opening) = self.opening.get().filter(|opening| !opening.is_stopping()) {
+            Box::pin(tokio::time::timeout(PATIENCE, opening.wait())).await.map_err(|_| WriteError::NoLeader)?;
+        }
         submit(&self.inner, requests, Asker::Principal(user.to_owned()), spans(trace)).await
     }
 

@@ -242,7 +242,8 @@ impl Server {
         };
         slot.set(account.clone());
         if settings.node.level > 0 {
-            tokio::spawn(levels::run(shared.clone(), replica.clone(), proposer.clone(), stopping.clone()));
+            let never_ran = settings.node.found_without.clone();
+            tokio::spawn(levels::run(shared.clone(), replica.clone(), proposer.clone(), never_ran, stopping.clone()));
         }
 
         let headers = Headers::new(settings.node.cluster, settings.node.id, shared, replica.clone());

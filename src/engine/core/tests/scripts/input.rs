@@ -159,6 +159,7 @@ fn command(name: &str, args: &mut Words<'_>) -> Parsed<Command> {
             Command::ChangeAccess(access_change(name, args)?)
         }
         "raise-level" => Command::RaiseLevel { level: u32::try_from(number(args)?)? },
+        "set-instance" => Command::SetInstance { instance: number(args)? },
         "claim" => Command::Claim(claim(args, false)?),
         "try" => Command::Claim(claim(args, true)?),
         "release" => release(args)?,

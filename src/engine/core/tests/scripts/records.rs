@@ -68,6 +68,7 @@ fn record_line(record: &Record) -> String {
         Record::User(user) => output::user(user),
         Record::Node(key, node) => format!("node: {}, {} creates, {:?}", text(key), node.creates, node.lifetime),
         Record::End(key, end_ms) => format!("end: {} at {end_ms}", text(key)),
+        Record::Instance(instance) => format!("instance: {instance}"),
         Record::Trailer(trailer) => format!("trailer: after {} records", trailer.records),
     }
 }

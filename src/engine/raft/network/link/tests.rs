@@ -14,7 +14,7 @@ use crate::network::pool::surely_not_sent;
 
 fn request(number: u64) -> pb::AppendRequest {
     pb::AppendRequest {
-        sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: true }),
+        sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: true, instance: 0 }),
         ..pb::AppendRequest::default()
     }
 }
@@ -61,7 +61,7 @@ async fn the_last_word_on_a_link_of_the_log_comes_as_it_was_said() {
 }
 
 fn read(number: u64) -> pb::ReadIndexRequest {
-    pb::ReadIndexRequest { sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: true }) }
+    pb::ReadIndexRequest { sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: true, instance: 0 }) }
 }
 
 /// The called member's end of a link for calls.

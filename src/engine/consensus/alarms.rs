@@ -1,0 +1,47 @@
+//! Conditions of a member that need an operator.
+
+use std::time::SystemTime;
+
+/// A condition that this member has noticed, and that needs an operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Alarm {
+    /// The kind of condition.
+    pub kind: AlarmKind,
+    /// Names the members concerned, says whether writes may be lost, and gives the remedy.
+    pub message: String,
+    /// When this member first noticed it.
+    pub since: SystemTime,
+}
+
+/// The kinds of [`Alarm`], the gravest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum AlarmKind {
+    /// This member's state differs from the majority's, so it serves nothing and takes no part.
+    Quarantined,
+    /// This member's state differs from the leader's, and no majority decides between them. The
+    /// member refuses fresh reads, and keeps voting.
+    Differs,
+    /// A follower has lost entries that it acknowledged to this leader.
+    LogReverted,
+    /// A member's address is used by another cluster of the same name.
+    OtherInstance,
+    /// With an empty disk, this member's configuration could found a second cluster.
+    UnsafeFounding,
+}
+
+impl AlarmKind {
+    /// All kinds.
+    pub const ALL: [Self; 5] =
+        [Self::Quarantined, Self::Differs, Self::LogReverted, Self::OtherInstance, Self::UnsafeFounding];
+
+    /// The name in statuses, logs and metrics.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Quarantined => "quarantined",
+            Self::Differs => "differs",
+            Self::LogReverted => "log_reverted",
+            Self::OtherInstance => "other_instance",
+            Self::UnsafeFounding => "unsafe_founding",
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Remembers the state's hash at the newest applied indexes.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use parking_lot::Mutex;
+use ringfence_proto::peer::Checkpoint;
+
+/// The hashes take 512 KiB, and cover some seconds of full load. Members that are further apart
+/// compare after the slower one has caught up.
+const CHECKPOINTS_MAX: usize = 1 << 16;
+
+/// The hashes at consecutive indexes. Clones share their state.
+#[derive(Clone, Default)]
+pub struct Checkpoints {
+    inner: Arc<Mutex<Inner>>,
+}
+
+#[derive(Default)]
+struct Inner {
+    newest_index: u64,
+    hashes: VecDeque<u64>,
+}
+
+impl Checkpoints {
+    /// Records the hash after the next entry.
+    pub fn applied(&self, index: u64, hash: u64) {
+        let mut inner = self.inner.lock();
+        if inner.hashes.len() == CHECKPOINTS_MAX {
+            inner.hashes.pop_front();
+        }
+        inner.hashes.push_back(hash);
+        inner.newest_index = index;
+    }
+
+    /// Records the hash of a snapshot, which replaces the state and its past.
+    pub fn installed(&self, index: u64, hash: u64) {
+        *self.inner.lock() = Inner { newest_index: index, hashes: VecDeque::from([hash]) };
+    }
+
+    /// The checkpoint at `index`, or the newest one if `index` isn't applied yet. `None` if it is
+    /// forgotten.
+    pub fn up_to(&self, index: u64) -> Option<Checkpoint> {
+        let inner = self.inner.lock();
+        let index = index.min(inner.newest_index);
+        let age = usize::try_from(inner.newest_index - index).ok()?;
+        Some(Checkpoint { index, hash: *inner.hashes.iter().nth_back(age)? })
+    }
+
+    /// The hash at exactly `index`.
+    pub fn at(&self, index: u64) -> Option<u64> {
+        self.up_to(index).filter(|found| found.index == index).map(|found| found.hash)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_hashes_are_found_by_their_indexes() {
+        let checkpoints = Checkpoints::default();
+        assert_eq!(checkpoints.up_to(5), None);
+        let newest = CHECKPOINTS_MAX as u64 + 9;
+        (0..=newest).for_each(|index| checkpoints.applied(index, index * 3));
+        assert_eq!(
+            [9, 10, newest, newest + 1].map(|index| checkpoints.at(index)),
+            [None, Some(30), Some(newest * 3), None]
+        );
+        assert_eq!(checkpoints.up_to(u64::MAX), Some(Checkpoint { index: newest, hash: newest * 3 }));
+        checkpoints.installed(newest + 1, 7);
+        assert_eq!([newest, newest + 1].map(|index| checkpoints.at(index)), [None, Some(7)]);
+    }
+}

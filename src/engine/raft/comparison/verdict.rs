@@ -1,0 +1,98 @@
+//! Decides from other members' answers whether this member's state is the odd one out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How another member's state relates to this member's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Finding {
+    /// The hashes at this index are equal.
+    Same(u64),
+    /// The hashes at this index differ.
+    Differs(u64),
+    /// The other member leads with a majority, and lacks entries that this member has applied. It
+    /// has applied up to this index.
+    LeadsWithout(u64),
+    /// The other member has applied up to this index, whose hash this member has forgotten.
+    Behind(u64),
+}
+
+impl Finding {
+    /// The index of the other member's checkpoint.
+    pub fn index(self) -> u64 {
+        let (Self::Same(index) | Self::Differs(index) | Self::LeadsWithout(index) | Self::Behind(index)) = self;
+        index
+    }
+
+    /// Whether the two members have different histories.
+    pub fn is_difference(self) -> bool {
+        matches!(self, Self::Differs(_) | Self::LeadsWithout(_))
+    }
+}
+
+/// Whether `members` are a majority of each set of voters. There are two sets during a change.
+pub fn is_majority(voters: &[BTreeSet<u64>], members: &BTreeSet<u64>) -> bool {
+    !voters.is_empty() && voters.iter().all(|set| 2 * set.intersection(members).count() > set.len())
+}
+
+/// The members that may outvote this one: those that differ, and those that lack the same entries
+/// as their leader.
+pub fn opponents(findings: &BTreeMap<u64, Finding>, applied: u64) -> BTreeSet<u64> {
+    let leader_lacks = findings.values().any(|finding| matches!(finding, Finding::LeadsWithout(_)));
+    let opposes = |finding: &Finding| finding.is_difference() || (leader_lacks && finding.index() < applied);
+    findings.iter().filter(|(_, finding)| opposes(finding)).map(|(id, _)| *id).collect()
+}
+
+/// Finds a majority that agrees on another history than this member's. `own` and `hashes` are from
+/// one index.
+///
+/// The members must agree with each other: if a bug makes all states differ, nobody is outvoted.
+pub fn outvoted_by(
+    voters: &[BTreeSet<u64>],
+    findings: &BTreeMap<u64, Finding>,
+    own: Option<u64>,
+    hashes: &BTreeMap<u64, u64>,
+) -> Option<BTreeSet<u64>> {
+    hashes.values().find_map(|hash| {
+        let agreeing: BTreeSet<u64> = hashes.iter().filter(|(_, other)| *other == hash).map(|(id, _)| *id).collect();
+        let leader_lacks = agreeing.iter().any(|id| matches!(findings.get(id), Some(Finding::LeadsWithout(_))));
+        let differs = leader_lacks || own.is_some_and(|own| own != *hash);
+        (differs && is_majority(voters, &agreeing)).then_some(agreeing)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn outvoted(voters: &[&[u64]], hashes: &[(u64, u64)]) -> bool {
+        let voters: Vec<BTreeSet<u64>> = voters.iter().map(|set| set.iter().copied().collect()).collect();
+        outvoted_by(&voters, &BTreeMap::new(), Some(0), &hashes.iter().copied().collect()).is_some()
+    }
+
+    #[test]
+    fn only_a_majority_that_agrees_outvotes_a_member() {
+        let three: &[&[u64]] = &[&[1, 2, 3]];
+        assert!(outvoted(three, &[(2, 7), (3, 7)]));
+        assert!(!outvoted(three, &[(2, 7), (3, 8)]), "all three differ");
+        assert!(!outvoted(three, &[(2, 7)]), "one is silent");
+        assert!(!outvoted(three, &[(2, 0), (3, 0)]), "all agree");
+        assert!(!outvoted(three, &[(2, 7), (4, 7)]), "a learner doesn't count");
+        assert!(!outvoted(&[&[1, 2]], &[(2, 7)]), "half is no majority");
+        assert!(!outvoted(&[], &[(2, 7)]));
+        let changing: &[&[u64]] = &[&[1, 2, 3], &[1, 2, 3, 4]];
+        assert!(!outvoted(changing, &[(2, 7), (3, 7)]));
+        assert!(outvoted(changing, &[(2, 7), (3, 7), (4, 7)]));
+    }
+
+    #[test]
+    fn a_leader_that_lacks_applied_entries_counts_without_a_common_index() {
+        let voters = [BTreeSet::from([1, 2, 3])];
+        let hashes = BTreeMap::from([(2, 7), (3, 7)]);
+        let lagging = BTreeMap::from([(2, Finding::Behind(5)), (3, Finding::Same(5))]);
+        assert_eq!(opponents(&lagging, 9), BTreeSet::new());
+        assert_eq!(outvoted_by(&voters, &lagging, None, &hashes), None);
+        let lacking = BTreeMap::from([(2, Finding::LeadsWithout(5)), (3, Finding::Behind(5)), (4, Finding::Same(9))]);
+        assert_eq!(opponents(&lacking, 9), BTreeSet::from([2, 3]));
+        assert_eq!(outvoted_by(&voters, &lacking, None, &hashes), Some(BTreeSet::from([2, 3])));
+    }
+}

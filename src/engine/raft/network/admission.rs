@@ -1,0 +1,88 @@
+//! Refuses messages from other clusters, and messages for other members, before Raft sees them.
+
+use std::time::Duration;
+
+use ringfence_consensus::AlarmKind;
+use ringfence_proto::peer as pb;
+use tonic::Status;
+
+use crate::{
+    alarms::{Alarms, alarm},
+    identity::InstanceId,
+    participation::Participation,
+};
+
+/// How long the alarm outlasts the last contact with another instance. Members call each other
+/// twice a second.
+const ALARM_LASTS: Duration = Duration::from_secs(10);
+
+/// Checks the senders of messages.
+#[derive(Clone)]
+pub struct Admission {
+    /// The cluster id that requests must carry.
+    pub cluster: u64,
+    /// The node id that requests must address.
+    pub node: u64,
+    /// This member's instance id.
+    pub instance: InstanceId,
+    /// Learns that a cluster exists.
+    pub participation: Participation,
+    /// Reports other instances.
+    pub alarms: Alarms,
+}
+
+impl Admission {
+    /// Checks that a request is from this cluster's instance, and for this member.
+    ///
+    /// # Errors
+    /// `FAILED_PRECONDITION`, with both sides' ids.
+    pub fn check(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
+        let sender = self.check_names(sender)?;
+        match self.other_instance(sender.node, sender.instance) {
+            Some(message) => Err(Status::failed_precondition(message)),
+            None => Ok(()),
+        }
+    }
+
+    /// As [`Self::check`], but admits every instance.
+    ///
+    /// # Errors
+    /// As for [`Self::check`].
+    pub fn check_names<'a>(&self, sender: Option<&'a pb::Sender>) -> Result<&'a pb::Sender, Status> {
+        let Self { cluster, node, .. } = self;
+        let sender = sender.ok_or_else(|| Status::invalid_argument("the request doesn't say whom it is from"))?;
+        if sender.cluster != *cluster {
+            return Err(Status::failed_precondition(format!(
+                "this is a member of cluster {cluster:016x}, and the request is from node {} of cluster {:016x}",
+                sender.node, sender.cluster
+            )));
+        }
+        if sender.to != *node {
+            return Err(Status::failed_precondition(format!(
+                "this is node {node}, and the request means node {}: an address is wrong",
+                sender.to
+            )));
+        }
+        // Only a cluster that has had a leader has an id.
+        if sender.instance != 0 && self.instance.get() == 0 {
+            self.participation.note_contact(sender.node);
+        }
+        Ok(sender)
+    }
+
+    /// If `member` belongs to another cluster of this name, raises the alarm and returns its
+    /// message.
+    pub fn other_instance(&self, member: u64, instance: u64) -> Option<String> {
+        let (node, own) = (self.node, self.instance.get());
+        if own == instance || own == 0 || instance == 0 {
+            return None;
+        }
+        let message = format!(
+            "members {node} and {member} belong to two clusters of one name (instances {own:016x} and {instance:016x}), and \
+             refuse each other. Neither cluster has the other's writes. Stop the member of the wrong cluster. To bring it \
+             back, move its data directory away and start it with join = true"
+        );
+        self.alarms.raise_for(ALARM_LASTS, member, alarm(AlarmKind::OtherInstance, message.clone()));
+        Some(message)
+    }
+}

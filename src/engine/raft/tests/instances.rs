@@ -1,0 +1,56 @@
+//! Two clusters of one name, and the configurations that lead to them.
+
+use std::fs;
+
+use ringfence_consensus::{Admin, AlarmKind, Consensus as _, Membership as _};
+use ringfence_core::Command;
+
+use super::harness::*;
+use crate::NodeSettings;
+
+async fn join(plan: &Plan, id: u64) -> Running {
+    start(NodeSettings { joins: true, ..plan.settings(id) }).await.unwrap()
+}
+
+async fn lone_founder(plan: &Plan, instance: u64) -> Vec<Running> {
+    let nodes = vec![plan.start(1).await];
+    nodes[0].node.bootstrap(vec![plan.member(1)]).unwrap();
+    propose(&nodes, vec![Command::SetInstance { instance }.into()]).await;
+    nodes
+}
+
+/// Grows a cluster from member 1, which lists only itself.
+async fn grown(plan: &Plan) -> Vec<Running> {
+    let mut nodes = lone_founder(plan, 7).await;
+    assert_eq!(alarms(&nodes[0]), []);
+    for id in [2, 3] {
+        nodes.push(join(plan, id).await);
+        once_ready(|| nodes[0].node.admin(Admin::AddLearner(plan.member(id)))).await.unwrap();
+        assert_eq!(alarms(&nodes[0]), [AlarmKind::UnsafeFounding]);
+        until("its admission", || nodes.iter().all(|running| !running.node.is_apart())).await;
+        once_ready(|| nodes[0].node.admin(Admin::Promote { id, force: true })).await.unwrap();
+    }
+    same_everywhere(&nodes, propose(&nodes, vec![put("acknowledged", "1")]).await).await;
+    nodes
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_false_founder_and_the_majority_leave_each_other_alone() {
+    let plan = Plan::new(3, Disks::sled());
+    for running in grown(&plan).await {
+        kill(running).await;
+    }
+    fs::remove_dir_all(plan.disks.directory(1)).unwrap();
+    let second = lone_founder(&plan, 8).await;
+    let term = second[0].node.status().term;
+
+    let first = vec![join(&plan, 2).await, join(&plan, 3).await];
+    same_everywhere(&first, propose(&first, vec![put("first", "1")]).await).await;
+    let all = || first.iter().chain(&second);
+    until("all to report it", || all().all(|running| alarms(running) == [AlarmKind::OtherInstance])).await;
+    propose(&second, vec![put("second", "1")]).await;
+    assert_eq!(second[0].node.status().term, term);
+    assert_eq!((value(&second[0], "first"), value(&first[0], "second")), (None, None));
+    assert!(value(&first[0], "acknowledged").is_some());
+    stop_all(first.into_iter().chain(second)).await;
+}
