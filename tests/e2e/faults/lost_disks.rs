@@ -148,7 +148,8 @@ async fn the_operator_founds_a_cluster_without_a_member_that_comes_later() {
     for id in [1, 2] {
         world.node(id).spawn().unwrap();
     }
-    until("two to found the cluster", async || world.raw(1).put("a", "b").await).await;
+    let first = until("two to found the cluster", async || world.raw(1).put("a", "b").await).await;
+    assert_ne!(first.header.unwrap().instance_id, 0, "the first write waits for the instance id");
     world.node(3).spawn().unwrap();
     world.wait_node(3).await.unwrap();
     assert_eq!(world.raw(3).get("a").await.unwrap().as_deref(), Some("b"));
