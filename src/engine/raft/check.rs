@@ -1,7 +1,8 @@
 //! Checks a whole data directory without a server: its identity, log, marks and snapshots.
 //!
 //! Nothing in the directory is changed. sled writes when it opens, so the log is copied, and the
-//! copy is opened. Damage doesn't end the check: everything that can be read is.
+//! copy is opened. Damage doesn't end the check: everything that can be read is. The server reaches
+//! its verdict with the same code.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -9,26 +10,25 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use prost::Message;
 use ringfence_core::query::Stats;
 use ringfence_proto::storage as pb;
 
 use super::{
-    StartError, codec,
-    disk::{self, directory},
-    engine::{LogEngine, Mark, disk::DiskEngine},
-    log_store::record,
+    StartError,
+    disk::{
+        self, directory,
+        verdict::{self, Contents, Verdict},
+    },
+    engine::{Flaw, Mark, disk::DiskEngine},
+    log_store::scan::{self, Scan},
     snapshots::{SUFFIX, format},
 };
 
-/// Bytes of records that are read at a time.
-const READ_BYTES_MAX: usize = 4 << 20;
-/// Advice for a damaged log or damaged marks.
-pub const REPLACE: &str = "move the data directory away, and start the member with an empty one: it gets everything from the others. Where there \
-                       are none, restore a backup";
+/// Advice for a directory that a server refuses.
+pub const REPLACE: &str = crate::errors::REMEDY;
 /// Advice for a damaged snapshot when another one is intact.
-const SPARE: &str = "the server starts from the snapshot before it and the log after that, and removes it with the next snapshot; look at \
-                     the disk";
+const SPARE: &str = "nothing is lost: the server starts from another snapshot and the log, and renames this file when it \
+                     writes the next snapshot. Check the disk";
 
 /// Why nothing could be checked. The message says what to do.
 #[derive(Debug, thiserror::Error)]
@@ -113,12 +113,12 @@ pub struct Report {
     pub purged_index: u64,
     /// Whole snapshots, oldest first.
     pub snapshots: Vec<Snapshot>,
+    /// A server refuses to start on this directory. Without this, damage is limited to snapshots
+    /// that it can do without.
+    pub refused: bool,
     /// The damage found.
     pub damage: Vec<Damage>,
 }
-
-/// The file that holds entries before they move to the log's database.
-const TAIL: &str = "log.tail";
 
 /// Checks a data directory. The log is copied under `copies`. Blocks.
 ///
@@ -135,28 +135,29 @@ pub fn check(directory: &Path, copies: &Path) -> Result<Report, CheckError> {
         let what = "a restore into this directory was cut off".to_owned();
         let next = "empty the directory, and restore again";
         report.damage.push(Damage { file: directory.join(directory::RESTORING), what, next });
-        return Ok(report);
+        return Ok(Report { refused: true, ..report });
     }
-    let (log, copy) = (directory.join("log"), copies.join("log"));
-    if log.exists() {
-        report.copied_bytes = copy_all(&log, &copy)?;
-    }
-    for name in [TAIL, "log.synced"] {
-        let beside = directory.join(name);
-        if beside.exists() {
-            report.copied_bytes += copy_file(&beside, &copies.join(name))?;
+    report.copied_bytes = copy_log(directory, copies)?;
+    let log = verdict::expect_files(directory).and_then(|()| read_log(&copies.join("log"), &mut report));
+    let unreadable = check_snapshots(directory, &mut report)?;
+    let covered = report.snapshots.iter().map(|snapshot| snapshot.index).max();
+    let verdict = match &log {
+        Ok((identity, scan)) => {
+            let contents = Contents { identity: identity.as_ref(), log: scan, covered, unreadable: unreadable.last() };
+            contents.verdict(directory)
         }
-    }
-    if let Err(error) = check_log(&copy, &mut report) {
-        let (what, tail) = (said(&error, &copy, &log), directory.join(TAIL));
-        let file = if what.contains(&tail.display().to_string()) { tail } else { log.join("db") };
+        Err(error) => Verdict::Refused(in_original(error, copies, directory)),
+    };
+    report.unused = verdict == Verdict::Empty;
+    if let Verdict::Refused(Flaw { file, what }) = verdict {
+        report.refused = true;
         report.damage.push(Damage { file, what, next: REPLACE });
     }
-    check_snapshots(directory, &mut report)?;
-    if report.unused && !report.snapshots.is_empty() {
-        report.damage.push(Damage { file: log, what: "there are snapshots, and no log".to_owned(), next: REPLACE });
+    for Flaw { file, what } in unreadable {
+        if report.damage.iter().all(|known| known.file != file) {
+            report.damage.push(Damage { file, what, next: if report.refused { REPLACE } else { SPARE } });
+        }
     }
-    report.unused &= report.damage.is_empty();
     Ok(report)
 }
 
@@ -173,9 +174,12 @@ fn contents(directory: &Path) -> Result<Vec<&'static str>, CheckError> {
     }
 }
 
-/// Returns the error's message, with the original log's path in place of the copy's.
-fn said(error: &io::Error, copy: &Path, log: &Path) -> String {
-    error.to_string().replace(&copy.display().to_string(), &log.display().to_string())
+/// Describes an error in the log's copy with the original's paths.
+fn in_original(error: &io::Error, copies: &Path, directory: &Path) -> Flaw {
+    let (copy, log) = (copies.join("log"), directory.join("log"));
+    let flaw = Flaw::of(error, &log.join("db")).unwrap_or_else(|| Flaw::new(&log.join("db"), &error.to_string()));
+    let rename = |text: String| text.replace(&copy.display().to_string(), &log.display().to_string());
+    Flaw { file: rename(flaw.file.display().to_string()).into(), what: rename(flaw.what) }
 }
 
 /// Locks the directory so that no server starts during the check. Never creates the lock file:
@@ -193,6 +197,20 @@ fn lock(directory: &Path) -> Result<Option<File>, CheckError> {
     }
 }
 
+/// Copies the log's files that exist, and returns their bytes.
+fn copy_log(directory: &Path, copies: &Path) -> Result<u64, CheckError> {
+    let mut bytes = 0;
+    for name in ["log", "log.tail", "log.synced"] {
+        let (from, to) = (directory.join(name), copies.join(name));
+        if from.is_dir() {
+            bytes += copy_all(&from, &to)?;
+        } else if from.exists() {
+            bytes += copy_file(&from, &to)?;
+        }
+    }
+    Ok(bytes)
+}
+
 fn copy_all(from: &Path, to: &Path) -> Result<u64, CheckError> {
     let at = |error| CheckError::of(from, error);
     fs::create_dir_all(to).map_err(at)?;
@@ -206,81 +224,34 @@ fn copy_all(from: &Path, to: &Path) -> Result<u64, CheckError> {
 }
 
 fn copy_file(from: &Path, to: &Path) -> Result<u64, CheckError> {
-    fs::copy(from, to).map_err(|error| CheckError::of(from, error))
+    // Unlike `fs::copy`, this leaves the copy of a read-only file writable.
+    let copied = File::open(from).and_then(|mut input| io::copy(&mut input, &mut File::create(to)?));
+    copied.map_err(|error| CheckError::of(from, error))
 }
 
-/// Checks the marks, each record's checksum and position, and that no record is missing.
-fn check_log(copy: &Path, report: &mut Report) -> io::Result<()> {
-    let engine = DiskEngine::open(copy, 0)?;
-    let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
-    let Some(identity) = mark::<pb::Identity>(&engine, Mark::Identity)? else {
-        // A first start writes it before anything else.
-        report.unused = engine.bounds()?.is_none();
-        for mark in Mark::ALL {
-            report.unused &= engine.mark(mark)?.is_none();
+/// Opens the log's copy, and checks its marks and records.
+fn read_log(copy: &Path, report: &mut Report) -> io::Result<(Option<pb::Identity>, Scan)> {
+    // With this limit the engine moves nothing from the tail into the copied database.
+    let engine = DiskEngine::open(copy, u64::from(u32::MAX))?;
+    let identity = scan::mark::<pb::Identity>(&engine, Mark::Identity)?;
+    if let Some(identity) = &identity {
+        if identity.format > disk::FORMAT {
+            let (found, newest) = (identity.format, disk::FORMAT);
+            let what = format!("it is of format {found}, and this version reads up to {newest}; run the newer version");
+            return Err(io::Error::new(io::ErrorKind::Unsupported, what));
         }
-        return if report.unused { Ok(()) } else { Err(invalid("the mark identity is missing".to_owned())) };
-    };
-    if identity.format > disk::FORMAT {
-        let (found, newest) = (identity.format, disk::FORMAT);
-        return Err(invalid(format!("it is of format {found}, and this version reads up to {newest}")));
+        (report.cluster, report.node) = (identity.cluster, identity.node);
     }
-    (report.cluster, report.node) = (identity.cluster, identity.node);
-    if let Some(vote) = mark::<pb::Vote>(&engine, Mark::Vote)? {
-        report.term = codec::vote_from(Some(&vote))?.leader_id.term;
-    }
-    let purged = mark::<pb::LogId>(&engine, Mark::Purged)?.map(|purged| purged.index);
-    report.purged_index = purged.unwrap_or(0);
-    report.last_index = report.purged_index;
-    let committed = mark::<pb::LogId>(&engine, Mark::Committed)?.map(|committed| committed.index);
-    let first = purged.map_or(0, |purged| purged + 1);
-    if let Some((_, last)) = engine.bounds()? {
-        check_records(&engine, first, last, report)?;
-    }
-    if committed.is_some_and(|committed| committed > report.last_index) {
-        let (committed, last) = (committed.unwrap_or(0), report.last_index);
-        return Err(invalid(format!("entry {committed} is said to be committed, and the log ends at {last}")));
-    }
-    Ok(())
+    let scan = Scan::of(&engine)?;
+    report.term = scan.vote.map_or(0, |vote| vote.leader_id.term);
+    report.purged_index = scan.purged.map_or(0, |purged| purged.index);
+    report.last_index = scan.end().unwrap_or(0);
+    report.entries = scan.last.map_or(0, |last| last.index + 1 - scan.first());
+    Ok((identity, scan))
 }
 
-fn check_records(engine: &DiskEngine, first: u64, last: u64, report: &mut Report) -> io::Result<()> {
-    let mut next = first;
-    let mut term = 0;
-    while next <= last {
-        let records = engine.read(next..last + 1, READ_BYTES_MAX)?;
-        let found = records.first().map(|(index, _)| *index);
-        if found != Some(next) {
-            return Err(missing(next));
-        }
-        for (index, bytes) in &records {
-            if *index != next {
-                return Err(missing(next));
-            }
-            let entry = record::open_entry(*index, bytes)?;
-            if entry.log_id.leader_id.term < term {
-                let what = format!("tree log, index {index}: its term is lower than that of the entry before it");
-                return Err(io::Error::new(io::ErrorKind::InvalidData, what));
-            }
-            term = entry.log_id.leader_id.term;
-            report.entries += 1;
-            report.last_index = *index;
-            next += 1;
-        }
-    }
-    Ok(())
-}
-
-fn missing(index: u64) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("tree log, index {index}: the record is missing"))
-}
-
-fn mark<M: Message + Default>(engine: &DiskEngine, mark: Mark) -> io::Result<Option<M>> {
-    engine.mark(mark)?.map(|value| record::open_mark(mark, &value)).transpose()
-}
-
-/// Checks each snapshot, and that an intact one covers the purged entries.
-fn check_snapshots(directory: &Path, report: &mut Report) -> Result<(), CheckError> {
+/// Adds the intact snapshots to the report, and returns the flaws of the others, oldest first.
+fn check_snapshots(directory: &Path, report: &mut Report) -> Result<Vec<Flaw>, CheckError> {
     let place = directory.join("snapshots");
     let at = |error| CheckError::of(&place, error);
     let mut names = Vec::new();
@@ -296,25 +267,18 @@ fn check_snapshots(directory: &Path, report: &mut Report) -> Result<(), CheckErr
         match check_snapshot(&file, report.cluster) {
             Ok(snapshot) => report.snapshots.push(Snapshot { name, ..snapshot }),
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Err(at(error)),
-            Err(error) => damaged.push((file, error.to_string())),
+            Err(error) => damaged.push(Flaw::new(&file, &error.to_string())),
         }
     }
-    let covered = report.snapshots.iter().map(|snapshot| snapshot.index).max().unwrap_or(0);
-    let next = if covered >= report.purged_index { SPARE } else { REPLACE };
-    report.damage.extend(damaged.into_iter().map(|(file, what)| Damage { file, what, next }));
-    if covered < report.purged_index {
-        let what = format!("no whole snapshot covers the log's purged entries up to {}", report.purged_index);
-        report.damage.push(Damage { file: place, what, next: REPLACE });
-    }
-    Ok(())
+    Ok(damaged)
 }
 
 fn check_snapshot(file: &Path, cluster: u64) -> io::Result<Snapshot> {
     let input = File::open(file)?;
     let bytes = input.metadata()?.len();
     let (found, meta, state) = format::read_any(&mut io::BufReader::new(input))?;
-    if cluster != 0 && found != cluster {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("it is of another cluster, {found:016x}")));
+    if cluster != 0 {
+        format::expect_cluster(found, cluster)?;
     }
     let stats = state.read(&Stats).map_err(io::Error::other)?;
     let index = meta.last_log_id.map_or(0, |last| last.index);

@@ -4,6 +4,11 @@ use std::path::PathBuf;
 
 use super::failure::is_full;
 
+/// Says what a refused disk may have cost, and what the operator does next.
+pub const REMEDY: &str = "This member may have lost writes that it acknowledged, so it doesn't start. Move its data \
+    directory away, and start it with an empty one: the others send it everything, and nothing is lost if a majority kept \
+    its disks. Otherwise run `ringfenced restore` with a backup, or with the data directory of a member that survived";
+
 /// Why a node doesn't start. The message says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -71,10 +76,7 @@ pub enum StartError {
         path: PathBuf,
     },
     /// Something on the disk can't be right.
-    #[error(
-        "{place}: {what}; the node doesn't guess on. Move its data directory away, and start it with an empty one: it then \
-         gets everything from the others"
-    )]
+    #[error("{place}: {what}. {REMEDY}")]
     Damaged {
         /// Which tree and index, or which file.
         place: String,

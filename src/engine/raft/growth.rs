@@ -57,6 +57,12 @@ impl Growth {
         }
     }
 
+    /// Makes a snapshot due now, however little the log has grown.
+    pub fn request_snapshot(&self) {
+        self.entries.now.store(self.entries.max, Ordering::Release);
+        self.notify.notify_one();
+    }
+
     /// Whether a snapshot is due, assuming that it is as large as the last one.
     pub fn is_due(&self, snapshot_bytes: u64) -> bool {
         let is_small = snapshot_bytes <= self.placed.max / SMALLER;

@@ -195,6 +195,7 @@ fn report_object(directory: &Path, report: &Report) -> Value {
     json!({
         "data_dir": directory.display().to_string(),
         "sound": report.damage.is_empty(),
+        "verdict": if report.refused { "refused" } else if report.unused { "empty" } else { "whole" },
         "unused": report.unused,
         "cluster_id": format!("{:016x}", report.cluster),
         "node_id": report.node,
@@ -210,11 +211,15 @@ fn report_object(directory: &Path, report: &Report) -> Value {
 
 fn report_lines(report: &Report) -> String {
     if report.unused {
-        return "nothing is stored here yet: the first start was cut off, and the next one begins anew".to_owned();
+        return "nothing is stored here yet: a server starts as on an empty directory".to_owned();
     }
-    let verdict = if report.damage.is_empty() { "all of it is sound" } else { "damage was found" };
+    let verdict = match (report.damage.is_empty(), report.refused) {
+        (true, _) => "all of it is sound",
+        (false, true) => "damage was found, so a server refuses to start",
+        (false, false) => "damage was found, but a server starts and has lost nothing",
+    };
     let mut lines = if report.node == 0 {
-        format!("{verdict}, and it can't be read whose the data are")
+        format!("{verdict}; the log doesn't say which member wrote it")
     } else {
         format!(
             "node {} of cluster {:016x}: {verdict}\n\

@@ -13,12 +13,15 @@ use ringfence_proto::storage as pb;
 
 use super::{
     DataPlace, NodeSettings, StartError,
-    engine::{LogEngine, Mark, Write, disk::DiskEngine},
+    engine::{Flaw, LogEngine, Mark, Write, disk::DiskEngine},
     failure::Failure,
     free_space::FreeSpace,
     growth::Growth,
     identity::StoredIdentity,
-    log_store::{LogStore, record},
+    log_store::{
+        LogStore, record,
+        scan::{self, Scan},
+    },
     snapshots::{
         Snapshots,
         files::{Files, RealFiles},
@@ -27,6 +30,9 @@ use super::{
 };
 
 pub mod directory;
+pub(crate) mod verdict;
+
+use verdict::{Contents, Verdict};
 
 /// The newest format of a data directory.
 pub const FORMAT: u32 = file_format(LEVEL_NEWEST);
@@ -59,6 +65,10 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
         DataPlace::Memory(_) => PathBuf::from("memory"),
     };
     let at = |error| start_error(&path, error);
+    let in_log = |error| match Flaw::of(&error, &path.join("log").join("db")) {
+        Some(flaw) => damaged(flaw),
+        None => at(error),
+    };
     let free_space = FreeSpace::new(settings.data.clone(), settings.disk_reserve_bytes).map_err(at)?;
     let (engine, files, lock): (Arc<dyn LogEngine>, Arc<dyn Files>, _) = match &settings.data {
         DataPlace::Directory(path) => {
@@ -67,31 +77,36 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
             if path.join(directory::RESTORING).exists() {
                 return Err(StartError::HalfRestored { path: path.clone() });
             }
-            let engine = DiskEngine::open(&path.join("log"), settings.tail_bytes_max()).map_err(at)?;
+            verdict::expect_files(path).map_err(in_log)?;
+            let engine = DiskEngine::open(&path.join("log"), settings.tail_bytes_max()).map_err(in_log)?;
             let files = RealFiles::open(&path.join("snapshots")).map_err(at)?;
             (Arc::new(engine), Arc::new(files), Some(lock))
         }
         DataPlace::Memory(disk) => (Arc::new(disk.open()), Arc::new(disk.open()), None),
     };
-    let identity = identify(&*engine, settings, &path)?;
     if lock.is_some() {
         directory::give_all_to_owner(&path).map_err(at)?;
     }
-    let (snapshots, refused) = Snapshots::open(files, settings.cluster).map_err(at)?;
+    let identity = scan::mark::<pb::Identity>(&*engine, Mark::Identity).map_err(in_log)?;
+    identity.as_ref().map_or(Ok(()), |identity| expect_own(identity, settings, &path))?;
+    let scan = Scan::of(&*engine).map_err(in_log)?;
+    let (snapshots, unreadable) = Snapshots::open(files, settings.cluster).map_err(at)?;
+    let unreadable = unreadable.into_iter().map(|flaw| Flaw { file: path.join("snapshots").join(flaw.file), ..flaw });
+    let unreadable: Vec<Flaw> = unreadable.collect();
+    let covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id).map(|last| last.index);
+    let contents = Contents { identity: identity.as_ref(), log: &scan, covered, unreadable: unreadable.first() };
+    if let Verdict::Refused(flaw) = contents.verdict(&path) {
+        return Err(damaged(flaw));
+    }
+    for flaw in unreadable {
+        tracing::warn!(%flaw, "a snapshot is damaged; the one before it and the log after that are used");
+    }
+    let identity = identity.map_or_else(|| write_identity(&*engine, settings), Ok).map_err(at)?;
+    snapshots.remove_unfinished().map_err(at)?;
     let stall = Stall::default();
     let growth = Growth::new(settings.snapshot_entries, settings.snapshot_bytes, settings.id);
-    let log = LogStore::open(engine, failure, growth.clone(), free_space.clone(), stall.clone()).map_err(at)?;
-    if let Some(purged) = log.purged() {
-        let covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id).map(|last| last.index);
-        if covered.is_none_or(|covered| covered < purged) {
-            let what = format!("no snapshot covers the log's purged entries up to {purged}");
-            let place = refused.first().cloned().unwrap_or_else(|| path.join("snapshots").display().to_string());
-            return Err(StartError::Damaged { place, what });
-        }
-    }
-    for refused in refused {
-        tracing::warn!(%refused, "a snapshot is refused; the one before it and the log after that are used");
-    }
+    snapshots.replace_through(growth.clone());
+    let log = LogStore::open(engine, scan, failure, growth.clone(), free_space.clone(), stall.clone()).map_err(at)?;
     let identity = StoredIdentity::new(identity, log.clone());
     Ok(Disk { identity, log, snapshots, free_space, stall, growth, lock })
 }
@@ -110,22 +125,22 @@ pub fn lock(directory: &Path) -> Result<File, StartError> {
     }
 }
 
-/// Writes the node's identity, or compares it with the stored one.
-fn identify(engine: &dyn LogEngine, settings: &NodeSettings, path: &Path) -> Result<pb::Identity, StartError> {
-    let at = |error| start_error(path, error);
-    let Some(found) = engine.mark(Mark::Identity).map_err(at)? else {
-        let identity = pb::Identity {
-            format: file_format(0),
-            cluster: settings.cluster,
-            node: settings.id,
-            ..pb::Identity::default()
-        };
-        let value = record::seal_mark(Mark::Identity, &identity.encode_to_vec());
-        engine.write(&[Write::Mark { mark: Mark::Identity, value }]).map_err(at)?;
-        engine.sync().map_err(at)?;
-        return Ok(identity);
+/// Writes the identity of an empty disk.
+fn write_identity(engine: &dyn LogEngine, settings: &NodeSettings) -> io::Result<pb::Identity> {
+    let identity = pb::Identity {
+        format: file_format(0),
+        cluster: settings.cluster,
+        node: settings.id,
+        ..pb::Identity::default()
     };
-    let found: pb::Identity = record::open_mark(Mark::Identity, &found).map_err(at)?;
+    let value = record::seal_mark(Mark::Identity, &identity.encode_to_vec());
+    engine.write(&[Write::Mark { mark: Mark::Identity, value }])?;
+    engine.sync()?;
+    Ok(identity)
+}
+
+/// Checks that the stored identity is this node's, in a format that this version reads.
+fn expect_own(found: &pb::Identity, settings: &NodeSettings, path: &Path) -> Result<(), StartError> {
     let path = path.to_owned();
     if found.format > FORMAT {
         return Err(StartError::NewerFormat { path, found: found.format, newest: FORMAT });
@@ -136,14 +151,13 @@ fn identify(engine: &dyn LogEngine, settings: &NodeSettings, path: &Path) -> Res
     if found.node != settings.id {
         return Err(StartError::OtherNode { path, found: found.node, expected: settings.id });
     }
-    Ok(found)
+    Ok(())
+}
+
+fn damaged(Flaw { file, what }: Flaw) -> StartError {
+    StartError::Damaged { place: file.display().to_string(), what }
 }
 
 fn start_error(path: &Path, error: io::Error) -> StartError {
-    match error.kind() {
-        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
-            StartError::Damaged { place: path.display().to_string(), what: error.to_string() }
-        }
-        _ => StartError::Io { path: path.to_owned(), error },
-    }
+    Flaw::of(&error, path).map_or_else(|| StartError::Io { path: path.to_owned(), error }, damaged)
 }

@@ -3,7 +3,7 @@
 //! `docs/decisions/a-tail-before-the-database.md`.
 //!
 //! What holds them together is the batch's number. It stands in the tail, in the database as that
-//! of the last batch that is durable there, and in the `witness`. The database never gets what
+//! of the last batch that is durable there, and in the sync marker. The database never gets what
 //! isn't durable in the tail, and the tail loses nothing that isn't durable in the database. So
 //! after a power cut the batches that the database lacks are in the tail, and follow it again: a
 //! batch that it has, or has a part of, is the same afterwards.
@@ -15,7 +15,7 @@
 use std::{
     io,
     ops::Range,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -27,11 +27,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{
-    LogEngine, Mark, Settled, Write,
+    Flaw, LogEngine, Mark, Settled, Write, beside,
     frame::Batch,
+    layout::{self, OpenFiles},
     pending::PendingRecords,
     sled::Database,
-    sync_marker::SyncMarker,
+    sync_marker::{self, Marked, SyncMarker},
     tail::{Placed, SEGMENT_BYTES, Tail, TailFile, Written},
 };
 
@@ -47,6 +48,11 @@ pub struct DiskEngine {
     pending_max: usize,
     file: Arc<TailFile>,
     database: Database,
+    /// The database's directory.
+    path: PathBuf,
+    open_files: OpenFiles,
+    /// The log's [id](super::stamp).
+    id: u64,
     /// Bytes of frames that weren't told yet. See [`Settled`].
     placed: AtomicU64,
     /// Something failed: what is where isn't known any more.
@@ -56,9 +62,11 @@ pub struct DiskEngine {
 /// What takes batches.
 struct Front {
     tail: Tail,
-    witness: SyncMarker,
+    marker: SyncMarker,
     /// Of the last batch that is durable.
     number: u64,
+    /// The same when the engine was opened.
+    opened_at: u64,
     /// The next batch.
     batch: Batch,
 }
@@ -72,20 +80,29 @@ impl DiskEngine {
     /// isn't there any more.
     pub fn open(path: &Path, tail_bytes_max: u64) -> io::Result<Self> {
         let segments_max = (tail_bytes_max / SEGMENT_BYTES as u64).max(1);
+        layout::expect_complete(path, None)?;
         let database = Database::open(path)?;
-        let (tail, found) = Tail::open(path, segments_max, database.number())?;
-        let witness = SyncMarker::open(path)?;
-        let (number, place) = match found.last() {
+        let (id, marked) = (database.id()?, Marked::read(path)?);
+        if id.is_some() || database.number() > 0 {
+            layout::expect_tail(path, "the log's database was in use")?;
+        }
+        let (mut tail, found) = Tail::open(path, segments_max, database.number())?;
+        let (number, newest) = match found.last() {
             Some(last) => (last.number, tail.file().path().to_owned()),
             None => (database.number(), path.join("db")),
         };
-        witness.check(number, &place)?;
+        expect_one_log(path, id, &tail, marked)?;
+        expect_all_batches(path, id, marked, number, &newest)?;
+        let mut marker = SyncMarker::open(path, marked)?;
+        let id = settle_id(&database, &mut marker, number)?;
+        tail.set_id(id);
+        let (path, open_files) = (path.to_owned(), OpenFiles::of(path)?);
         let file = tail.file().clone();
         // One is being filled, and another got ready.
         let pending_max = usize::try_from(segments_max.saturating_sub(2)).unwrap_or(0).saturating_mul(SEGMENT_BYTES);
-        let front = Mutex::new(Front { tail, witness, number, batch: Batch::default() });
+        let front = Mutex::new(Front { tail, marker, number, opened_at: number, batch: Batch::default() });
         let (pending, placed, failed) = (Mutex::default(), AtomicU64::new(0), AtomicBool::new(false));
-        let engine = Self { front, pending, pending_max, file, database, placed, failed };
+        let engine = Self { front, pending, pending_max, file, database, path, open_files, id, placed, failed };
         // Noted here, so that no sync is tried again when the engine goes after this, even if it
         // was only being opened.
         engine.noting_failure(found.into_iter().try_for_each(|written| engine.follow(written)))?;
@@ -152,12 +169,12 @@ impl DiskEngine {
         pending.take_void(REMOVED_AT_ONCE, &self.file, &self.database)
     }
 
-    /// Has the witness know of what is durable, and gets the next segment ready, which nobody waits
-    /// for yet.
+    /// Records the last durable batch in the marker, and prepares the next segment ahead of need.
     fn settle_front(&self) -> io::Result<()> {
         let mut front = self.front.lock();
-        let Front { tail, witness, number, .. } = &mut *front;
-        witness.note(*number)?;
+        let Front { tail, marker, number, .. } = &mut *front;
+        marker.note(*number)?;
+        marker.note_id(self.id)?;
         if tail.is_ready(self.database.durable()) {
             return Ok(());
         }
@@ -167,12 +184,59 @@ impl DiskEngine {
         }
     }
 
-    fn noting_failure<T>(&self, result: io::Result<T>) -> io::Result<T> {
+    fn noting_failure<T, E>(&self, result: Result<T, E>) -> Result<T, E> {
         if result.is_err() {
             self.failed.store(true, Ordering::Release);
         }
         result
     }
+}
+
+/// Checks that the tail and the marker belong to the database, whose id is `id`.
+fn expect_one_log(path: &Path, id: Option<u64>, tail: &Tail, marked: Marked) -> Result<(), Flaw> {
+    let stranger = if tail.is_of_another_log(id) {
+        tail.file().path().to_owned()
+    } else if marked.id.is_some() && marked.id != id {
+        beside(path, sync_marker::SUFFIX)
+    } else {
+        return Ok(());
+    };
+    let what = format!("it doesn't belong to {}: one of them was replaced or cut short", path.join("db").display());
+    Err(Flaw::new(&stranger, &what))
+}
+
+/// Checks that no durable batch follows batch `number`, which was found in the file `newest`.
+fn expect_all_batches(path: &Path, id: Option<u64>, marked: Marked, number: u64, newest: &Path) -> Result<(), Flaw> {
+    let marker = beside(path, sync_marker::SUFFIX);
+    match marked.number {
+        Some(durable) if durable > number => {
+            let what = format!(
+                "the log ends with batch {number} here, but {} says that batch {durable} was durable: this file or {} is \
+                 damaged or cut short",
+                marker.display(),
+                if newest.starts_with(path) { beside(path, super::tail::SUFFIX) } else { path.join("db") }.display(),
+            );
+            Err(Flaw::new(newest, &what))
+        }
+        // Versions without ids first wrote the marker after their second batch.
+        None if id.is_some() || number > 1 => {
+            Err(Flaw::new(&marker, "it is missing or damaged, so a lost end of the log would go unnoticed"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the log's id, and draws one if it has none. The order of the syncs lets the next start
+/// rely on two facts: a database with an id has a marker, and a marker's id is in the database.
+fn settle_id(database: &Database, marker: &mut SyncMarker, number: u64) -> io::Result<u64> {
+    if let Some(id) = database.id()? {
+        return Ok(id);
+    }
+    marker.note(number)?;
+    marker.sync()?;
+    let id = rand::random();
+    database.set_id(id)?;
+    Ok(id)
 }
 
 impl LogEngine for DiskEngine {
@@ -197,6 +261,19 @@ impl LogEngine for DiskEngine {
         Ok(Settled { more, placed_bytes: self.placed.swap(0, Ordering::Relaxed) })
     }
 
+    fn verify(&self) -> Result<(), Flaw> {
+        self.noting_failure(self.open_files.verify())?;
+        let front = self.front.lock();
+        let overwritten = if front.tail.was_overwritten() {
+            self.file.path().to_owned()
+        } else if Marked::read(&self.path).is_ok_and(|found| found != front.marker.marked()) {
+            beside(&self.path, sync_marker::SUFFIX)
+        } else {
+            return Ok(());
+        };
+        self.noting_failure(Err(Flaw::new(&overwritten, "it was overwritten or cut short")))
+    }
+
     fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
         self.pending.lock().read(indexes, bytes_max, &self.file, &self.database)
     }
@@ -215,10 +292,12 @@ impl LogEngine for DiskEngine {
 }
 
 impl Drop for DiskEngine {
-    /// Leaves what was written durable, and what the database has taken durable there; after a
-    /// failure or a panic, everything as it is.
+    /// Leaves what was written durable, and what the database has taken durable there. Changes
+    /// nothing after a failure or a panic, or if nothing was written, as after a refused start.
     fn drop(&mut self) {
-        if self.failed.load(Ordering::Acquire) || thread::panicking() {
+        let front = self.front.get_mut();
+        let is_unused = front.number == front.opened_at && front.batch.is_empty();
+        if is_unused || self.failed.load(Ordering::Acquire) || thread::panicking() {
             return;
         }
         if let Err(error) = self.sync().and_then(|()| self.settle()).and_then(|_| self.database.make_durable()) {

@@ -363,11 +363,39 @@ fn a_tail_that_is_lost_is_missed_and_one_of_another_time_is_refused() {
 }
 
 #[test]
-fn a_database_without_a_tail_is_taken_over() {
+fn a_database_without_its_tail_and_marker_is_refused() {
     let directory = tempfile::tempdir().unwrap();
-    sync(&open(directory.path()).unwrap(), &[append(1, 10)]);
-    fs::remove_file(directory.path().join("log.tail")).unwrap();
-    let engine = open(directory.path()).unwrap();
-    sync(&engine, &[append(2, 10)]);
-    assert_eq!(records(&open(crashed(directory.path()).path()).unwrap()), vec![(1, record(1, 10)), (2, record(2, 10))]);
+    sync(&open_with(directory.path(), 1 << 30).unwrap(), &[append(1, 10)]);
+    for file in ["log.tail", "log.synced"] {
+        fs::remove_file(directory.path().join(file)).unwrap();
+    }
+    for _ in 0..2 {
+        let error = open(directory.path()).err().unwrap();
+        assert!(error.to_string().contains("log.tail: it is missing"), "{error}");
+    }
+}
+
+#[test]
+fn a_running_engine_notices_that_a_file_is_deleted_replaced_or_overwritten() {
+    let other = tempfile::tempdir().unwrap();
+    sync(&open(other.path()).unwrap(), &[append(1, 10)]);
+    let delete: fn(&Path, &Path) = |file, _| fs::remove_file(file).unwrap();
+    let empty: fn(&Path, &Path) = |file, _| fs::write(file, "").unwrap();
+    let overwrite: fn(&Path, &Path) = |file, other| fs::write(file, fs::read(other).unwrap()).unwrap();
+    let replace: fn(&Path, &Path) = |file, other| {
+        fs::remove_file(file).unwrap();
+        fs::copy(other, file).unwrap();
+    };
+    let all = [delete, empty, replace, overwrite];
+    for (name, changes) in [("log.tail", &all[..]), ("log.synced", &all), ("log/db", &all[..3])] {
+        for change in changes {
+            let directory = tempfile::tempdir().unwrap();
+            let engine = open(directory.path()).unwrap();
+            sync(&engine, &[append(1, 10)]);
+            engine.settle().unwrap();
+            engine.verify().unwrap();
+            change(&directory.path().join(name), &other.path().join(name));
+            assert_eq!(engine.verify().unwrap_err().file, directory.path().join(name));
+        }
+    }
 }

@@ -5,13 +5,15 @@
 //! drawn anew each time one begins, so that nothing that clients once wrote can be taken for a
 //! frame.
 //!
+//! Where a frame's last page has room, it ends with a [stamp](super::stamp) of the log's id.
+//!
 //! The idea of numbers and salts is that of the write-ahead log of SQLite.
 
 use std::{convert::Infallible, ops::Range};
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::{Mark, Write};
+use super::{Mark, Write, stamp::STAMP_BYTES};
 
 /// Bytes that a frame has at most.
 pub const FRAME_BYTES_MAX: usize = 4 << 20;
@@ -22,7 +24,7 @@ pub const PAGE_BYTES: usize = 4096;
 const MAGIC: [u8; 3] = *b"RFT";
 const VERSION: u8 = 2;
 /// Name and version, bytes of the writes, number, salt, checksum of all but name and version.
-const HEADER_BYTES: usize = 4 + 4 + 8 + 8 + 4;
+pub const HEADER_BYTES: usize = 4 + 4 + 8 + 8 + 4;
 
 /// Bytes of a write beyond those of its record or value, at most.
 const WRITE_BYTES_MAX: usize = 32;
@@ -192,7 +194,7 @@ impl Batch {
     }
 
     /// The frame, in whole pages; `None` if it would be larger than any.
-    pub fn sealed(&mut self, frame: Frame) -> Option<&[u8]> {
+    pub fn sealed(&mut self, frame: Frame, stamp: &[u8; STAMP_BYTES]) -> Option<&[u8]> {
         let body = self.bytes.get(HEADER_BYTES..self.end)?;
         let length = u32::try_from(body.len()).ok().filter(|_| self.end <= FRAME_BYTES_MAX)?;
         let checksum = frame.checksum(body);
@@ -204,6 +206,9 @@ impl Batch {
         header.put_u64(frame.salt);
         header.put_u32(checksum);
         self.bytes.resize(pages(self.end), 0);
+        if let Some(padding) = self.bytes.get_mut(self.end..).and_then(|padding| padding.last_chunk_mut()) {
+            *padding = *stamp;
+        }
         Some(&self.bytes)
     }
 }
@@ -221,6 +226,11 @@ pub fn begins(bytes: &[u8]) -> bool {
 /// The version that begins these bytes, if it is one that this version of Ringfence can't read.
 pub fn newer(bytes: &[u8]) -> Option<u8> {
     bytes.strip_prefix(&MAGIC)?.first().copied().filter(|found| *found > VERSION)
+}
+
+/// The salt in the header that these bytes begin with, unverified.
+pub fn salt(header: &[u8; HEADER_BYTES]) -> u64 {
+    (&header[HEADER_BYTES - 12..]).get_u64()
 }
 
 /// The newest version that can be read.

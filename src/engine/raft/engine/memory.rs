@@ -109,6 +109,38 @@ impl MemoryDisk {
         inner.log = inner.synced.clone();
     }
 
+    /// Cuts the power and deletes the log with its marks. The snapshots stay.
+    pub fn lose_log(&self) {
+        self.crash();
+        let mut inner = self.inner.lock();
+        (inner.log, inner.synced) = Default::default();
+    }
+
+    /// Cuts the power and deletes the snapshots. The log stays.
+    pub fn lose_snapshots(&self) {
+        self.crash();
+        self.inner.lock().files.clear();
+    }
+
+    /// Returns a separate disk with the data that are durable now, like a snapshot of a volume.
+    #[must_use]
+    pub fn copy(&self) -> Self {
+        let copy = Self::new();
+        copy.roll_back_to(self);
+        copy
+    }
+
+    /// Cuts the power and replaces all data with the durable data of `copy`.
+    pub fn roll_back_to(&self, copy: &Self) {
+        let (synced, files) = {
+            let copy = copy.inner.lock();
+            (copy.synced.clone(), copy.files.clone())
+        };
+        self.crash();
+        let mut inner = self.inner.lock();
+        (inner.log, inner.synced, inner.files) = (synced.clone(), synced, files);
+    }
+
     /// How many writes a crash would lose now.
     pub fn unsynced(&self) -> usize {
         self.inner.lock().pending.len()

@@ -1,8 +1,8 @@
-//! Where the log, the vote and the marks are kept: a small door with two rooms behind it, [`disk`]
-//! and [`memory`].
+//! Stores the log, the vote and the marks: one trait with two implementations, [`disk`] and
+//! [`memory`].
 //!
-//! An engine knows bytes only. What the bytes say, and their checksums, are the `log_store`'s
-//! business, so that damage is found alike whatever the engine.
+//! An engine stores only bytes. The `log_store` encodes them and verifies their checksums, so it
+//! finds damage in the same way on both.
 
 use std::{
     io,
@@ -15,12 +15,49 @@ use bytes::Bytes;
 mod chunks;
 pub mod disk;
 mod frame;
+pub(crate) mod layout;
 pub mod memory;
 mod pending;
 pub mod rules;
 mod sled;
+mod stamp;
 mod sync_marker;
 mod tail;
+
+/// Damage to one file. It travels inside an [`io::Error`] of kind [`io::ErrorKind::InvalidData`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{file}: {what}", file = .file.display())]
+pub struct Flaw {
+    /// The damaged or missing file.
+    pub file: PathBuf,
+    /// A description of the damage.
+    pub what: String,
+}
+
+impl Flaw {
+    /// Describes damage to a file.
+    pub fn new(file: &Path, what: &str) -> Self {
+        Self { file: file.to_owned(), what: what.to_owned() }
+    }
+
+    /// Returns the damage that an error reports, or `None` if the system merely refused a call.
+    /// Errors that name no file are attributed to `file`.
+    pub fn of(error: &io::Error, file: &Path) -> Option<Self> {
+        use io::ErrorKind::{InvalidData, InvalidInput, UnexpectedEof};
+        if let Some(flaw) = error.get_ref().and_then(|inner| inner.downcast_ref::<Self>()) {
+            return Some(flaw.clone());
+        }
+        // sled reports a garbled `conf` as invalid input.
+        let is_damage = matches!(error.kind(), InvalidData | UnexpectedEof | InvalidInput);
+        (is_damage && error.raw_os_error().is_none()).then(|| Self::new(file, &error.to_string()))
+    }
+}
+
+impl From<Flaw> for io::Error {
+    fn from(flaw: Flaw) -> Self {
+        Self::new(io::ErrorKind::InvalidData, flaw)
+    }
+}
 
 /// A value of its own, beside the entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -110,6 +147,15 @@ pub trait LogEngine: Send + Sync + 'static {
     /// Final, as those of [`LogEngine::sync`].
     fn settle(&self) -> io::Result<Settled> {
         Ok(Settled::default())
+    }
+
+    /// Checks that the next start would find what this engine has written. Only the writing thread
+    /// may call it.
+    ///
+    /// # Errors
+    /// The file that was deleted, replaced or overwritten. Final.
+    fn verify(&self) -> Result<(), Flaw> {
+        Ok(())
     }
 
     /// Records of these indexes, in order, until their bytes pass the limit; at least one if there

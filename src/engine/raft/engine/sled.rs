@@ -24,7 +24,7 @@
 //!
 //! Besides: since entries lie in chunks, a cut may leave the last entry incomplete; it was never
 //! acknowledged, and [`Database::open`] drops it. What was durable once and is gone is damage: see
-//! the `witness`. The purge mark is written, and synced in the tail, before what it covers is
+//! the `sync_marker`. The purge mark is written, and synced in the tail, before what it covers is
 //! removed. After a sync that failed the database is never closed: closing it would sync once more,
 //! and sled panics if that fails.
 
@@ -43,7 +43,7 @@ use std::{
 use bytes::Bytes;
 
 use super::{
-    Mark, Write, beside,
+    Flaw, Mark, Write, beside,
     chunks::{Joined, LENGTH_BYTES, incomplete, key, parse_key},
     rules::{Rule, kept},
 };
@@ -66,6 +66,8 @@ const LOCK_PATIENCE: Duration = Duration::from_secs(5);
 
 /// In the tree of marks: the number of the last batch that is durable with all of it.
 const NUMBER: &str = "syncs";
+/// In the tree of marks: the log's [id](super::stamp).
+const ID: &str = "id";
 
 /// A sled database that holds the log. One thread writes; any may read.
 pub struct Database {
@@ -127,6 +129,23 @@ impl Database {
                 Err(error) => return Err(error),
             }
         }
+        self.make_durable()
+    }
+
+    /// The log's id; `None` in a new database, and in one of a version without ids.
+    ///
+    /// # Errors
+    /// If the disk can't be read.
+    pub fn id(&self) -> io::Result<Option<u64>> {
+        Ok(self.marks.get(ID)?.and_then(|id| id.as_ref().try_into().ok()).map(u64::from_be_bytes))
+    }
+
+    /// Sets the log's id. Durable when this returns.
+    ///
+    /// # Errors
+    /// Final.
+    pub fn set_id(&self, id: u64) -> io::Result<()> {
+        self.judged(self.insert(&self.marks, ID.as_bytes(), id.to_be_bytes().to_vec()))?;
         self.make_durable()
     }
 
@@ -389,10 +408,7 @@ fn segment_bytes(path: &Path) -> io::Result<usize> {
     let said = fs::read(&conf).unwrap_or_default();
     let said = String::from_utf8_lossy(&said);
     let size = said.lines().find_map(|line| line.strip_prefix("segment_size: ")?.parse().ok());
-    size.ok_or_else(|| {
-        let what = format!("{} doesn't say how the log was made: it is damaged", conf.display());
-        io::Error::new(io::ErrorKind::InvalidData, what)
-    })
+    size.ok_or_else(|| Flaw::new(&conf, "it doesn't say how the log was made").into())
 }
 
 /// Rule 6, and the sizes of rule 3.

@@ -1,91 +1,107 @@
-//! A witness beside the log, which tells a torn end from damage.
+//! A file beside the log that tells a torn end from damage.
 //!
 //! sled takes the first broken record of its log for the end of what was written, and the tail the
-//! first broken frame: after a power cut it usually is. But what was durable and rots later looks
-//! the same, and everything after it would be gone without a word. So each batch has a number,
-//! which is written with what makes it durable, and here afterwards. A log whose last number is
-//! below the one here lacks something that was durable: it is damaged.
+//! first broken frame: after a power cut it usually is. But durable data that rot later look the
+//! same, and everything after them would vanish unnoticed. So each batch has a number, which is
+//! written with the batch, and here afterwards. A log whose last number is below the one here has
+//! lost durable data.
 //!
-//! The file itself is never synced. After a power cut it may be older than the log, and finds less;
-//! it is never newer.
+//! The file is synced only when the log gets its [id](super::stamp), so from then on it holds a
+//! number. After a power cut that number may be older than the log's, but never newer.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
 };
 
-use super::beside;
+use super::{
+    beside,
+    stamp::{STAMP_BYTES, read_stamp, stamp},
+};
+use crate::snapshots::files::sync_parent;
 
-/// The number, and its checksum.
-const BYTES: usize = 12;
+/// The marker's name is the database's with this suffix.
+pub const SUFFIX: &str = ".synced";
 
-/// The file with the number of the last durable batch.
+/// The contents of a marker. A part that is missing or torn is `None`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Marked {
+    /// The number of the last batch that is known to be durable.
+    pub number: Option<u64>,
+    /// The log's id.
+    pub id: Option<u64>,
+}
+
+impl Marked {
+    /// Reads the marker beside this database, without creating it.
+    ///
+    /// # Errors
+    /// If the file exists and can't be read.
+    pub fn read(database: &Path) -> io::Result<Self> {
+        let bytes = match fs::read(beside(database, SUFFIX)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            read => read?,
+        };
+        let mut stamps = bytes.chunks(STAMP_BYTES).map(|bytes| read_stamp(bytes, &[]));
+        Ok(Self { number: stamps.next().flatten(), id: stamps.next().flatten() })
+    }
+}
+
+/// The open marker.
 pub struct SyncMarker {
     file: File,
     path: PathBuf,
-    /// What was noted since it was opened.
-    noted: u64,
+    marked: Marked,
 }
 
 impl SyncMarker {
-    /// Opens the witness of the log in this directory, or makes it: a file beside it.
+    /// Opens or creates the marker beside this database. `marked` is its current contents.
     ///
     /// # Errors
     /// If the file can't be opened.
-    pub fn open(database: &Path) -> io::Result<Self> {
-        let path = beside(database, ".synced");
-        let file = File::options().create(true).truncate(false).read(true).write(true).open(&path)?;
-        Ok(Self { file, path, noted: 0 })
+    pub fn open(database: &Path, marked: Marked) -> io::Result<Self> {
+        let path = beside(database, SUFFIX);
+        let file = File::options().create(true).truncate(false).write(true).open(&path)?;
+        Ok(Self { file, path, marked })
     }
 
-    /// Holds the log's number against this one. `place`: where the log's last batch stands.
-    ///
-    /// # Errors
-    /// [`io::ErrorKind::InvalidData`] if the log's is smaller.
-    pub fn check(&self, log: u64, place: &Path) -> io::Result<()> {
-        match self.read()? {
-            Some(number) if number > log => Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!(
-                    "the log ends with batch {log} in {}, and {} says that batch {number} was durable: a record in between is \
-                     damaged, and what follows it can't be read",
-                    place.display(),
-                    self.path.display()
-                ),
-            )),
-            _ => Ok(()),
-        }
+    /// The contents that the file must have.
+    pub fn marked(&self) -> Marked {
+        self.marked
     }
 
-    /// Notes that this batch is durable, unless that was noted.
+    /// Records that this batch is durable.
     ///
     /// # Errors
     /// If the file can't be written.
     pub fn note(&mut self, number: u64) -> io::Result<()> {
-        if number == self.noted {
-            return Ok(());
+        if self.marked.number != Some(number) {
+            self.file.write_all_at(&stamp(number, &[]), 0)?;
+            self.marked.number = Some(number);
         }
-        let mut bytes = [0; BYTES];
-        let (head, tail) = bytes.split_at_mut(8);
-        head.copy_from_slice(&number.to_be_bytes());
-        tail.copy_from_slice(&crc32fast::hash(head).to_be_bytes());
-        self.file.write_all_at(&bytes, 0)?;
-        self.noted = number;
         Ok(())
     }
 
-    /// The number; `None` if there is none, or a power cut left half of it.
-    fn read(&self) -> io::Result<Option<u64>> {
-        let mut bytes = [0; BYTES];
-        match self.file.read_exact_at(&mut bytes, 0) {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
-            read => read?,
+    /// Records the log's id.
+    ///
+    /// # Errors
+    /// If the file can't be written.
+    pub fn note_id(&mut self, id: u64) -> io::Result<()> {
+        if self.marked.id != Some(id) {
+            self.file.write_all_at(&stamp(id, &[]), STAMP_BYTES as u64)?;
+            self.marked.id = Some(id);
         }
-        let number = bytes
-            .split_first_chunk::<8>()
-            .and_then(|(head, tail)| (crc32fast::hash(head).to_be_bytes() == tail).then(|| u64::from_be_bytes(*head)));
-        Ok(number)
+        Ok(())
+    }
+
+    /// Makes the file and its name durable.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub fn sync(&self) -> io::Result<()> {
+        self.file.sync_all()?;
+        sync_parent(&self.path)
     }
 }

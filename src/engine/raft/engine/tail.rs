@@ -12,7 +12,7 @@
 //! but seldom, and not for long.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     fs::File,
     io,
     num::NonZero,
@@ -28,12 +28,15 @@ use bytes::{Bytes, BytesMut};
 use rustix::fs::OFlags;
 
 use super::{
-    Write, beside,
+    Flaw, Write, beside,
     frame::{self, Batch, FRAME_BYTES_MAX, Frame, Kept, PAGE_BYTES, Place, pages},
     rules::{Rule, kept},
+    stamp::{STAMP_BYTES, read_stamp, stamp},
 };
 use crate::{failure::is_full, snapshots::files::sync_parent};
 
+/// The tail's name is the database's with this suffix.
+pub const SUFFIX: &str = ".tail";
 /// Bytes of a segment, which is as long as the largest frame.
 pub const SEGMENT_BYTES: usize = FRAME_BYTES_MAX;
 /// Bytes of zeroes that are written one after the other while frames are.
@@ -78,7 +81,7 @@ impl TailFile {
     }
 
     fn invalid(&self, what: String) -> io::Error {
-        io::Error::new(io::ErrorKind::InvalidData, format!("{} {what}", self.path.display()))
+        Flaw::new(&self.path, &format!("it {what}")).into()
     }
 }
 
@@ -166,12 +169,17 @@ pub struct Tail {
     used: VecDeque<Used>,
     /// Segments that hold nothing that is needed.
     free: Vec<u64>,
+    /// The log ids in the frames that were found at the start.
+    ids_found: BTreeSet<u64>,
+    /// The log's id, for new frames.
+    id: u64,
 }
 
 struct Current {
     segment: u64,
     place: usize,
     salt: u64,
+    stamp: [u8; STAMP_BYTES],
     /// Number of its last frame; 0 if it has none.
     last: u64,
 }
@@ -192,12 +200,13 @@ impl Tail {
     /// some in between are missing, if what is whole can't be understood, or if a newer version
     /// wrote it.
     pub fn open(database: &Path, segments_max: u64, number: u64) -> io::Result<(Self, Vec<Written>)> {
-        let path = beside(database, ".tail");
+        let path = beside(database, SUFFIX);
         let file = File::options().create(true).truncate(false).read(true).write(true).open(&path)?;
         let length = file.metadata()?.len();
         let file = Arc::new(TailFile { file, path, length: AtomicU64::new(length) });
         let direct = Direct::open(&file.path);
-        let mut tail = Self { file, direct, segments_max, current: None, used: VecDeque::new(), free: Vec::new() };
+        let (used, free, ids_found) = Default::default();
+        let mut tail = Self { file, direct, segments_max, current: None, used, free, ids_found, id: 0 };
         tail.zero(SEGMENT_BYTES as u64)?;
         // What is found there needn't be durable, and counts as that from now on.
         tail.file.file.sync_all()?;
@@ -209,6 +218,29 @@ impl Tail {
     /// The file, for who reads it.
     pub fn file(&self) -> &Arc<TailFile> {
         &self.file
+    }
+
+    /// Whether the tail had frames of a log with another id when it was opened.
+    pub fn is_of_another_log(&self, id: Option<u64>) -> bool {
+        self.ids_found.iter().any(|found| Some(*found) != id)
+    }
+
+    /// Sets the log's id. Call it before the first append.
+    pub fn set_id(&mut self, id: u64) {
+        self.id = id;
+    }
+
+    /// Whether another program has truncated the file, or overwritten the newest frames. A read
+    /// that fails proves neither.
+    pub fn was_overwritten(&self) -> bool {
+        let file = &self.file.file;
+        let is_shorter = file.metadata().is_ok_and(|found| found.len() < self.file.bytes());
+        let mut header = [0; frame::HEADER_BYTES];
+        is_shorter
+            || self.current.as_ref().filter(|current| current.last > 0).is_some_and(|current| {
+                file.read_exact_at(&mut header, begin_of(current.segment)).is_ok()
+                    && frame::salt(&header) != current.salt
+            })
     }
 
     /// Reads all segments. Those with batches after this one are used.
@@ -243,7 +275,7 @@ impl Tail {
     }
 
     /// The frames of a segment, as far as they follow one another.
-    fn chain(&self, segment: u64) -> io::Result<Vec<Written>> {
+    fn chain(&mut self, segment: u64) -> io::Result<Vec<Written>> {
         let mut bytes = vec![0; PAGE_BYTES];
         self.file.file.read_exact_at(&mut bytes, begin_of(segment))?;
         if !frame::begins(&bytes) {
@@ -264,6 +296,9 @@ impl Tail {
             let kept = frame::decode(whole)
                 .ok_or_else(|| self.file.invalid(format!("can't be understood in batch {number}")))?;
             chain.push(Written { number, at: begin_of(segment) + place as u64, bytes: length, kept });
+            let padding = bytes.get(place + whole.len()..place + length).unwrap_or_default();
+            let stamped = padding.last_chunk::<STAMP_BYTES>();
+            self.ids_found.extend(stamped.and_then(|stamped| read_stamp(stamped, &frame.salt.to_be_bytes())));
             last = Some(frame);
             place += length;
         }
@@ -279,8 +314,8 @@ impl Tail {
     /// # Errors
     /// If the disk can't. What is durable then isn't known.
     pub fn append(&mut self, number: u64, batch: &mut Batch) -> io::Result<Placed> {
-        let salt = self.current.as_ref().map_or(0, |current| current.salt);
-        let Some(bytes) = batch.sealed(Frame { number, salt }) else { return Ok(Placed::TooLarge) };
+        let (salt, stamp) = self.current.as_ref().map(|current| (current.salt, current.stamp)).unwrap_or_default();
+        let Some(bytes) = batch.sealed(Frame { number, salt }, &stamp) else { return Ok(Placed::TooLarge) };
         let room = self.current.as_mut().filter(|current| current.place + bytes.len() <= SEGMENT_BYTES);
         let Some(current) = room else { return Ok(Placed::NoRoom) };
         let at = begin_of(current.segment) + current.place as u64;
@@ -302,7 +337,8 @@ impl Tail {
         self.reclaim(durable);
         let Some(segment) = self.free.pop() else { return false };
         self.file.leave_the_cache(segment);
-        self.current = Some(Current { segment, place: 0, salt: rand::random(), last: 0 });
+        let salt: u64 = rand::random();
+        self.current = Some(Current { segment, place: 0, salt, stamp: stamp(self.id, &salt.to_be_bytes()), last: 0 });
         true
     }
 

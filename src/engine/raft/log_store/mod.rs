@@ -24,11 +24,14 @@ use ringfence_proto::storage as pb;
 
 mod cache;
 pub mod record;
+pub mod scan;
 mod sizes;
 mod worker;
 
 use cache::Cache;
+use record::missing;
 use ringfence_replica::blocking;
+use scan::Scan;
 use sizes::Sizes;
 use worker::{Job, Storage, Worker};
 
@@ -47,8 +50,6 @@ use super::{
 pub const REPLICATE_BYTES_MAX: usize = 4 << 20;
 /// Bytes of entries that are read at a time for applying.
 const APPLY_BYTES_MAX: usize = 1 << 20;
-/// Bytes that are read at a time when the log is checked at the start.
-const CHECK_BYTES_MAX: usize = 4 << 20;
 
 tokio::task_local! {
     /// Set for a replication stream while it is polled. The flag turns true if the next entry that
@@ -99,30 +100,22 @@ impl Index {
 }
 
 impl LogStore {
-    /// Reads the marks and checks every record.
+    /// Opens the log that `scan` describes.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] with the location if the log is damaged; otherwise the disk's
-    /// I/O error.
-    pub fn open(
+    /// Any I/O error from the disk.
+    pub(crate) fn open(
         engine: Arc<dyn LogEngine>,
+        scan: Scan,
         failure: Arc<Failure>,
         growth: Arc<Growth>,
         free_space: FreeSpace,
         stall: Stall,
     ) -> io::Result<Self> {
-        let mut index = Index {
-            purged: mark::<pb::LogId>(&*engine, Mark::Purged)?.as_ref().map(codec::log_id_from),
-            committed: mark::<pb::LogId>(&*engine, Mark::Committed)?.as_ref().map(codec::log_id_from),
-            ..Index::default()
-        };
-        if let Some(vote) = mark::<pb::Vote>(&*engine, Mark::Vote)? {
-            index.vote = Some(codec::vote_from(Some(&vote))?);
-        }
-        let first = index.purged.map_or(0, |purged| purged.index + 1);
+        let first = scan.first();
         finish_purge(&*engine, first)?;
-        index.first = first;
-        index.last = check(&*engine, first, &mut index.sizes)?;
+        let Scan { purged, committed, vote, last, sizes } = scan;
+        let index = Index { purged, first, last, vote, committed, sizes, ..Index::default() };
         let index = Arc::new(Mutex::new(index));
         let durable = {
             let index = index.clone();
@@ -253,14 +246,6 @@ fn begins_at(entries: &[LogEntry], index: u64) -> bool {
     entries.first().is_some_and(|first| first.log_id.index == index)
 }
 
-fn missing(index: u64) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("tree log, index {index}: the record is missing"))
-}
-
-fn mark<M: Message + Default>(engine: &dyn LogEngine, mark: Mark) -> io::Result<Option<M>> {
-    engine.mark(mark)?.map(|value| record::open_mark(mark, &value)).transpose()
-}
-
 /// Removes what a purge that was cut short has left.
 fn finish_purge(engine: &dyn LogEngine, first: u64) -> io::Result<()> {
     if let Some((on_disk, _)) = engine.bounds()?
@@ -270,28 +255,6 @@ fn finish_purge(engine: &dyn LogEngine, first: u64) -> io::Result<()> {
         engine.sync()?;
     }
     Ok(())
-}
-
-/// Reads all records, which must be consecutive and intact. Returns the last log id.
-fn check(engine: &dyn LogEngine, first: u64, sizes: &mut Sizes) -> io::Result<Option<LogId>> {
-    let Some((_, end)) = engine.bounds()? else { return Ok(None) };
-    let mut last: Option<LogId> = None;
-    let mut next = first;
-    while next <= end {
-        let records = engine.read(next..end + 1, CHECK_BYTES_MAX)?;
-        if records.is_empty() {
-            return Err(missing(next));
-        }
-        for (index, record) in &records {
-            if *index != next {
-                return Err(missing(next));
-            }
-            last = Some(record::open_entry(*index, record)?.log_id);
-            sizes.add(*index, record.len() as u64);
-            next += 1;
-        }
-    }
-    Ok(last)
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {

@@ -30,6 +30,11 @@ pub fn open_entry(index: u64, record: &Bytes) -> io::Result<LogEntry> {
     Ok(entry)
 }
 
+/// The error for a gap in the log at this index.
+pub fn missing(index: u64) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("tree log, index {index}: the record is missing"))
+}
+
 /// A mark's value.
 pub fn seal_mark(mark: Mark, value: &[u8]) -> Bytes {
     seal(mark.name().as_bytes(), value)

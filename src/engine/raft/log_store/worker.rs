@@ -23,6 +23,10 @@ pub type Done = tokio::sync::oneshot::Sender<io::Result<()>>;
 /// Records that one round removes after a purge, so that appends never wait for a long one.
 const REMOVALS_PER_ROUND: u64 = 64;
 
+/// How often the worker checks that the log's files are still in place.
+#[cfg(not(madsim))]
+const VERIFY_EVERY: std::time::Duration = std::time::Duration::from_millis(250);
+
 /// Something to be written.
 pub enum Job {
     /// Entries at the end of the log.
@@ -132,6 +136,14 @@ impl Worker {
         self.stall.ended();
         self.finish(batch, &result);
         self.settle();
+    }
+
+    /// Fails the node if the log's files were deleted or replaced.
+    #[cfg(not(madsim))]
+    fn verify(&self) {
+        if let Err(flaw) = self.engine.verify() {
+            self.failure.set(format!("{flaw} while this member ran. {}", crate::errors::REMEDY));
+        }
     }
 
     /// As in reality, but the sync takes simulated time, in which the power may go.
@@ -307,20 +319,24 @@ impl Storage {
     /// # Errors
     /// If the system has no thread left.
     pub fn start(mut worker: Worker) -> io::Result<Self> {
+        use std::{
+            sync::mpsc::RecvTimeoutError,
+            time::{Duration, Instant},
+        };
         let (jobs, queue) = std::sync::mpsc::channel::<Job>();
         let work = move || {
+            let mut verified = Instant::now();
             loop {
-                let first = if worker.has_more() {
-                    match queue.try_recv() {
-                        Ok(job) => Some(job),
-                        Err(std::sync::mpsc::TryRecvError::Empty) => None,
-                        Err(std::sync::mpsc::TryRecvError::Disconnected) => return,
-                    }
-                } else {
-                    match queue.recv() {
-                        Ok(job) => Some(job),
-                        Err(std::sync::mpsc::RecvError) => return,
-                    }
+                if verified.elapsed() >= VERIFY_EVERY {
+                    worker.verify();
+                    verified = Instant::now();
+                }
+                let patience = if worker.has_more() { Duration::ZERO } else { VERIFY_EVERY };
+                let first = match queue.recv_timeout(patience) {
+                    Ok(job) => Some(job),
+                    Err(RecvTimeoutError::Timeout) if worker.has_more() => None,
+                    Err(RecvTimeoutError::Timeout) => continue,
+                    Err(RecvTimeoutError::Disconnected) => return,
                 };
                 worker.run(first.into_iter().chain(queue.try_iter()).collect());
             }

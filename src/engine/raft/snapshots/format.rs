@@ -51,13 +51,30 @@ pub fn write(out: &mut dyn Write, cluster: u64, meta: &SnapshotMeta, state: &Sta
 /// [`io::ErrorKind::Unsupported`] if it is of a newer version; else what the disk says.
 pub fn read(input: &mut dyn Read, cluster: u64) -> io::Result<(SnapshotMeta, State)> {
     let (header, mut frames) = open(input)?;
-    if header.cluster != cluster {
-        return Err(damaged(&format!("it is of another cluster, {:016x}", header.cluster)));
-    }
+    expect_cluster(header.cluster, cluster)?;
     Ok((meta_from(header)?, records::read(&mut frames)?))
 }
 
-/// The same for whatever cluster, which is named first.
+/// Verifies a snapshot's frames and checksums, without the memory for its state.
+///
+/// # Errors
+/// As [`read`].
+pub fn verify(input: &mut dyn Read, cluster: u64) -> io::Result<()> {
+    let (header, mut frames) = open(input)?;
+    expect_cluster(header.cluster, cluster)?;
+    while frames.next_frame()?.is_some() {}
+    frames.expect_end()
+}
+
+/// Checks that a snapshot belongs to this cluster.
+///
+/// # Errors
+/// [`io::ErrorKind::InvalidData`] if it doesn't.
+pub fn expect_cluster(found: u64, cluster: u64) -> io::Result<()> {
+    if found == cluster { Ok(()) } else { Err(damaged(&format!("it is of another cluster, {found:016x}"))) }
+}
+
+/// Reads a snapshot of any cluster, and returns that cluster's id first.
 ///
 /// # Errors
 /// As [`read`].

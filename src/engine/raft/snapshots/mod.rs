@@ -4,11 +4,14 @@
 //! does it exist. The newest two stay: if the newest turns out to be damaged, the one before it and
 //! the log after it still give the same state, since the log is kept back to there
 //! ([`super::log_store::LogStore::keep_above`]).
+//!
+//! A file is verified at a start and before it is sent. A damaged one is never used or deleted: the
+//! next snapshot renames it, as evidence of a failing disk.
 
 use std::{
     io::{self, Read},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -22,7 +25,11 @@ pub mod format;
 use files::{FileWriter, Files};
 
 use super::{
-    engine::rules::{Rule, kept},
+    engine::{
+        Flaw,
+        rules::{Rule, kept},
+    },
+    growth::Growth,
     types::{LogId, SnapshotMeta},
 };
 
@@ -30,6 +37,8 @@ use super::{
 const KEEP: usize = 2;
 /// End of the names of files that don't exist yet.
 const UNFINISHED: &str = ".tmp";
+/// End of the names of damaged snapshots that were set aside.
+const DAMAGED: &str = ".damaged";
 /// End of the names of snapshots.
 pub const SUFFIX: &str = ".snapshot";
 
@@ -71,25 +80,23 @@ struct Inner {
     cluster: u64,
     /// The newest.
     current: Mutex<Option<Current>>,
-    /// Names of damaged files: they go when the next snapshot stands.
+    /// Names of damaged files, until the next snapshot sets them aside.
     refused: Mutex<Vec<String>>,
+    /// Requests the snapshot that replaces a damaged one.
+    growth: OnceLock<Arc<Growth>>,
     /// Numbers temporary names.
     unfinished: AtomicU64,
 }
 
 impl Snapshots {
-    /// Opens the directory, removes unfinished files and reads the newest snapshot that is whole;
-    /// its file carries the state then. Also says which newer files were refused, and why.
+    /// Opens the directory and reads the newest whole snapshot, whose file then carries the state.
+    /// Also returns the flaws of newer files, by name. Changes nothing.
     ///
     /// # Errors
     /// If the directory can't be read.
-    pub fn open(files: Arc<dyn Files>, cluster: u64) -> io::Result<(Self, Vec<String>)> {
+    pub fn open(files: Arc<dyn Files>, cluster: u64) -> io::Result<(Self, Vec<Flaw>)> {
         let mut names = files.list()?;
-        for name in names.extract_if(.., |name| !name.ends_with(SUFFIX)) {
-            if name.ends_with(UNFINISHED) {
-                files.remove(&name)?;
-            }
-        }
+        names.retain(|name| name.ends_with(SUFFIX));
         names.sort();
         let mut refused = Vec::new();
         let inner = Inner {
@@ -97,6 +104,7 @@ impl Snapshots {
             cluster,
             current: Mutex::default(),
             refused: Mutex::default(),
+            growth: OnceLock::new(),
             unfinished: AtomicU64::new(0),
         };
         let snapshots = Self { inner: Arc::new(inner) };
@@ -109,12 +117,26 @@ impl Snapshots {
                     break;
                 }
                 Err(error) => {
-                    refused.push(format!("snapshot file {name}: {error}"));
+                    refused.push(Flaw::new(name.as_ref(), &error.to_string()));
                     snapshots.inner.refused.lock().push(name);
                 }
             }
         }
         Ok((snapshots, refused))
+    }
+
+    /// Removes the files of writes that were cut off. Call it before the first write.
+    ///
+    /// # Errors
+    /// If the directory can't be written.
+    pub fn remove_unfinished(&self) -> io::Result<()> {
+        let names = self.inner.files.list()?;
+        names.iter().filter(|name| name.ends_with(UNFINISHED)).try_for_each(|name| self.inner.files.remove(name))
+    }
+
+    /// Names the counter through which a replacement for a damaged snapshot is requested.
+    pub(crate) fn replace_through(&self, growth: Arc<Growth>) {
+        self.inner.growth.get_or_init(|| growth);
     }
 
     /// The newest snapshot.
@@ -200,12 +222,57 @@ impl Snapshots {
         format::read(&mut *input, self.inner.cluster)
     }
 
-    /// The bytes of a file, and their number.
+    /// Verifies a file and opens it for sending. Returns its bytes and their number.
     ///
     /// # Errors
-    /// If it isn't there any more.
+    /// If it is gone or damaged. If it is the newest, a replacement is then requested.
     pub fn bytes(&self, file: &SnapshotFile) -> io::Result<(Box<dyn Read + Send>, u64)> {
-        self.inner.files.open(&file.name)
+        let name = &file.name;
+        if self.inner.refused.lock().contains(name) {
+            return Err(self.refuse(name, &"it is damaged"));
+        }
+        let verified = match self.inner.files.open(name) {
+            Ok((mut input, _)) => format::verify(&mut *input, self.inner.cluster),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(error),
+            // A lack of file handles, for example, says nothing about the file.
+            Err(error) => return Err(error),
+        };
+        verified.map_err(|error| self.refuse(name, &error))?;
+        self.inner.files.open(name)
+    }
+
+    /// Returns the error for a file that can't be sent. Requests a replacement if it is the newest.
+    fn refuse(&self, name: &str, why: &dyn std::fmt::Display) -> io::Error {
+        if self.inner.current.lock().as_ref().is_some_and(|current| current.name == name) {
+            let mut refused = self.inner.refused.lock();
+            if !refused.iter().any(|known| known == name) {
+                tracing::error!(
+                    file = name,
+                    %why,
+                    "a snapshot file is damaged or gone. Nothing is lost: a new one is written from memory, and this \
+                     one is kept as *{DAMAGED}. Check the disk"
+                );
+                refused.push(name.to_owned());
+            }
+            self.inner.growth.get().inspect(|growth| growth.request_snapshot());
+        }
+        io::Error::new(io::ErrorKind::InvalidData, format!("snapshot file {name}: {why}"))
+    }
+
+    /// Renames damaged files, so that a new snapshot neither overwrites nor removes them.
+    fn set_damaged_aside(&self) -> io::Result<()> {
+        let refused = std::mem::take(&mut *self.inner.refused.lock());
+        if refused.is_empty() {
+            return Ok(());
+        }
+        let names = self.inner.files.list()?;
+        for name in refused.iter().filter(|name| names.contains(name)) {
+            let mut asides = (1..=names.len()).map(|number| format!("{name}.{number}{DAMAGED}"));
+            if let Some(aside) = asides.find(|aside| !names.contains(aside)) {
+                self.inner.files.rename(name, &aside)?;
+            }
+        }
+        Ok(())
     }
 
     /// Bytes of all snapshots.
@@ -213,17 +280,14 @@ impl Snapshots {
         self.inner.current.lock().as_ref().map_or(0, |current| current.bytes)
     }
 
-    /// Removes what was refused, and all but the newest so many.
+    /// Removes all intact snapshots but the newest `keep`.
     fn prune(&self, keep: usize) -> io::Result<()> {
         let Some(current) = self.inner.current.lock().as_ref().map(|current| current.name.clone()) else {
             return Ok(());
         };
-        let refused = std::mem::take(&mut *self.inner.refused.lock());
-        for name in refused.iter().filter(|name| **name != current) {
-            self.inner.files.remove(name)?;
-        }
+        let refused = self.inner.refused.lock().clone();
         let mut names = self.inner.files.list()?;
-        names.retain(|name| name.ends_with(SUFFIX) && *name != current);
+        names.retain(|name| name.ends_with(SUFFIX) && *name != current && !refused.contains(name));
         names.sort();
         let removed = names.len().saturating_sub(keep.saturating_sub(1));
         for name in names.iter().take(removed) {
@@ -276,6 +340,7 @@ impl Unfinished {
             io::Write::flush(&mut self.out)?;
         }
         let name = name(meta.last_log_id.as_ref());
+        self.snapshots.set_damaged_aside()?;
         self.snapshots.inner.files.rename(&self.name, &name)?;
         self.finished = true;
         Ok(name)

@@ -105,6 +105,7 @@ fn the_newest_two_stay_and_the_one_before_replaces_a_damaged_one() {
         let (snapshots, refused) = Snapshots::open(files.clone(), CLUSTER).unwrap();
         assert!(refused.is_empty(), "{refused:?}");
         assert_eq!(snapshots.current().unwrap().0, meta(40));
+        snapshots.remove_unfinished().unwrap();
         assert!(files.list().unwrap().iter().all(|name| name.ends_with(SUFFIX)));
 
         let newest = files.list().unwrap().into_iter().max().unwrap();
@@ -117,13 +118,14 @@ fn the_newest_two_stay_and_the_one_before_replaces_a_damaged_one() {
 
         let (snapshots, refused) = Snapshots::open(files.clone(), CLUSTER).unwrap();
         assert_eq!(refused.len(), 1, "{refused:?}");
-        assert!(refused[0].contains(&newest), "{refused:?}");
+        assert_eq!(refused[0].file.to_str(), Some(&*newest));
         let (current, file) = snapshots.current().unwrap();
         assert_eq!(current, meta(30));
         assert_eq!(hash(&snapshots.install(&current, file).unwrap()), hash(&states[2]));
-        // The next one that is written removes the damaged one.
+        // The next one that is written sets the damaged one aside.
         snapshots.write(&meta(50), &states[3]).unwrap();
         assert!(!files.list().unwrap().contains(&newest));
+        assert_eq!(contents(&*files, &format!("{newest}.1.damaged")), bytes);
     }
 }
 

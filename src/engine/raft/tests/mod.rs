@@ -4,6 +4,7 @@
 mod cluster;
 mod comparing;
 mod conformance;
+mod damage;
 mod free_space;
 mod golden;
 mod golden_levels;

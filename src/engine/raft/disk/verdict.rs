@@ -1,0 +1,93 @@
+//! Decides whether a disk is whole, empty or refused. The server, `ringfenced check` and the
+//! simulation share this verdict.
+//!
+//! A member that forgot a vote or an acknowledged entry could help to elect a leader that lacks
+//! committed entries. An empty disk is safe, because its member waits for
+//! [readmission](crate::readmission). A disk with only a part of its data looks like a member's, so
+//! it must be refused. Three steps find that:
+//!
+//! 1. [`expect_files`] finds missing and emptied files, before anything is opened or written.
+//! 2. The log's engine finds files that are cut short or come from another log.
+//! 3. [`Contents::verdict`] compares the identity, the log and the snapshots with each other.
+
+use std::{fs, io, path::Path};
+
+use ringfence_proto::storage::Identity;
+
+use crate::{
+    engine::{Flaw, layout},
+    log_store::scan::Scan,
+    snapshots::SUFFIX,
+};
+
+/// Whether a member may start on a disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The disk holds everything that its member acknowledged.
+    Whole,
+    /// The disk holds nothing. Its member founds a cluster, or waits for readmission.
+    Empty,
+    /// The disk has lost a part of its data.
+    Refused(Flaw),
+}
+
+/// Checks that a data directory lacks none of its log's files. Changes nothing.
+///
+/// # Errors
+/// A [`Flaw`] that names the file; otherwise the disk's I/O error.
+pub fn expect_files(directory: &Path) -> io::Result<()> {
+    let mut has_snapshots = false;
+    if let Ok(entries) = fs::read_dir(directory.join("snapshots")) {
+        for entry in entries {
+            has_snapshots |= entry?.file_name().to_string_lossy().ends_with(SUFFIX);
+        }
+    }
+    layout::expect_complete(&directory.join("log"), has_snapshots.then_some("snapshots exist"))
+}
+
+/// The readable contents of a disk.
+pub struct Contents<'a> {
+    /// The identity, which a first start writes before anything else.
+    pub identity: Option<&'a Identity>,
+    /// The log.
+    pub log: &'a Scan,
+    /// The last index in the newest intact snapshot.
+    pub covered: Option<u64>,
+    /// The newest snapshot that can't be read, if there is one.
+    pub unreadable: Option<&'a Flaw>,
+}
+
+impl Contents<'_> {
+    /// Judges the disk. Flaws name files below `directory`.
+    pub fn verdict(&self, directory: &Path) -> Verdict {
+        let Self { identity, log, covered, unreadable } = *self;
+        let refused = |name: &str, what: &str| Verdict::Refused(Flaw::new(&directory.join(name), what));
+        let has_snapshots = covered.is_some() || unreadable.is_some();
+        // A leader's vote is durable before its snapshot is installed.
+        let has_followed =
+            identity.is_some_and(|identity| identity.takes_part) || log.vote.is_some_and(|vote| vote.committed);
+        if has_snapshots && log.end().is_none() && !has_followed {
+            return refused("log", "it is empty, although snapshots exist");
+        }
+        let is_unused = log.end().is_none() && log.vote.is_none() && log.committed.is_none();
+        match identity {
+            None if is_unused => return Verdict::Empty,
+            None => return refused("log", "the mark identity is missing"),
+            Some(_) => {}
+        }
+        if let Some(purged) = log.purged.map(|purged| purged.index).filter(|purged| covered < Some(*purged)) {
+            let what = format!("no whole snapshot covers the log's purged entries up to {purged}");
+            return match unreadable {
+                Some(flaw) => Verdict::Refused(Flaw::new(&flaw.file, &format!("{}, so {what}", flaw.what))),
+                None => refused("snapshots", &what),
+            };
+        }
+        // After a snapshot was installed, the mark may be durable before the log is purged.
+        let end = log.end().max(covered);
+        if let Some(committed) = log.committed.map(|id| id.index).filter(|committed| end < Some(*committed)) {
+            let end = end.unwrap_or(0);
+            return refused("log", &format!("entry {committed} is marked as committed, but the log ends at {end}"));
+        }
+        if is_unused && !has_followed { Verdict::Empty } else { Verdict::Whole }
+    }
+}

@@ -1,0 +1,100 @@
+//! Checks that a log's files are all there, and stay there.
+//!
+//! A first start creates the database, the tail and the sync marker in this order, and makes each
+//! durable before the next. So each file proves that the earlier ones existed, after any crash.
+
+use std::{
+    fs,
+    io::{self, ErrorKind},
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
+
+use super::{Flaw, beside, sync_marker, tail};
+
+/// Returns a file's length; `None` if it doesn't exist.
+fn length(file: &Path) -> io::Result<Option<u64>> {
+    match fs::metadata(file) {
+        Ok(found) => Ok(Some(found.len())),
+        Err(error) if is_gone(&error) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+fn is_gone(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
+}
+
+/// Requires a file of at least `bytes_min` bytes. `proof` says why it must exist.
+fn expect(file: PathBuf, bytes_min: u64, proof: &str) -> io::Result<()> {
+    let state = match length(&file)? {
+        Some(bytes) if bytes >= bytes_min => return Ok(()),
+        Some(0) => "is empty",
+        Some(_) => "is cut short",
+        None => "is missing",
+    };
+    Err(Flaw { file, what: format!("it {state}, although {proof}") }.into())
+}
+
+/// Requires the tail beside this database. `proof` says why it must exist.
+///
+/// # Errors
+/// A [`Flaw`] if it is missing or cut short; otherwise the disk's I/O error.
+pub fn expect_tail(database: &Path, proof: &str) -> io::Result<()> {
+    expect(beside(database, tail::SUFFIX), tail::SEGMENT_BYTES as u64, proof)
+}
+
+/// Checks that no file of this log is missing or emptied, without opening any. `proof` names other
+/// evidence that the log was complete once, if the caller has some.
+///
+/// # Errors
+/// A [`Flaw`] that names the file; otherwise the disk's I/O error.
+pub fn expect_complete(database: &Path, proof: Option<&str>) -> io::Result<()> {
+    const OTHERS: &str = "other files of the log exist";
+    let exists = |file: &Path| length(file).map(|length| length.is_some());
+    let proof = proof.or(exists(&beside(database, sync_marker::SUFFIX))?.then_some(OTHERS));
+    let parts = [database.join("db"), database.join("conf")];
+    if proof.is_some() || exists(&beside(database, tail::SUFFIX))? || exists(&parts[0])? || exists(&parts[1])? {
+        parts.into_iter().try_for_each(|part| expect(part, 1, proof.unwrap_or(OTHERS)))?;
+    }
+    proof.map_or(Ok(()), |proof| expect_tail(database, proof))
+}
+
+/// The files that a running engine has open. It would go on writing to them after they were deleted
+/// or replaced, and acknowledge writes that no restart can find.
+pub struct OpenFiles(Vec<(PathBuf, (u64, u64))>);
+
+impl OpenFiles {
+    /// Remembers which files the log's names refer to now.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub fn of(database: &Path) -> io::Result<Self> {
+        let files = [
+            database.join("db"),
+            database.join("conf"),
+            beside(database, tail::SUFFIX),
+            beside(database, sync_marker::SUFFIX),
+        ];
+        let identify = |file: PathBuf| fs::metadata(&file).map(|found| (file, (found.dev(), found.ino())));
+        files.into_iter().map(identify).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// Checks that the names still refer to the same files. A file that can't be examined, for
+    /// example after a change of permissions, counts as unchanged: its handle still works.
+    ///
+    /// # Errors
+    /// The first file that was deleted, replaced or emptied.
+    pub fn verify(&self) -> Result<(), Flaw> {
+        for (file, opened) in &self.0 {
+            let what = match fs::metadata(file) {
+                Err(error) if is_gone(&error) => "it was deleted or moved",
+                Ok(found) if (found.dev(), found.ino()) != *opened => "it was replaced",
+                Ok(found) if found.len() == 0 => "it was emptied",
+                _ => continue,
+            };
+            return Err(Flaw::new(file, what));
+        }
+        Ok(())
+    }
+}

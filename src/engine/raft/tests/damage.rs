@@ -1,0 +1,258 @@
+//! A directory that lost any part of its files is refused, counts as empty, or still has all that
+//! its member acknowledged. The server and `check` agree on which.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::Write,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use openraft::RaftLogReader;
+use ringfence_consensus::Membership as _;
+
+use super::harness::{CLUSTER, Disks, Plan, applied, leader, propose, put, stop_all, until, value};
+use crate::{
+    DataPlace, NodeSettings, StartError, check, disk,
+    participation::{Participation, Stage},
+    types::{LogId, Vote},
+};
+
+/// The parts of a data directory that hold data. A name stands for all files that begin with it.
+const PARTS: [&str; 6] = ["log/db", "log/conf", "log/snap.", "log.tail", "log.synced", "snapshots/"];
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Harm {
+    Delete,
+    Empty,
+    Truncate,
+    /// Replaces the files with those of another member.
+    Replace,
+}
+
+/// A directory's files by relative path: their length, and their bytes without trailing zeros.
+#[derive(Clone, PartialEq)]
+struct Image(BTreeMap<String, (u64, Arc<[u8]>)>);
+
+impl Image {
+    fn of(directory: &Path) -> Self {
+        let mut files = BTreeMap::new();
+        let mut folders = vec![directory.to_owned()];
+        while let Some(folder) = folders.pop() {
+            for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+                if path.is_dir() {
+                    folders.push(path);
+                    continue;
+                }
+                let bytes = fs::read(&path).unwrap();
+                let pages = bytes.chunks(4096).rposition(|page| page != &[0; 4096][..page.len()]);
+                let used = pages.map_or(0, |last| bytes.len().min((last + 1) * 4096));
+                let name = path.strip_prefix(directory).unwrap().to_str().unwrap().to_owned();
+                files.insert(name, (bytes.len() as u64, bytes[..used].into()));
+            }
+        }
+        Self(files)
+    }
+
+    fn write(&self, directory: &Path) {
+        for (name, (length, bytes)) in &self.0 {
+            let path = directory.join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            let mut file = File::create(path).unwrap();
+            file.write_all(bytes).unwrap();
+            file.set_len(*length).unwrap();
+        }
+    }
+
+    fn harm(&mut self, part: &str, harm: Harm, other: &Self) {
+        for (name, (length, bytes)) in self.0.extract_if(.., |name, _| name.starts_with(part)).collect::<Vec<_>>() {
+            // A tail is mostly zeros, so it keeps its length and loses half of its frames.
+            let half = (if part == "log.tail" { length } else { length / 2 }, bytes[..bytes.len() / 2].into());
+            match harm {
+                Harm::Empty => self.0.insert(name, (0, [].into())),
+                Harm::Truncate => self.0.insert(name, half),
+                Harm::Delete | Harm::Replace => None,
+            };
+        }
+        if harm == Harm::Replace {
+            self.0.extend(other.clone().0.into_iter().filter(|(name, _)| name.starts_with(part)));
+        }
+    }
+}
+
+/// What a member finds at its start.
+#[derive(Debug, PartialEq)]
+enum Start {
+    Refused,
+    OfAnotherNode,
+    Waits,
+    Votes { vote: Option<Vote>, last: Option<LogId> },
+}
+
+async fn start(directory: &Path) -> Start {
+    let settings = NodeSettings::new(CLUSTER, 1, ([127, 0, 0, 1], 0).into(), DataPlace::Directory(directory.into()));
+    let mut disk = match disk::open(&settings, Arc::default()) {
+        Ok(disk) => disk,
+        Err(StartError::Damaged { place, .. }) if Path::new(&place).starts_with(directory) => return Start::Refused,
+        Err(StartError::OtherNode { .. }) => return Start::OfAnotherNode,
+        Err(error) => panic!("{error}"),
+    };
+    let start = if Participation::open(&disk, false).await.unwrap().stage() == Stage::Blank {
+        Start::Waits
+    } else {
+        let covered = disk.snapshots.current().and_then(|(meta, _)| meta.last_log_id);
+        let entries = disk.log.try_get_log_entries(0..).await.unwrap();
+        let first = entries.first().map_or(0, |first| first.log_id.index);
+        assert!(first <= covered.map_or(0, |covered| covered.index + 1), "entries before {first} are missing");
+        let last = entries.last().map(|last| last.log_id).max(covered);
+        Start::Votes { vote: disk.log.read_vote().await.unwrap(), last }
+    };
+    disk.log.close().await;
+    start
+}
+
+/// Returns the directories of members 1 and 2 of a cluster. Member 2 has missed the last writes.
+async fn members(snapshot_bytes: u64, snapshot_entries: u64) -> (Image, Image) {
+    let plan = Plan { snapshot_bytes, snapshot_entries, keep_entries: 0, ..Plan::new(3, Disks::sled()) };
+    let mut nodes = plan.start_cluster().await;
+    for n in 0..40 {
+        let index = propose(&nodes, vec![put(&format!("k{n}"), "v")]).await;
+        applied(&nodes[0], index).await;
+        if n == 30 {
+            applied(&nodes[1], index).await;
+            nodes.remove(1).stop().await;
+        }
+    }
+    until("the log is purged", || snapshot_entries > 40 || nodes[0].node.status().purged > 0).await;
+    stop_all(nodes).await;
+    (Image::of(&plan.disks.directory(1)), Image::of(&plan.disks.directory(2)))
+}
+
+/// A directory in memory if possible: no power is cut here, and syncs would take most of the time.
+fn scratch() -> tempfile::TempDir {
+    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
+}
+
+async fn try_every_subset(snapshot_bytes: u64, snapshot_entries: u64) {
+    let (own, other) = members(snapshot_bytes, snapshot_entries).await;
+    let intact = scratch();
+    own.write(intact.path());
+    let intact = start(intact.path()).await;
+    assert!(matches!(intact, Start::Votes { vote: Some(_), last: Some(last) } if last.index >= 40), "{intact:?}");
+    for harm in [Harm::Delete, Harm::Empty, Harm::Truncate, Harm::Replace] {
+        for subset in 1..1_u32 << PARTS.len() {
+            let parts: Vec<&str> = (0..).zip(PARTS).filter(|(bit, _)| subset >> bit & 1 == 1).map(|p| p.1).collect();
+            let mut image = own.clone();
+            parts.iter().for_each(|part| image.harm(part, harm, &other));
+            let (directory, copies) = (scratch(), scratch());
+            image.write(directory.path());
+            let report = check::check(directory.path(), copies.path()).unwrap();
+            let found = start(directory.path()).await;
+            let case = format!("{harm:?} {parts:?}: {found:?}, {report:?}");
+            // A check doesn't know which member the directory is meant for.
+            if found != Start::OfAnotherNode {
+                let verdict = (found == Start::Refused, found == Start::Waits);
+                assert_eq!((report.refused, report.unused), verdict, "{case}");
+            }
+            match found {
+                Start::Votes { .. } => assert_eq!(found, intact, "{case}"),
+                Start::Waits => assert!(harm == Harm::Delete && parts.contains(&"log/db"), "{case}"),
+                Start::OfAnotherNode => assert_eq!(report.node, 2, "{case}"),
+                // sled recovers its own files when it opens them.
+                Start::Refused => {
+                    let kept = scratch();
+                    image.write(kept.path());
+                    let [image, after] = [&kept, &directory].map(|place| {
+                        let mut image = Image::of(place.path());
+                        image.0.retain(|name, _| !name.starts_with("log/"));
+                        image
+                    });
+                    assert!(after == image, "the refusal changed files: {case}");
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn any_files_are_harmed_while_the_log_is_in_the_tail() {
+    try_every_subset(64 << 20, 1000).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn any_files_are_harmed_while_the_log_is_purged_and_in_the_database() {
+    try_every_subset(1 << 20, 10).await;
+}
+
+async fn stopped_in_memory() -> Plan {
+    let plan = Plan { snapshot_entries: 10, keep_entries: 0, ..Plan::new(1, Disks::memory(1)) };
+    let nodes = plan.start_cluster().await;
+    while nodes[0].node.status().purged == 0 {
+        propose(&nodes, vec![put("k", "old")]).await;
+    }
+    stop_all(nodes).await;
+    plan
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_simulated_disk_gets_the_same_verdict() {
+    let plan = stopped_in_memory().await;
+    let disk = plan.disks.disk(1);
+    let copy = disk.copy();
+    disk.lose_log();
+    let error = plan.try_start(1).await.err().unwrap().to_string();
+    assert!(error.contains("log: it is empty, although snapshots exist"), "{error}");
+    disk.roll_back_to(&copy);
+    disk.lose_snapshots();
+    let error = plan.try_start(1).await.err().unwrap().to_string();
+    assert!(error.contains("no whole snapshot covers"), "{error}");
+    disk.roll_back_to(&copy);
+    let running = plan.start(1).await;
+    assert_eq!(value(&running, "k").unwrap(), "old");
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_whose_directory_is_deleted_stops() {
+    let plan = Plan::new(1, Disks::sled());
+    let nodes = plan.start_cluster().await;
+    propose(&nodes, vec![put("k", "v")]).await;
+    fs::remove_dir_all(plan.disks.directory(1)).unwrap();
+    let ending = tokio::time::timeout(super::harness::PATIENCE, nodes[0].node.failed()).await.unwrap();
+    assert!(ending.message.contains("deleted or moved while this member ran"), "{ending:?}");
+    stop_all(nodes).await;
+}
+
+fn snapshot_files(plan: &Plan, id: u64, suffix: &str) -> Vec<PathBuf> {
+    let files = fs::read_dir(plan.disks.directory(id).join("snapshots")).unwrap().map(|entry| entry.unwrap().path());
+    files.filter(|file| file.to_string_lossy().ends_with(suffix)).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
+    // Only this test asks for snapshots, so none is under way when it damages them.
+    let plan = Plan { keep_entries: 0, ..Plan::new(3, Disks::sled()) };
+    let mut nodes = plan.start_cluster().await;
+    let behind = propose(&nodes, vec![put("k", "old")]).await;
+    applied(&nodes[2], behind).await;
+    nodes.remove(2).stop().await;
+    for _ in 0..3 {
+        let index = propose(&nodes, vec![put("k", "new")]).await;
+        for running in &nodes {
+            applied(running, index).await;
+            running.node.snapshot().await;
+            until("the snapshot is written", || running.node.status().snapshot >= index).await;
+        }
+    }
+    until("the logs are purged", || nodes.iter().all(|running| running.node.status().purged > behind + 1)).await;
+    for file in [1, 2].into_iter().flat_map(|id| snapshot_files(&plan, id, ".snapshot")) {
+        fs::write(file, "rotten").unwrap();
+    }
+    nodes.push(plan.start(3).await);
+    until("the follower has caught up", || value(&nodes[2], "k").is_some_and(|value| value == "new")).await;
+    leader(&nodes).await;
+    let kept: Vec<PathBuf> = [1, 2].into_iter().flat_map(|id| snapshot_files(&plan, id, ".damaged")).collect();
+    assert!(!kept.is_empty() && kept.iter().all(|file| fs::read(file).unwrap() == b"rotten"), "{kept:?}");
+    stop_all(nodes).await;
+}
