@@ -38,9 +38,19 @@ step() {
     return "$code"
 }
 
-# All programs of the workspace, with cargo's own progress. Arguments go to cargo.
+# skip REASON: reports a test that can't run. scripts/test lists it again at its end.
+skip() {
+    say "skipped: $*"
+    [[ -z ${TEST_REPORT-} ]] || echo "skipped: $*" >>"$TEST_REPORT"
+}
+
+# Builds the server, the command line and the local cluster's tool. Arguments go to cargo.
 build_programs() {
-    cargo build --locked --workspace --bins --profile "$profile" "$@"
+    local targets=(--bin ringfenced --bin ringfence --bin ringfence-cluster)
+    # Tests enable more features of tokio. Naming one small test enables them here too; otherwise
+    # scripts/test would build nearly everything again after scripts/demo.
+    [[ $profile != dev ]] || targets+=(--test lint)
+    cargo build --locked --workspace "${targets[@]}" --profile "$profile" "$@"
 }
 
 # cargo, with the sources compiled for the simulated world.

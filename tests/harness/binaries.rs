@@ -1,4 +1,4 @@
-//! The programs under test, built if need be.
+//! Finds the programs under test, and builds them if necessary.
 
 use std::{
     path::{Path, PathBuf},
@@ -33,11 +33,11 @@ pub fn cli() -> &'static Path {
     &BINARIES.1
 }
 
-/// Runs `ringfenced` until it ends by itself, without the caller's own settings; gives its exit
-/// code and what it said on standard error.
+/// Runs `ringfenced` without the caller's `RINGFENCE…` variables until it exits. Returns its exit
+/// code and its standard error.
 ///
 /// # Panics
-/// If it goes on.
+/// If it doesn't exit.
 pub async fn run_server(arguments: &[&str]) -> (Option<i32>, String) {
     let mut command = tokio::process::Command::new(server());
     for (name, _) in std::env::vars_os() {
@@ -50,18 +50,18 @@ pub async fn run_server(arguments: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), text(&output.stderr))
 }
 
-/// What `scripts/cluster` calls.
+/// `ringfence-cluster`, which `scripts/cluster` calls.
 ///
 /// # Panics
-/// If it isn't there.
+/// If it isn't built.
 #[must_use]
 pub fn tool() -> PathBuf {
     LazyLock::force(&BINARIES);
     binary::find("ringfence-cluster", "RINGFENCE_CLUSTER_TOOL").unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Cargo builds a package's programs for that package's own tests alone, so that these may be
-/// missing here, or old. With nothing to do it takes a moment.
+/// Builds the programs. Cargo builds a program only for its own package's tests, so here it may be
+/// missing or stale. This is quick if nothing has changed.
 fn build() {
     let own = std::env::current_exe().expect("a test knows its own binary");
     // <target>/<profile>/deps/<test>
@@ -74,7 +74,9 @@ fn build() {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let built = Command::new(cargo)
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
-        .args(["build", "--quiet", "--workspace", "--bins", "--profile", name, "--target-dir"])
+        .args(["build", "--quiet", "--workspace", "--bins"])
+        // Naming a test enables the tests' features, so cargo reuses what it has built for them.
+        .args(["--test", "lint", "--profile", name, "--target-dir"])
         .arg(target)
         .status()
         .expect("cargo runs");

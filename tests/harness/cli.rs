@@ -1,4 +1,4 @@
-//! `ringfence`, the command line, as a program that is run.
+//! Runs `ringfence`, the command line.
 
 use std::{
     path::Path,
@@ -38,13 +38,13 @@ impl Cli {
         Self { endpoints: world.endpoints().join(","), environment }
     }
 
-    /// The same with these endpoints, and without TLS.
+    /// For these endpoints, without TLS.
     #[must_use]
     pub fn plain(endpoints: &str) -> Self {
         Self { endpoints: endpoints.to_owned(), environment: Vec::new() }
     }
 
-    /// The same with a home of its own, where it keeps its tokens.
+    /// Gives the command line its own home directory, where it saves its tokens.
     #[must_use]
     pub fn at_home(mut self, home: &Path) -> Self {
         self.environment.push(("HOME", home.display().to_string()));
@@ -74,7 +74,7 @@ impl Cli {
         within("the command line to end", self.command(arguments).output()).await.unwrap()
     }
 
-    /// What a successful command prints.
+    /// Runs a command that must succeed, and returns its output.
     ///
     /// # Panics
     /// If it fails.
@@ -84,7 +84,7 @@ impl Cli {
         text(&output.stdout)
     }
 
-    /// The objects that a successful command prints with `--json`.
+    /// Runs a command with `--json`, and returns the printed objects.
     ///
     /// # Panics
     /// If it fails, or prints anything else.
@@ -93,7 +93,7 @@ impl Cli {
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
-    /// The one object.
+    /// Runs a command with `--json`, and returns the only printed object.
     ///
     /// # Panics
     /// If it fails, or prints none or several.
@@ -103,17 +103,17 @@ impl Cli {
         objects.remove(0)
     }
 
-    /// Checks the exit code of a command that fails, and gives its reason.
+    /// Runs a command that must fail with this exit code, and returns its JSON error.
     ///
     /// # Panics
-    /// If it ends with another one.
+    /// If it exits with another code.
     pub async fn fails(&self, code: i32, arguments: &[&str]) -> Value {
         let output = self.run(&[&["--json"], arguments].concat()).await;
         assert_eq!(output.status.code(), Some(code), "{arguments:?}: {output:?}");
         text(&output.stderr).lines().last().and_then(|line| serde_json::from_str(line).ok()).unwrap_or(Value::Null)
     }
 
-    /// Starts a command that runs on, and reads its objects.
+    /// Starts a long-running command with `--json`, and returns its output as lines.
     ///
     /// # Panics
     /// If it can't be started.

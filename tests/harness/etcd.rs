@@ -1,5 +1,4 @@
-//! Clients of etcd's API, made of the door's own protocol files: what any language's generated code
-//! sees.
+//! Clients of etcd's API, generated from its `.proto` files as in any language.
 
 use std::{
     sync::{
@@ -34,15 +33,16 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-/// How long a call may take before it is made elsewhere.
+/// The timeout after which a call moves to another member.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a claim may wait.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
-/// Of leases, in seconds. Short, so that a lost owner doesn't hold the others up for long.
+/// The TTL of leases, in seconds. It is short, so that a lost owner doesn't block the others for
+/// long.
 const TTL: i64 = 3;
 
-/// A client that knows all members, and goes to the next one when one fails it. A clone is the
-/// same.
+/// A client that knows all members, and moves to the next one after a failure. Clones share the
+/// current member.
 #[derive(Clone, Debug)]
 pub struct Etcd {
     members: Arc<[Channel]>,
@@ -50,10 +50,10 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// Of the members at these endpoints.
+    /// Makes a client for these endpoints.
     ///
     /// # Panics
-    /// If one isn't an endpoint.
+    /// If an endpoint is invalid.
     #[must_use]
     pub fn new(endpoints: &[String]) -> Self {
         let channel = |endpoint: &String| {
@@ -63,7 +63,7 @@ impl Etcd {
         Self { members: endpoints.iter().map(channel).collect(), at: Arc::default() }
     }
 
-    /// The member that is asked now.
+    /// The member that gets the next call.
     fn member(&self) -> Channel {
         self.members[self.at.load(Ordering::Relaxed) % self.members.len()].clone()
     }
@@ -82,7 +82,7 @@ impl Etcd {
         answer.map(Response::into_inner)
     }
 
-    /// Writes a key, and gives the revision.
+    /// Writes a key, and returns the revision.
     ///
     /// # Errors
     /// The server's status.
@@ -108,7 +108,8 @@ impl Etcd {
         Ok(Outcome { succeeded: done.succeeded, revision, responses: done.responses })
     }
 
-    /// Writes a key if the one with this token is there. Whether it was, and the revision.
+    /// Writes a key only if the lock's key still has this token. Returns whether it did, and the
+    /// revision.
     ///
     /// # Errors
     /// The server's status.
@@ -134,7 +135,7 @@ impl Etcd {
 
     async fn open(&self, create: WatchCreateRequest) -> Result<Streaming<WatchResponse>, Status> {
         let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        // The client's side stays open, as that of its libraries does.
+        // Keep the request stream open, as etcd's libraries do.
         let requests = tokio_stream::once(create).chain(tokio_stream::pending());
         self.call(CALL_TIMEOUT, async |member| WatchClient::new(member).watch(requests).await).await
     }
@@ -185,17 +186,18 @@ impl Lease {
         Ok(Self { id, until, renewals })
     }
 
-    /// It surely lives: it was renewed so lately, counted from when that was asked for.
+    /// Whether the lease is certainly alive, counting from when the last acknowledged renewal was
+    /// sent.
     #[must_use]
     pub fn is_alive(&self) -> bool {
         Instant::now() < *self.until.borrow()
     }
 
-    /// Ends it, and all that is bound to it.
+    /// Revokes the lease, which deletes its keys.
     pub async fn revoke(self, etcd: &Etcd) {
         self.renewals.abort();
         let request = LeaseRevokeRequest { id: self.id };
-        // If it can't be told, it ends by itself.
+        // If the call fails, the lease expires.
         let _ = etcd.call(CALL_TIMEOUT, async |member| LeaseClient::new(member).lease_revoke(request).await).await;
     }
 }
@@ -206,8 +208,7 @@ impl Drop for Lease {
     }
 }
 
-/// When a lease ends that was renewed by a request of this moment; less what clocks' rates differ
-/// by.
+/// The time until which a renewal sent at `asked` is safe, with a margin for clock drift.
 fn end(asked: Instant) -> Instant {
     asked + Duration::from_secs(TTL.unsigned_abs()) * 9 / 10
 }
@@ -221,14 +222,14 @@ async fn renew(etcd: Etcd, id: i64, until: watch::Sender<Instant>) {
         let Ok(mut answers) = etcd.call(Duration::from_secs(1), renewal).await else { continue };
         match timeout(Duration::from_secs(1), answers.message()).await {
             Ok(Ok(Some(answer))) if answer.ttl > 0 => drop(until.send(end(asked))),
-            // It is over.
+            // The lease has expired.
             Ok(Ok(Some(_))) => return,
             _ => drop(etcd.at.fetch_add(1, Ordering::Relaxed)),
         }
     }
 }
 
-/// How a client of etcd's gets what only one can have.
+/// How an etcd client takes a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
     /// By the lock service.
@@ -239,13 +240,13 @@ pub enum Way {
     Campaign,
 }
 
-/// What a client owns.
+/// A lock or a leadership that a client holds.
 #[derive(Debug)]
 pub struct Held {
     way: Way,
     name: String,
     lease: i64,
-    /// The key that it owns the name by.
+    /// The owner's key.
     pub key: String,
     /// The revision that created the key.
     pub token: u64,
@@ -321,7 +322,7 @@ impl Etcd {
         Ok((found.kvs, found.header.map_or(0, |header| header.revision)))
     }
 
-    /// Gives it back.
+    /// Releases the lock, or resigns.
     ///
     /// # Errors
     /// The server's status.

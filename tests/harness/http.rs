@@ -1,4 +1,4 @@
-//! One question to a node's HTTP side, as `curl` would ask it.
+//! Sends single HTTP requests to a node, as `curl` would.
 
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -7,24 +7,24 @@ use tokio::{
 
 use super::{raw::text, wait::within};
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     /// The status code.
     pub code: u16,
-    /// Lines of the head, in small letters.
+    /// The status line and the headers, in lower case.
     pub head: Vec<String>,
-    /// What follows the head.
+    /// The body.
     pub body: String,
 }
 
-/// Asks a node at `host:port`.
+/// Sends a request to `host:port`.
 ///
 /// # Errors
 /// If the port is closed.
 ///
 /// # Panics
-/// If what comes back isn't HTTP, or nothing does.
+/// If there is no response, or it isn't HTTP.
 pub async fn ask(address: &str, method: &str, path: &str) -> std::io::Result<Answer> {
     let request = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     exchange(address, request.as_bytes()).await
@@ -36,7 +36,7 @@ pub async fn ask(address: &str, method: &str, path: &str) -> std::io::Result<Ans
 /// If the port is closed, or the connection breaks.
 ///
 /// # Panics
-/// If what comes back isn't HTTP, or nothing does.
+/// If there is no response, or it isn't HTTP.
 pub async fn exchange(address: &str, request: &[u8]) -> std::io::Result<Answer> {
     let mut stream = TcpStream::connect(address).await?;
     stream.write_all(request).await?;

@@ -1,8 +1,8 @@
-//! What clients and members said, judged by the simulation's checkers.
+//! Checks a recorded history with the simulation's checkers.
 
 use ringfence_simulation::{checkers, history::History};
 
-/// Has all checkers look at a history.
+/// Runs all checkers on a history.
 ///
 /// # Panics
 /// If a promise was broken.

@@ -5,7 +5,7 @@
 //! checkers. [`overload`] and [`snapshots`] are larger workloads that tests and benchmarks share.
 //!
 //! No test asserts a duration, or sleeps to stay in step. Tests [`wait`] for a condition, and name
-//! it if it doesn't come.
+//! it if it doesn't come. No test installs anything: one that lacks a program calls [`skip()`].
 
 pub mod apart;
 pub mod binaries;
@@ -18,10 +18,17 @@ pub mod overload;
 pub mod raw;
 pub mod real_etcd;
 pub mod refused;
+mod skip;
 pub mod snapshots;
 mod test_cluster;
 pub mod tls;
 pub mod wait;
 pub mod zookeeper;
 
+pub use skip::skip;
 pub use test_cluster::TestCluster;
+
+/// Compiles the README's Rust program.
+#[cfg(doctest)]
+#[doc = include_str!("../../README.md")]
+struct Readme;

@@ -1,5 +1,5 @@
-//! Clients at work: they take a lock in turns, write under its token, and write on their own, while
-//! a watcher watches.
+//! A load for fault tests. Clients take a lock in turns, write under its token, and write their own
+//! keys, while a watcher records all changes.
 
 use std::{
     collections::BTreeSet,
@@ -25,15 +25,15 @@ use crate::{
     wait::{until, within},
 };
 
-/// The lock that all want.
+/// The contended lock.
 pub const LOCK: &str = "contended";
-/// The register that only its owner may write.
+/// The key that only the lock's owner may write.
 pub const REGISTER: &str = "w/register";
-/// The last write of all, by which the watcher knows that it has seen everything.
+/// The key of the final write, which tells the watcher that it has seen everything.
 const END: &str = "w/end";
 /// The client that watches, and writes last.
 const WATCHER: ClientId = 0;
-/// Short, so that a lost owner doesn't hold the others up for long.
+/// Short, so that a lost owner doesn't block the others for long.
 const TTL: Duration = Duration::from_secs(2);
 
 /// Clients and a watcher that work until they are stopped.
@@ -45,35 +45,34 @@ pub struct Load {
     endpoints: Vec<String>,
 }
 
-/// What clients at work have in common.
+/// The state that the clients share.
 #[derive(Debug)]
 pub struct Shared {
-    /// Is told all that they do.
+    /// Records all their calls.
     pub recorder: Recorder,
     stopping: AtomicBool,
-    /// Turns that were completed: the lock taken, written under, and given back.
+    /// The number of completed turns: take the lock, write, release.
     turns: AtomicU64,
 }
 
 impl Shared {
-    /// Clients end their turn, and begin no other.
+    /// Whether the clients should finish their turn and stop.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::SeqCst)
     }
 
-    /// A turn was completed.
+    /// Counts a completed turn.
     pub fn completed(&self) {
         self.turns.fetch_add(1, Ordering::SeqCst);
     }
 }
 
 impl Load {
-    /// Puts this many clients to work on a cluster that runs, and starts watching it from its first
-    /// revision on.
+    /// Starts this many clients on a running cluster, and a watch from its first revision.
     pub async fn start(world: &TestCluster, clients: ClientId) -> Self {
-        // Moments are counted: unlike a clock's readings they never tie, and on a busy machine no
-        // promise is judged by how long it took.
+        // Use a counter as the clock. Its readings never tie, and no check depends on how long
+        // something took on a busy machine.
         let moments = AtomicU64::new(0);
         let recorder = Recorder::new(move || moments.fetch_add(1, Ordering::SeqCst));
         let watcher = tokio::spawn(watch(world.client().await, recorder.clone()));
@@ -83,13 +82,14 @@ impl Load {
         Self { shared, clients, watcher, endpoints }
     }
 
-    /// Puts one more client to work, which works in its own way.
+    /// Adds a client that runs its own code.
     pub fn add<W: Future<Output = ()> + Send + 'static>(&mut self, work: impl FnOnce(ClientId, Arc<Shared>) -> W) {
         let id = ClientId::try_from(self.clients.len() + 1).expect("a number");
         self.clients.push(tokio::spawn(work(id, self.shared.clone())));
     }
 
-    /// Waits until the clients have completed this many turns more: the cluster works.
+    /// Waits until the clients have completed this many more turns, which shows that the cluster
+    /// works.
     pub async fn progress(&self, turns: u64) {
         let goal = self.shared.turns.load(Ordering::SeqCst) + turns;
         until("the clients to get on with their work", async || {
@@ -109,8 +109,8 @@ impl Load {
         for client in self.clients {
             within("a client to finish its turn", client).await.expect("a client's task");
         }
-        // Locks are released, and the sessions of clients that lost theirs expire by themselves.
-        // Then nothing changes any more.
+        // The clients have released their locks, and abandoned sessions expire. After that, the
+        // state no longer changes.
         until("all sessions to be gone", async || {
             let status = world.raw(world.ids()[0]).status().await.map_err(|status| format!("{status:?}"))?;
             if status.sessions == 0 { Ok(()) } else { Err(format!("{} are there", status.sessions)) }
@@ -132,14 +132,14 @@ fn connect(endpoints: &[String]) -> Client {
     Client::builder(endpoints.to_vec()).deadline(Duration::from_secs(5)).build().expect("endpoints")
 }
 
-/// A client's life: turn after turn.
+/// Runs one client's turns until the load stops.
 async fn work(id: ClientId, client: Client, shared: Arc<Shared>) {
     let mut turn = 0;
     while !shared.is_stopping() {
         turn += 1;
         let key = format!("w/own/{id}");
         record_put(&shared.recorder, id, &client.kv(), &key, &format!("{id}-{turn}")).await;
-        // The client opens a session for it; the log tells which.
+        // The client opens the lock's session itself, so only the log has its id.
         let (lock, suffix) = (LOCK.to_owned(), String::new());
         let action = Action::Acquire { lock, mode: Mode::Exclusive, session: 0, suffix, only_if_free: false };
         let call = shared.recorder.call(id, action);
@@ -150,7 +150,7 @@ async fn work(id: ClientId, client: Client, shared: Arc<Shared>) {
                 guard
             }
             Err(error) => {
-                // A claim that was in the queue for a while had an effect.
+                // A failed call may still have queued a claim for a while.
                 call.end(ended::repeated(&error, false));
                 pause().await;
                 continue;
@@ -162,20 +162,20 @@ async fn work(id: ClientId, client: Client, shared: Arc<Shared>) {
     }
 }
 
-/// Keeps a client whose calls fail at once from spinning. Nothing waits for it.
+/// Keeps a client from spinning when its calls fail at once. No test depends on its length.
 pub async fn pause() {
     tokio::time::sleep(Duration::from_millis(50)).await;
 }
 
-/// Writes under the lock. Answers whether it was held to the end, as far as the client knows.
+/// Writes under the lock. Returns whether the client believes that it held the lock to the end.
 async fn hold(id: ClientId, turn: u64, client: &Client, guard: &LockGuard, recorder: &Recorder) -> bool {
     let token = guard.token();
     for step in 0..3 {
         if !recorder.belief(id, LOCK, Mode::Exclusive, token, || guard.is_valid()) {
             return false;
         }
-        // One of them through the session, with exactly one effect; the others may be left in
-        // doubt.
+        // One write goes through the session, so it takes effect exactly once. The others may end
+        // with an unknown outcome.
         let kv = if step == 1 { guard.session().kv() } else { client.kv() };
         let value = format!("{id}-{turn}-{step}");
         record_fenced(recorder, id, &kv, token, &value).await;
@@ -212,7 +212,7 @@ async fn record_fenced(recorder: &Recorder, id: ClientId, kv: &Kv, token: u64, v
     });
 }
 
-/// Watches all keys from the first revision on, until it is told of the last write.
+/// Watches all keys from the first revision, until it sees the final write.
 async fn watch(client: Client, recorder: Recorder) -> ByRevision {
     let open = recorder.watch(WATCHER, "", 1, false);
     let options = WatchOptions::prefix("").from_revision(1);
@@ -237,9 +237,9 @@ async fn watch(client: Client, recorder: Recorder) -> ByRevision {
     }
 }
 
-/// Tells the recorder what the log did. Versions of the clients' keys are read one by one: so
-/// neither the watch, nor the answers' limits have a part in what the watch is held against. Claims
-/// come and go by what it was told.
+/// Reconstructs the log for the recorder. It reads the versions of the clients' keys one by one, so
+/// that the watch is checked against an independent source, which no response limit cuts short.
+/// Only the claims come from the watch.
 async fn record_log(recorder: &Recorder, kv: &Kv, mut told: ByRevision) {
     let written = recorder.read(|history| {
         let keys = history.calls.iter().filter_map(|call| match &call.action {
@@ -268,7 +268,7 @@ async fn record_log(recorder: &Recorder, kv: &Kv, mut told: ByRevision) {
 async fn versions(kv: &Kv, key: &str) -> Vec<Version> {
     let mut versions = Vec::new();
     let mut revision = 0;
-    // Each is read as of the revision before the one above.
+    // Read each version at the revision before the next newer one.
     loop {
         let mut found = kv.get_with(GetOptions::key(key).at_revision(revision)).await.expect("a version").kvs;
         let Some(version) = found.pop() else { return versions };

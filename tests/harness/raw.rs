@@ -1,5 +1,4 @@
-//! The gRPC services as the .proto files say them, without the client crate: what any language's
-//! generated code sees.
+//! The generated gRPC clients, without the client crate, as any other language has them.
 
 use std::time::Duration;
 
@@ -35,7 +34,7 @@ pub struct Raw {
     pub watch: WatchClient<Channel>,
     /// Members.
     pub cluster: ClusterClient<Channel>,
-    /// Calls of the others on one stream.
+    /// Pipelined calls.
     pub pipeline: PipelineClient<Channel>,
 }
 
@@ -43,7 +42,7 @@ impl Raw {
     /// Connects to a node's client address, `host:port`, with the first call.
     ///
     /// # Panics
-    /// If the address isn't one.
+    /// If the address is invalid.
     #[must_use]
     pub fn at(address: &str) -> Self {
         let channel = Endpoint::from_shared(format!("http://{address}"))
@@ -57,8 +56,7 @@ impl Raw {
     /// The services on a connection.
     #[must_use]
     pub fn on(channel: Channel) -> Self {
-        // What the tests send may be too large for a server; what a server sends must be within
-        // gRPC's customary bound.
+        // Keep gRPC's default limits: tests may send oversized requests, but responses must fit.
         Self {
             kv: KvClient::new(channel.clone()),
             session: SessionClient::new(channel.clone()),
@@ -104,7 +102,7 @@ impl Raw {
     /// The server's status.
     ///
     /// # Panics
-    /// If there are more than one answer holds: a test that writes so much must compare otherwise.
+    /// If the history doesn't fit into one response, or is compacted.
     pub async fn versions(&mut self, key: &str) -> Result<Vec<Version>, Status> {
         let request = HistoryRequest { key: bytes(key), ..Default::default() };
         let answer = self.kv.history(request).await?.into_inner();
@@ -166,7 +164,7 @@ impl Raw {
         Ok(self.lock.validate(request).await?.into_inner().owner)
     }
 
-    /// The node's own account of itself.
+    /// The node's own status.
     ///
     /// # Errors
     /// The server's status.
@@ -182,7 +180,7 @@ pub fn put(key: &str, value: &str) -> PutRequest {
     PutRequest { key: bytes(key), value: bytes(value), ..Default::default() }
 }
 
-/// A read of all keys that begin so.
+/// A read of all keys with this prefix.
 #[must_use]
 pub fn prefix(key: &str) -> RangeRequest {
     RangeRequest { key: bytes(key), prefix: true, ..Default::default() }
@@ -218,19 +216,19 @@ pub fn try_acquire(name: &str, session_id: u64) -> LockTryAcquireRequest {
     LockTryAcquireRequest { name: bytes(name), session_id, ..Default::default() }
 }
 
-/// Gives back a lock.
+/// A release of a lock.
 #[must_use]
 pub fn release(name: &str, session_id: u64, token: u64) -> LockReleaseRequest {
     LockReleaseRequest { name: bytes(name), session_id, token, ..Default::default() }
 }
 
-/// A candidacy.
+/// A campaign in an election.
 #[must_use]
 pub fn campaign(name: &str, session_id: u64) -> ElectionCampaignRequest {
     ElectionCampaignRequest { name: bytes(name), session_id, ..Default::default() }
 }
 
-/// A question about a session.
+/// A request to describe a session.
 #[must_use]
 pub fn describe(session_id: u64) -> SessionDescribeRequest {
     SessionDescribeRequest { session_id, ..Default::default() }

@@ -1,4 +1,4 @@
-//! An etcd, for stories that lead there and back.
+//! A real etcd, for tests that move data from it and back.
 
 use std::{
     path::{Path, PathBuf},
@@ -9,10 +9,7 @@ use std::{
 use tokio::process::Child;
 use tonic::transport::{Channel, Endpoint};
 
-use super::{raw::text, wait::until};
-
-/// Debian's packages of etcd.
-const PACKAGES: [&str; 2] = ["etcd-server", "etcd-client"];
+use super::{raw::text, skip::skip, wait::until};
 
 /// The programs of an etcd.
 #[derive(Debug)]
@@ -25,16 +22,15 @@ pub struct Programs {
 
 static PROGRAMS: LazyLock<Option<Programs>> = LazyLock::new(|| {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    Programs::within(std::env::split_paths(&path)).or_else(unpack)
+    Programs::within(std::env::split_paths(&path))
 });
 
 impl Programs {
-    /// The programs that are installed, or else Debian's, unpacked beside the tests. `None` where
-    /// there are neither: the story says then that it is skipped.
+    /// Finds the programs on `PATH`. If one is missing, reports the test as skipped.
     #[must_use]
     pub fn find() -> Option<&'static Self> {
         if PROGRAMS.is_none() {
-            println!("skipped: there is no etcd here, and apt-get can't download it");
+            skip("needs etcd and etcdctl");
         }
         PROGRAMS.as_ref()
     }
@@ -55,10 +51,10 @@ impl Programs {
         run(&self.client, arguments)
     }
 
-    /// Makes a data directory of a snapshot.
+    /// Restores a snapshot into a data directory.
     ///
     /// # Panics
-    /// If the snapshot isn't taken.
+    /// If etcd refuses the snapshot.
     pub fn restore(&self, snapshot: &Path, data: &Path) {
         let path = |path: &Path| path.display().to_string();
         for arguments in [vec!["status"], vec!["restore", "--data-dir", &path(data)]] {
@@ -67,7 +63,7 @@ impl Programs {
         }
     }
 
-    /// Starts a server of its own, and waits until it answers.
+    /// Starts a single etcd server, and waits until it answers.
     ///
     /// # Panics
     /// If it can't be started.
@@ -89,7 +85,7 @@ impl Programs {
         until("etcd to lead", async || {
             let status = self.client(&["--endpoints", &etcd.endpoint, "endpoint", "status"]);
             let said = text(&status.stderr);
-            // It may want a login for that.
+            // With authentication on, a refusal also shows that it is up.
             if status.status.success() || said.contains("user name is empty") { Ok(()) } else { Err(said) }
         })
         .await;
@@ -97,11 +93,11 @@ impl Programs {
     }
 }
 
-/// An etcd that runs, and ends with this value.
+/// A running etcd, which is killed on drop.
 #[derive(Debug)]
 pub struct RealEtcd {
     process: Child,
-    /// Of its clients.
+    /// Its client URL.
     pub endpoint: String,
 }
 
@@ -109,16 +105,16 @@ impl RealEtcd {
     /// A connection to it.
     ///
     /// # Panics
-    /// If there is none.
+    /// If it can't connect.
     pub async fn connect(&self) -> Channel {
         let endpoint = Endpoint::from_shared(self.endpoint.clone()).expect("an endpoint");
         endpoint.connect().await.unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Ends it.
+    /// Kills it.
     ///
     /// # Panics
-    /// If it goes on.
+    /// If that fails.
     pub async fn stop(mut self) {
         self.process.kill().await.unwrap_or_else(|error| panic!("{error}"));
     }
@@ -127,19 +123,4 @@ impl RealEtcd {
 fn run(program: &Path, arguments: &[&str]) -> Output {
     let done = Command::new(program).env("ETCDCTL_API", "3").args(arguments).stdin(Stdio::null()).output();
     done.unwrap_or_else(|error| panic!("{}: {error}", program.display()))
-}
-
-/// Unpacks Debian's packages without installing them, which would start a server.
-fn unpack() -> Option<Programs> {
-    // <target>/<profile>/deps/<test>
-    let target = std::env::current_exe().ok()?.ancestors().nth(3)?.join("tools/etcd");
-    let binaries = || Programs::within([target.join("usr/bin")].into_iter());
-    if let Some(there) = binaries() {
-        return Some(there);
-    }
-    std::fs::create_dir_all(&target).ok()?;
-    let packages = PACKAGES.join(" ");
-    let script = format!("apt-get -qq download {packages} && for package in *.deb; do dpkg -x \"$package\" .; done");
-    let done = Command::new("sh").args(["-ec", &script]).current_dir(&target).stdin(Stdio::null()).output().ok()?;
-    binaries().filter(|_| done.status.success())
 }

@@ -1,4 +1,4 @@
-//! Holding refusals against what was promised, and the state against what it was.
+//! Assertions about refusals, and about the state that they must leave unchanged.
 
 use std::fmt::Debug;
 
@@ -7,10 +7,10 @@ use tonic::{Code, Response, Status};
 
 use super::raw::{Raw, refusal};
 
-/// Checks one refusal, whatever the call answers when it succeeds.
+/// Asserts that a call was refused with this code and reason.
 ///
 /// # Panics
-/// If it is another, or none.
+/// If it succeeded, or failed in another way.
 #[track_caller]
 pub fn refused<T: Debug>(what: &str, result: Result<Response<T>, Status>, code: Code, reason: &str) {
     let told = refusal(result.inspect_err(|status| {
@@ -19,10 +19,10 @@ pub fn refused<T: Debug>(what: &str, result: Result<Response<T>, Status>, code: 
     assert_eq!(told, (code, reason.to_owned()), "{what}");
 }
 
-/// Checks that a request is called wrong in itself.
+/// Asserts that a call was refused as invalid, with this reason.
 ///
 /// # Panics
-/// If it is another refusal, or none.
+/// If it succeeded, or failed in another way.
 #[track_caller]
 pub fn invalid<T: Debug>(what: &str, result: Result<Response<T>, Status>, reason: &str) {
     refused(what, result, Code::InvalidArgument, reason);

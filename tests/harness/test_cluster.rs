@@ -12,7 +12,7 @@ use ringfence_simulation::history::{Applied, Recorder};
 
 use super::{binaries, judge::judge, raw::Raw, tls, wait::until};
 
-/// Nodes that run, each with a disk of its own, and end with this value.
+/// Running nodes, each with its own data directory. They are killed on drop.
 #[derive(Debug)]
 pub struct TestCluster {
     cluster: Cluster,
@@ -154,14 +154,15 @@ impl TestCluster {
     /// # Panics
     /// If they never get there, or their states differ.
     pub async fn settle(&self) {
-        // Which of them said it first doesn't matter here.
+        // The order of the reports doesn't matter here.
         let recorder = Recorder::new(|| 0);
         until("all members to have applied the same entries", async || {
             let mut indexes = BTreeSet::new();
             for server in self.ids() {
                 let status = self.raw(server).status().await.map_err(|status| format!("{status:?}"))?;
                 let (index, hash, revision) = (status.applied_index, status.state_hash, status.revision);
-                // The entries between two answers aren't seen, as if a snapshot had come.
+                // We don't see the entries between two reports, so record them as an installed
+                // snapshot.
                 recorder.applied(Applied { server, life: 1, at: 0, index, hash, revision, installed: true });
                 indexes.insert(index);
             }

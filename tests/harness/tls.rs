@@ -6,7 +6,7 @@ use ringfence_cluster::certs;
 use ringfence_tls::{Connector, Group, Source};
 use tonic::transport::{Channel, Endpoint};
 
-/// The files of the client of a cluster's certificates.
+/// The client's TLS files in a cluster's directory of certificates.
 #[must_use]
 pub fn group(directory: &Path) -> Group {
     let own = certs::of_name(directory, "client");

@@ -1,18 +1,17 @@
-//! Waiting for a condition, never for a time.
+//! Waits for conditions, so that tests need no fixed sleeps.
 
 use std::{
     fmt::Debug,
     time::{Duration, Instant},
 };
 
-/// How long a condition may take before it counts as one that never comes. Far above what any of
-/// them needs on a busy machine.
+/// The timeout of each wait. It is far above what any condition needs on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Looks again and again until `look` gives something.
+/// Polls `look` until it succeeds, and returns its value.
 ///
 /// # Panics
-/// After [`PATIENCE`], with `what` was waited for and what the last look said.
+/// After [`PATIENCE`]. The message has `what` and the last error.
 pub async fn until<T, E: Debug>(what: &str, mut look: impl AsyncFnMut() -> Result<T, E>) -> T {
     let start = Instant::now();
     loop {
@@ -22,7 +21,7 @@ pub async fn until<T, E: Debug>(what: &str, mut look: impl AsyncFnMut() -> Resul
             Err(_) => "the look itself hung".to_owned(),
         };
         assert!(start.elapsed() < PATIENCE, "waited {PATIENCE:?} for {what}; the last look said: {last}");
-        // Between two looks at a condition; nothing depends on how long this is.
+        // No test depends on the length of this pause.
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

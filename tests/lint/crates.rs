@@ -43,7 +43,7 @@ const NEVER: &[(&str, &[&str])] = &[
     // The client is light, since applications link it.
     ("src/sdk/client/", &["imbl", "openraft", "openraft-rt", "sled", "zstd"]),
 ];
-/// All that the pure core may use from outside.
+/// The only crates that the pure core may depend on.
 const CORE_MAY_USE: &[&str] = &["bytes", "imbl", "thiserror", "xxhash-rust"];
 
 /// The services of the gRPC protocol; they share all other modules beside them.
@@ -123,14 +123,14 @@ pub fn services_that_look_sideways(sources: &[Source]) -> Vec<String> {
     found.collect()
 }
 
-/// Layers of the client without a file, for which a rule would hold whatever the client does.
+/// Finds layers of the client that have no file, for which the layer rule would check nothing.
 pub fn empty_client_layers(sources: &[Source]) -> Vec<String> {
     let is_empty =
         |layer: &&&str| !sources.iter().any(|source| source.path.starts_with(&format!("src/sdk/client/{layer}/")));
     CLIENT.iter().filter(is_empty).map(|layer| (*layer).to_owned()).collect()
 }
 
-/// Lines of the client that name a layer above their own, or what `lib.rs` makes of the layers.
+/// Finds lines of the client that use a higher layer, or a re-export of `lib.rs`.
 pub fn client_layers_that_look_up(sources: &[Source]) -> Vec<String> {
     let layers = sources.iter().filter_map(|source| {
         let path = source.path.strip_prefix("src/sdk/client/")?;
@@ -153,7 +153,7 @@ pub fn client_layers_that_look_up(sources: &[Source]) -> Vec<String> {
     found.collect()
 }
 
-/// All dependencies of a manifest, each with the table that it stands in.
+/// Collects all dependencies of a manifest, each with the name of its table.
 fn gather(path: &str, table: &Table, found: &mut Vec<(String, String)>) {
     for (key, value) in table {
         let Value::Table(inner) = value else { continue };
@@ -166,7 +166,7 @@ fn gather(path: &str, table: &Table, found: &mut Vec<(String, String)>) {
     }
 }
 
-/// The crate's own name, where it was renamed.
+/// The package's real name, even if the dependency renames it.
 fn real_name(name: &str, spec: &Value) -> String {
     spec.get("package").and_then(Value::as_str).unwrap_or(name).to_owned()
 }

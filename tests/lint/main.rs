@@ -12,7 +12,7 @@ mod tree;
 use imports::Imports;
 use tree::{Source, root, sources};
 
-/// A file tells one story. Lines that are neither blank nor comment.
+/// A file has one job. Blank lines and comments don't count.
 const FILE_LINES_MAX: usize = 450;
 /// A function does one thing at one level. Counted in the same way, from its signature to its
 /// closing brace.
@@ -50,12 +50,15 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("unimplemented", "!(", "a piece of work that stops the program"),
     ("dbg", "!(", "output for whoever wrote it"),
     ("#[ign", "ore", "a test that never runs"),
+    ("println!(\"skip", "ped", "a skip that nobody sees; call `ringfence_harness::skip`"),
+    ("apt-", "get ", "only `.ci/run` installs packages"),
 ];
 
 /// The paths that may name openraft: the raft crate, the replacement for a part of openraft, and
 /// tests of the log's files without a server.
 const KNOWS_OPENRAFT: &[&str] = &["src/engine/raft/", "src/common/base2histogram/", "tests/power/", "tests/lint"];
-/// The file of the engine, and crash tests, which open the database behind its back.
+/// The paths that may name sled: the log engine, and its crash tests, which open the database
+/// directly.
 const KNOWS_SLED: &[&str] = &["src/engine/raft/engine/sled.rs", "src/engine/raft/engine/sled_tests.rs", "tests/lint"];
 
 #[test]
@@ -194,7 +197,7 @@ fn naming(sources: &[Source], crates: &[&str], may: &[&str]) -> Vec<String> {
     lines.collect()
 }
 
-/// Lines of the core that reach for the world outside.
+/// Finds lines of the core that use a clock, file, thread, network or process.
 fn impure(sources: &[Source]) -> Vec<String> {
     let outside = ["std::fs", "std::net", "std::thread", "std::time", "std::env", "std::process"];
     let core = sources.iter().filter(|source| source.path.starts_with("src/engine/core/") && !source.is_test());
@@ -206,7 +209,7 @@ fn impure(sources: &[Source]) -> Vec<String> {
 }
 
 #[test]
-fn who_names_what_is_not_his_is_found() {
+fn forbidden_crates_selects_and_clocks_are_found() {
     let of = |path: &str, text: &str| [Source { path: path.to_owned(), text: text.to_owned() }];
     let openraft = "use openraft::Config;\n";
     assert_eq!(naming(&of("src/engine/service/reader/mod.rs", openraft), &["openraft"], KNOWS_OPENRAFT).len(), 1);

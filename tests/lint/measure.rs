@@ -65,8 +65,8 @@ struct Open {
     function: Function,
 }
 
-/// Lines of code with their numbers; a `use` that stands on several lines is one, under the number
-/// of its first.
+/// Lines of code with their numbers. A `use` that spans several lines counts as one, with its first
+/// line's number.
 pub fn statements(text: &str) -> Vec<(usize, String)> {
     let mut found: Vec<(usize, String)> = Vec::new();
     let mut in_use = false;

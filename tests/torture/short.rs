@@ -1,5 +1,5 @@
-//! The program for a moment, as a person would run it: a round passes with faults that had an
-//! effect, and leaves nothing behind. And that what cuts a link really does.
+//! Short runs of the torture program: a round passes and leaves nothing behind, and the firewall
+//! really cuts a link.
 #![cfg(not(madsim))]
 
 use std::{
@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use ringfence_harness::{binaries, skip};
 use ringfence_simulation::history::Machine;
 use ringfence_torture::{
     firewall::{Firewall, Wanted},
@@ -16,7 +17,7 @@ use ringfence_torture::{
     net::{self, Host, Net},
 };
 
-/// Names are unique per run, so that two don't meet.
+/// A name that is unique to this test process.
 fn name(what: &str) -> String {
     format!("{what}-{:x}", std::process::id())
 }
@@ -25,15 +26,10 @@ fn torture(words: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_torture")).args(words).output().expect("the program runs")
 }
 
-fn ringfenced_is_there() -> bool {
-    ringfence_cluster::binary::find("ringfenced", ringfence_cluster::binary::VARIABLE).is_ok()
-}
-
 #[test]
-fn a_round_on_loopback_passes_and_says_what_it_did() {
-    if !ringfenced_is_there() {
-        return;
-    }
+fn a_round_on_loopback_passes_and_reports_its_totals() {
+    // Builds the server unless the caller has named one.
+    assert!(binaries::server().is_file());
     let name = name("short");
     let ran = torture(&["--rounds", "1", "--seconds", "8", "--seed", "5", "--loopback", "--name", &name, "--json"]);
     let (text, said) = (String::from_utf8_lossy(&ran.stdout), String::from_utf8_lossy(&ran.stderr));
@@ -43,12 +39,12 @@ fn a_round_on_loopback_passes_and_says_what_it_did() {
 }
 
 #[test]
-fn what_is_no_choice_is_refused() {
+fn invalid_arguments_are_refused() {
     assert_eq!(torture(&["--nodes", "2"]).status.code(), Some(2));
     assert_eq!(torture(&["--without", "rain"]).status.code(), Some(2));
 }
 
-/// A packet from one server to the other; whether it arrives.
+/// Sends a packet from one server to the other, and returns whether it arrives.
 fn arrives(from: &machines::Machine, to: &machines::Machine, address: (std::net::Ipv4Addr, u16)) -> bool {
     let (ready, is_ready) = mpsc::channel();
     let (tell, told) = mpsc::channel();
@@ -67,9 +63,9 @@ fn arrives(from: &machines::Machine, to: &machines::Machine, address: (std::net:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_cut_link_stops_what_goes_one_way_and_counts_it() {
+async fn a_cut_link_drops_and_counts_packets_in_one_direction() {
     if let Some(why) = net::why_not() {
-        eprintln!("no networks here: {why}");
+        skip(&format!("needs network namespaces: {why}"));
         return;
     }
     let name = name("cut");

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from page import over_http
-from workshop import Unavailable, Workshop
+from workshop import Unavailable, Workshop, skip
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
@@ -21,7 +21,7 @@ def main() -> None:
     try:
         workshop.do(["python3 -m venv venv", f"venv/bin/pip install {TOOLS}"], linters)
     except Unavailable as why:
-        print(f"skipped: {why}")
+        skip(f"Python's linters: {why}")
         return
     place = linters
     holder = "hold.py"

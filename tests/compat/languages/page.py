@@ -1,56 +1,48 @@
-"""Takes the programs out of a page of docs/. `page.py PAGE DIRECTORY` saves them as files."""
+"""Finds the programs of a page of docs/. `page.py PAGE DIRECTORY` saves its code blocks as files."""
 
 from __future__ import annotations
 
 import re
 import sys
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 FENCED = re.compile(r"^```(\w+)(?: (\S+))?\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-# What the page shows of each program's use. The tests put their own words there.
-SHOWN = " lock nightly-job"
-# The section whose programs need nothing but their language.
-OVER_HTTP = "Over HTTP"
+# The arguments that the page shows for each program. The tests pass their own.
+SHOWN = re.compile(r" (lock nightly-job|nightly-job 5)$")
 
 
 @dataclass
 class Language:
-    """A section of the page: the files that it gives, and the commands that it says."""
+    """A folder of docs/examples, with the page's commands that build and start its program."""
 
     name: str
-    files: dict[str, str] = field(default_factory=dict)
-    setup: list[str] = field(default_factory=list)
-    program: str = ""
+    files: dict[str, str]
+    setup: list[str]
+    program: str
 
 
-def sections(page: Path) -> list[str]:
-    return re.split(r"^## ", page.read_text(encoding="utf-8"), flags=re.MULTILINE)[1:]
+def files_in(folder: Path) -> dict[str, str]:
+    files = sorted(file for file in folder.rglob("*") if file.is_file())
+    return {str(file.relative_to(folder)): file.read_text(encoding="utf-8") for file in files}
 
 
 def over_http(page: Path) -> dict[str, str]:
     """The programs that hold a lock by a request, by the names of their files."""
-    section = next(section for section in sections(page) if section.startswith(OVER_HTTP))
-    return {name: text for _, name, text in FENCED.findall(section) if name}
+    return files_in(page.parent / "examples/http")
 
 
 def languages(page: Path) -> list[Language]:
-    found = []
-    for section in sections(page):
-        if section.startswith(OVER_HTTP):
+    """Pairs each other folder with the first `console` block after the page's link to it."""
+    text, found = page.read_text(encoding="utf-8"), []
+    for folder in sorted((page.parent / "examples").iterdir()):
+        if folder.name == "http":
             continue
-        language = Language(section.split("\n", 1)[0].lower())
-        for kind, name, text in FENCED.findall(section):
-            if name:
-                language.files[name] = text
-            elif kind == "console":
-                commands = [line[2:] for line in text.replace("\\\n", "").splitlines() if line.startswith("$ ")]
-                if commands[-1].endswith(SHOWN):
-                    language.setup, language.program = commands[:-1], commands[-1].removesuffix(SHOWN)
-        if language.files:
-            if not language.program:
-                raise ValueError(f"{page}: the section {language.name} doesn't say how its program is started")
-            found.append(language)
+        block = re.search(rf"\(examples/{folder.name}\).*?^```console\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
+        if not block:
+            raise ValueError(f"{page} doesn't say how to run {folder}")
+        *setup, last = (line.removeprefix("$ ") for line in block[1].replace("\\\n", "").splitlines())
+        found.append(Language(folder.name, files_in(folder), setup, SHOWN.sub("", last)))
     return found
 
 

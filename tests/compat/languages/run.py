@@ -18,7 +18,7 @@ from pathlib import Path
 
 from cluster import Cluster, Failed, Program
 from page import Language, languages, over_http
-from workshop import Broken, Unavailable, Workshop
+from workshop import Broken, Unavailable, Workshop, skip
 
 ROOT = Path(__file__).resolve().parents[3]
 STEPS = [str(step) for step in range(1, 11)]
@@ -33,6 +33,8 @@ class Run:
     def __init__(self, workshop: Workshop) -> None:
         self.workshop = workshop
         self.ready: list[Language] = []
+        # The programs that use etcd's client. They only take locks.
+        self.by_etcd: list[Language] = []
         self.begun = time.monotonic()
         self.passed = self.failed = self.skipped = 0
 
@@ -43,10 +45,10 @@ class Run:
         for language, outcome in zip(found, outcomes):
             try:
                 outcome.result()
-                self.ready.append(language)
+                (self.by_etcd if language.name.endswith("-etcd") else self.ready).append(language)
             except Unavailable as why:
                 self.skipped += 1
-                self.tell(f"skipped: {language.name}: {why}")
+                skip(f"the {language.name} program: {why}")
             except Exception as why:
                 self.fail(f"{language.name} is set up", why)
 
@@ -110,7 +112,7 @@ def start_holders(run: Run, cluster: Cluster, lock: str, work_s: int) -> dict[st
         starter = HOLDERS[name]
         if not shutil.which(starter.split()[0]):
             run.skipped += 1
-            run.tell(f"skipped: {name}: no {starter} here")
+            skip(f"{name} needs {starter}")
             continue
         lines = text.replace("nightly-job", f"{lock}-{name}").splitlines()
         lines = [line.replace("5", str(work_s), 1) if "Your work" in line else line for line in lines]
@@ -118,6 +120,35 @@ def start_holders(run: Run, cluster: Cluster, lock: str, work_s: int) -> dict[st
         (place / name).write_text(text + "\n")
         programs[name] = Program(f"{starter} {name}", [], place, cluster, f"{name}.log")
     return programs
+
+
+def lock_by_etcd(run: Run, cluster: Cluster) -> None:
+    """Each program writes under its token and frees the lock, and stops when the lock is taken away."""
+
+    def start(lock: str, steps: int) -> dict[str, Program]:
+        return {
+            one.name: Program(one.program, [f"{lock}-{one.name}", str(steps)], run.workshop.place(one), cluster)
+            for one in run.by_etcd
+        }
+
+    def writes(name: str, program: Program) -> None:
+        token = program.until(OURS)
+        if program.ended():
+            raise Failed(program.end())
+        value = cluster.ask("kv", "get", f"work/kept-{name}")[0]["value"]
+        if value != f"{token} 3":
+            raise Failed(f"its last write is `{value}`, with token {token}")
+        if claims := cluster.ask("kv", "list", f"kept-{name}/"):
+            raise Failed(f"it left its claim behind: {claims}")
+
+    def stops(name: str, program: Program) -> None:
+        # This works only if the printed token is the native one.
+        cluster.ask("lock", "release", f"taken-{name}", "--force", "--token", program.until(OURS))
+        if not program.ended() or not any("lost" in line for line in program.said()):
+            raise Failed(program.end())
+
+    run.check("wrote under its token", start("kept", 3), writes)
+    run.check("stopped when its lock was taken away", start("taken", 10_000), stops)
 
 
 def take_turns(run: Run, cluster: Cluster) -> None:
@@ -227,6 +258,7 @@ def main() -> None:
         try:
             cluster.start()
             hold_over_http(run, cluster)
+            lock_by_etcd(run, cluster)
             cluster.enforce_roles()
             watches = run.start(cluster, "watch", "work/")
             for watch in watches.values():

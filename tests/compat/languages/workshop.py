@@ -29,6 +29,14 @@ class Broken(Exception):
     """What the page says doesn't work."""
 
 
+def skip(reason: str) -> None:
+    """Reports a test that can't run. `scripts/test` lists it again at its end."""
+    print(f"skipped: {reason}", flush=True)
+    if report := os.environ.get("TEST_REPORT"):
+        with open(report, "a", encoding="utf-8") as file:
+            print(f"skipped: {reason}", file=file)
+
+
 class Workshop:
     def __init__(self, directory: Path, protocol: Path) -> None:
         self.directory = directory
@@ -56,7 +64,7 @@ class Workshop:
         for name, text in language.files.items():
             (place / name).parent.mkdir(parents=True, exist_ok=True)
             (place / name).write_text(text, encoding="utf-8")
-        self.do([*language.setup, *CHECKS.get(language.name, [])], place)
+        self.do([*language.setup, *CHECKS.get(language.name.split("-")[0], [])], place)
         done.write_text(stamp, encoding="utf-8")
 
     def do(self, commands: list[str], place: Path) -> None:

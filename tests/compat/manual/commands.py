@@ -34,6 +34,14 @@ curl -fsS --cacert ca.pem "https://${hosts[0]}:7601/readyz" >/dev/null && echo "
 """
 
 
+def skip(reason: str) -> None:
+    """Reports a test that can't run. `scripts/test` lists it again at its end."""
+    print(f"skipped: {reason}", flush=True)
+    if report := os.environ.get("TEST_REPORT"):
+        with open(report, "a", encoding="utf-8") as file:
+            print(f"skipped: {reason}", file=file)
+
+
 def free_ports(host: str) -> dict[str, str]:
     """Maps each usual port to a free one."""
     with contextlib.ExitStack() as stack:
@@ -73,7 +81,7 @@ class Sandbox:
                 file.write_text(self.localise(file.read_text(encoding="utf-8")), encoding="utf-8")
         for folder in ("target/debug", "target/shipped"):
             (self.checkout / folder).mkdir(parents=True)
-            for name in ("ringfenced", "ringfence", "ringfence-cluster"):
+            for name in ("ringfenced", "ringfence", "ringfence-cluster", "examples"):
                 (self.checkout / folder / name).symlink_to(programs / name)
 
     def localise(self, text: str) -> str:
@@ -113,8 +121,8 @@ class Sandbox:
             for file in self.directory.glob("*/server.log"):
                 print(file.read_text(encoding="utf-8", errors="replace")[-2000:], flush=True)
             sys.exit(f"{text}\nexit code {code}; missing output: {missing}")
-        for line in sorted(set(re.findall(r"skipped: .*", text))):
-            print(line)
+        for reason in sorted(set(re.findall(r"skipped: (.*)", text))):
+            skip(f"a command of the manual: {reason}")
 
 
 def readme(sandbox: Sandbox) -> None:
@@ -124,10 +132,13 @@ def readme(sandbox: Sandbox) -> None:
         " >server.log 2>&1 & await_output 'is ready on' server.log",
     )
     script = re.sub(r"^(?=.*#.*until Ctrl-C)", "until_ctrl_c ", script, flags=re.MULTILINE)
-    sandbox.environment["RINGFENCE_ENDPOINTS"] = sandbox.localise("127.0.0.1:7601,7602,7603")
+    endpoints = ",".join(f"http://127.0.0.1:{port}" for port in PORTS[:3])
+    sandbox.environment["RINGFENCE_ENDPOINTS"] = sandbox.localise(endpoints)
     sandbox.environment["RINGFENCED"] = str(sandbox.checkout / "target/debug/ringfenced")
-    expected = [r"I hold token \d+", "deploying", "today's report", "I lead", "blue"]
-    expected += [r".*curl began with: \d+", "two members are enough"]
+    expected = [r"I hold token \d+", "today's report", "I lead", "blue"]
+    expected += [r".*curl began with: \d+", "two members are enough", "one member is enough"]
+    if shutil.which("grpcurl"):
+        expected += [r' *"owner": true,?']
     try:
         sandbox.run(script, expected)
     finally:
@@ -149,7 +160,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     for tool in ("curl", "openssl", "flock"):
         if not shutil.which(tool):
-            print(f"skipped: the manual's commands need {tool}")
+            skip(f"the manual's commands need {tool}")
             return
     for test in (readme, next_week):
         directory = Path(tempfile.mkdtemp(prefix="ringfence-manual-"))

@@ -3,8 +3,22 @@
 set -Eeuo pipefail
 trap 'echo "failed: $BASH_COMMAND" >&2' ERR
 
-cargo() { [[ $1 == build ]]; }
-scripts/release() { :; }
+cargo() {
+    case $* in
+    build\ *) ;;
+    "run --example "*)
+        if [[ -x target/debug/examples/$3 ]]; then
+            "target/debug/examples/$3"
+        else
+            echo "skipped: the example $3 isn't built"
+        fi
+        ;;
+    *) return 1 ;;
+    esac
+}
+for script in scripts/{release,demo,test,simulate}; do
+    eval "$script() { [[ -x $script ]]; }"
+done
 
 # Like the real one, it joins its arguments and passes none of the caller's settings on.
 ssh() (

@@ -9,7 +9,7 @@ from pathlib import Path
 import install
 from check import TOOLS
 from install import HERE, ROOT
-from workshop import Broken, Unavailable, Workshop
+from workshop import Broken, Unavailable, Workshop, skip
 
 BENCHMARK = ROOT / "scripts/benchmark"
 
@@ -54,7 +54,7 @@ def main() -> None:
         try:
             check()
         except Unavailable as why:
-            print(f"skipped: {check.__name__}: {why}")
+            skip(f"ZooKeeper's clients, {check.__name__}: {why}")
         except (Broken, subprocess.CalledProcessError) as why:
             print(f"failed: {check.__name__}: {why}")
             failed = True

@@ -17,7 +17,7 @@ import install
 from cluster import PATIENCE_S, Failed, Program
 from ensemble import Ensemble, expect, java, succeeds, until
 from install import HERE, HOME
-from workshop import Broken, Unavailable
+from workshop import Broken, Unavailable, skip
 
 KAZOO = "kazoo==2.11.0"
 KAZOO_SUITE = (
@@ -148,7 +148,8 @@ def run(name: str, binaries: Path) -> str:
         ensemble.start()
         TESTS[name](ensemble)
     except Unavailable as why:
-        verdict, detail = "skipped", f": {why}"
+        skip(f"ZooKeeper's clients, {name}: {why}")
+        return "skipped"
     except (Failed, Broken, subprocess.TimeoutExpired) as why:
         verdict, detail = "failed", f": {why}\nThe logs are in {ensemble.place}."
     finally:

@@ -91,20 +91,12 @@ async fn a_call_is_answered_whatever_its_authority_is() {
     }
 }
 
-/// A proxy of Debian's, in the foreground with this configuration. `None`, with a word why, where
-/// there is none and it can't be installed.
+/// Starts a proxy in the foreground with this configuration. If the proxy isn't installed, reports
+/// the test as skipped.
 fn proxy(program: &str, directory: &Path, configuration: &str, arguments: &[&str]) -> Option<Child> {
-    let runs = |command: &mut Command| {
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|end| end.success())
-    };
-    let is_there = || runs(Command::new(program).arg("-v"));
-    if !is_there() {
-        let install = format!("apt-get update && apt-get install -y --no-install-recommends {program}");
-        runs(Command::new("sh").args(["-c", &install]));
-        if !is_there() {
-            eprintln!("skipped: there is no {program} here, and it can't be installed");
-            return None;
-        }
+    if Command::new(program).arg("-v").stdin(Stdio::null()).output().is_err() {
+        ringfence_harness::skip(&format!("needs {program}"));
+        return None;
     }
     let file = directory.join(program);
     std::fs::write(&file, configuration).unwrap();

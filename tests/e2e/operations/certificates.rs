@@ -68,7 +68,7 @@ fn openssl(directory: &Path, commands: &[&str]) -> bool {
             Ok(output) if output.status.success() => {}
             Ok(output) => panic!("openssl {command}: {}", String::from_utf8_lossy(&output.stderr)),
             Err(error) => {
-                eprintln!("skipped: openssl doesn't run here: {error}");
+                ringfence_harness::skip(&format!("needs openssl: {error}"));
                 return false;
             }
         }

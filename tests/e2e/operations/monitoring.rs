@@ -243,7 +243,7 @@ fn the_alerts_fire_when_they_should() {
     let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster/monitoring/alerts_test.yaml");
     match Command::new("promtool").args(["test", "rules", tests]).output() {
         Ok(output) => assert!(output.status.success(), "{output:?}"),
-        Err(error) => eprintln!("skipped: promtool, which comes with Prometheus, doesn't run here: {error}"),
+        Err(error) => ringfence_harness::skip(&format!("needs Prometheus' promtool: {error}")),
     }
 }
 

@@ -17,14 +17,14 @@ use tonic::{
 use super::{Size, leader, load::Load};
 use crate::raw::bytes;
 
-/// Connections that are made at a time.
+/// The number of concurrent connection attempts.
 const CONNECTING: usize = 64;
-/// Bytes that a client that doesn't read lets come: what HTTP/2 begins with.
+/// The bytes that a client accepts without reading: HTTP/2's initial window.
 const WINDOW_BYTES: u32 = 65_535;
-/// Where the watched keys are.
+/// The prefix of the watched keys.
 const WATCHED: &str = "overload/watched/";
 
-/// Connections that say nothing, all to the node that leads.
+/// Opens idle connections to the leader.
 pub async fn connections(cluster: &Cluster, size: Size) -> anyhow::Result<Load> {
     let leader = leader(cluster).await?;
     let connections: Vec<Channel> = stream::iter(0..size.count)
@@ -37,8 +37,8 @@ pub async fn connections(cluster: &Cluster, size: Size) -> anyhow::Result<Load> 
     Ok(Load { done: connections.len() as u64, refused: 0 })
 }
 
-/// Watches of keys that are written meanwhile, each on a connection of its own, all on the node
-/// that leads.
+/// Opens watches at the leader, each on its own connection, and writes their keys without reading
+/// the events.
 pub async fn watchers(cluster: &Cluster, size: Size) -> anyhow::Result<Load> {
     let leader = leader(cluster).await?;
     let watchers: Vec<Streaming<WatchResponse>> = stream::iter(0..size.count)

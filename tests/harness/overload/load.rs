@@ -1,4 +1,4 @@
-//! Clients that ask without pause.
+//! Clients that send requests without a pause.
 
 use std::{
     sync::{
@@ -20,23 +20,23 @@ use tonic::{Code, Status};
 use super::{Size, leader};
 use crate::raw::{self, Raw, bytes, put, then_put};
 
-/// Calls of one connection at a time.
+/// Concurrent calls on one connection.
 const CALLS: usize = 1_000;
-/// Clients that read everything.
+/// The number of clients that read all keys.
 const READERS: usize = 16;
 /// Puts in one transaction.
 const TXN_PUTS: usize = 100;
 /// Bytes of a value.
 const VALUE_BYTES: usize = 1_024;
-/// How long is waited after a refusal, as the refusal asks for.
+/// The pause after a refusal, as the server asks for.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// What a load's clients did.
+/// The counts of a load's calls.
 #[derive(Debug, Default)]
 pub struct Load {
-    /// Calls that were done.
+    /// Calls that succeeded.
     pub done: u64,
-    /// Calls that were refused as too much.
+    /// Calls that were refused as overload.
     pub refused: u64,
 }
 
@@ -47,7 +47,7 @@ struct Counts {
 }
 
 impl Load {
-    /// So many writes at a time, each client with one key, all to the node that leads.
+    /// Keeps `size.count` writes in flight at the leader, each to its own key.
     pub async fn writes(cluster: &Cluster, prefix: &str, size: Size) -> anyhow::Result<Self> {
         let value = "v".repeat(VALUE_BYTES);
         let leader = leader(cluster).await?;
@@ -69,7 +69,7 @@ impl Load {
         counts.load()
     }
 
-    /// Reads of everything, page by page, again and again.
+    /// Reads all keys in a loop, page by page.
     pub async fn ranges(cluster: &Cluster, size: Size) -> anyhow::Result<Self> {
         fill(cluster, size.count).await?;
         let clients = connect(cluster, READERS);
@@ -96,7 +96,7 @@ impl Load {
 }
 
 impl Counts {
-    /// Counts a call; after a refusal, waits for as long as it asks for.
+    /// Counts a call's result, and pauses after a failure.
     async fn count(&self, answer: Result<(), Status>) {
         match answer {
             Ok(()) => drop(self.done.fetch_add(1, Ordering::Relaxed)),
@@ -106,8 +106,7 @@ impl Counts {
                 self.refused.fetch_add(1, Ordering::Relaxed);
                 sleep(RETRY_AFTER).await;
             }
-            // At the end of a long time in the queue nothing is known; that isn't what is asked
-            // about here.
+            // A call that waited too long has an unknown outcome, which this load doesn't check.
             Err(_) => sleep(RETRY_AFTER).await,
         }
     }
@@ -121,12 +120,12 @@ impl Counts {
     }
 }
 
-/// So many connections, to the nodes in turn.
+/// Opens this many connections, to the nodes in turn.
 fn connect(cluster: &Cluster, connections: usize) -> Vec<Raw> {
     cluster.nodes().iter().cycle().take(connections).map(|node| Raw::at(node.client_address())).collect()
 }
 
-/// Writes so many keys.
+/// Writes this many keys.
 async fn fill(cluster: &Cluster, keys: usize) -> anyhow::Result<()> {
     let value = "v".repeat(VALUE_BYTES / 4);
     let mut working = JoinSet::new();

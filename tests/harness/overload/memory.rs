@@ -1,4 +1,4 @@
-//! What servers need of memory.
+//! Measures the servers' memory.
 
 use std::{
     fs,
@@ -12,14 +12,14 @@ use std::{
 use ringfence_cluster::Cluster;
 use tokio::task::JoinSet;
 
-/// Looks at all servers again and again, as long as it lives.
+/// Samples the memory of all servers until it is dropped.
 pub struct Watch {
     most: Arc<AtomicU64>,
     _looking: JoinSet<()>,
 }
 
 impl Watch {
-    /// Begins to look.
+    /// Starts sampling.
     pub fn start(cluster: &Cluster) -> Self {
         let processes: Vec<i32> = cluster.nodes().iter().filter_map(|node| Some(node.process()?.pid())).collect();
         let most = Arc::<AtomicU64>::default();
@@ -35,13 +35,13 @@ impl Watch {
         Self { most, _looking: looking }
     }
 
-    /// The most that any of them had so far, in bytes.
+    /// The highest resident memory of any server so far, in bytes.
     pub fn most(&self) -> u64 {
         self.most.load(Ordering::Relaxed)
     }
 }
 
-/// Resident bytes of a process; 0 if it isn't there.
+/// The resident bytes of a process; 0 if it is gone.
 fn resident(process: i32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));

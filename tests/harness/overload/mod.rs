@@ -1,8 +1,8 @@
-//! Overload: far too much of one kind, and what a client sees meanwhile that does nothing special.
+//! Overloads a cluster, and checks what an ordinary client sees meanwhile.
 //!
-//! Each [`Kind`] is a load that its own clients put on a cluster of three. Beside it a [`witness`]
-//! renews its session, takes locks, writes and reads. It must go on within its TTL, who leads must
-//! lead on, and no server may need more than [`MEMORY_MAX`].
+//! Each [`Kind`] is a load on a cluster of three. Beside it, a [`witness`] renews its session,
+//! takes locks, writes and reads. The witness must get its lock within its TTL, the leader must not
+//! change, and no server may use more than [`MEMORY_MAX`].
 
 mod idle;
 mod load;
@@ -21,20 +21,19 @@ pub use self::witness::Seen;
 use self::{load::Load, witness::Witness};
 use crate::raw::Raw;
 
-/// Resident memory of a server, in bytes, that it stays under, whatever the load, as long as its
-/// state is small.
+/// The most resident memory, in bytes, that a server with a small state may use under any load.
 pub const MEMORY_MAX: u64 = 1 << 30;
 
 /// A kind of load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Connections that say nothing.
+    /// Idle connections.
     IdleConnections,
-    /// Watches whose clients never read what they are sent.
+    /// Watches whose clients never read.
     SilentWatchers,
-    /// Writes without pause, more at a time than may wait.
+    /// More concurrent writes than the server's queue holds.
     Flood,
-    /// Reads of everything, again and again.
+    /// Reads of all keys, in a loop.
     RangeLoop,
     /// Sessions with a key each that expire at the same moment.
     ExpiryStorm,
@@ -58,19 +57,20 @@ impl Kind {
     }
 }
 
-/// How much of it.
+/// The size of a load.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
-    /// How many: connections, watchers, writes at a time, keys that are read, sessions.
+    /// The number of connections, watchers, concurrent writes, keys or sessions.
     pub count: usize,
-    /// How long the load lasts once it is there. A storm of expiries lasts as long as it takes.
+    /// How long the load lasts after its setup. An expiry storm lasts until all sessions have
+    /// expired.
     pub lasts: Duration,
-    /// Of the sessions that expire.
+    /// The TTL of the sessions that expire.
     pub ttl: Duration,
 }
 
 impl Size {
-    /// What a cluster must bear.
+    /// The full size, which a cluster must withstand.
     #[must_use]
     pub fn whole(kind: Kind) -> Self {
         let count = match kind {
@@ -95,22 +95,22 @@ impl Size {
     }
 }
 
-/// What came of it.
+/// The result of one load.
 #[derive(Debug)]
 pub struct Report {
     /// The load.
     pub kind: Kind,
-    /// How much.
+    /// Its size.
     pub size: Size,
-    /// What its clients did.
+    /// Its calls that succeeded.
     pub done: u64,
-    /// What they were refused as too much.
+    /// Its calls that were refused as overload.
     pub refused: u64,
     /// What the witness saw.
     pub seen: Seen,
     /// The most resident memory of any server, in bytes.
     pub memory: u64,
-    /// What was broken; nothing, if all is well.
+    /// The broken requirements; empty if the cluster passed.
     pub broken: Vec<String>,
 }
 
@@ -127,7 +127,7 @@ impl Display for Report {
 }
 
 impl Report {
-    /// Titles of what it displays.
+    /// The column titles for its `Display` output.
     #[must_use]
     pub fn titles() -> String {
         format!(
@@ -154,7 +154,7 @@ impl Report {
 /// Puts a load on a cluster that has nothing else to do.
 ///
 /// # Errors
-/// If the load can't be made at all. What the cluster breaks stands in the report.
+/// If the load can't be started. Broken requirements are in the report instead.
 pub async fn run(cluster: &Cluster, kind: Kind, size: Size) -> anyhow::Result<Report> {
     let before = terms(cluster).await?;
     let memory = memory::Watch::start(cluster);
@@ -178,7 +178,7 @@ pub async fn run(cluster: &Cluster, kind: Kind, size: Size) -> anyhow::Result<Re
     Ok(Report { kind, size, done: load.done, refused: load.refused, seen, memory, broken })
 }
 
-/// Where clients reach the node that leads.
+/// The leader's client address.
 async fn leader(cluster: &Cluster) -> anyhow::Result<String> {
     Ok(cluster.node(cluster.leader().await?)?.client_address().to_owned())
 }

@@ -10,7 +10,7 @@ use tonic::Status;
 use super::{Size, leader, load::Load};
 use crate::raw::{Raw, put};
 
-/// Sessions that are opened at a time.
+/// The number of sessions that are opened concurrently.
 const OPENING: usize = 512;
 /// Sessions that one message renews.
 const RENEWED: usize = 1_000;
@@ -44,7 +44,7 @@ pub async fn expire(cluster: &Cluster, size: Size) -> anyhow::Result<Load> {
     drop(answers);
     let renewed = Instant::now();
     let mut account = client.clone();
-    // The witness has one, too.
+    // The witness has a session too.
     while account.status().await?.sessions > 1 {
         if renewed.elapsed() > size.ttl * 3 {
             bail!("sessions are there three times as long as their TTL");
@@ -58,7 +58,7 @@ pub async fn expire(cluster: &Cluster, size: Size) -> anyhow::Result<Load> {
     Ok(Load { done: size.count as u64, refused: 0 })
 }
 
-/// Where the sessions' keys are.
+/// The prefix of the sessions' keys.
 const KEYS: &str = "overload/sessions/";
 
 async fn open(mut client: Raw, ttl_ms: u64, number: usize) -> Result<u64, Status> {

@@ -1,4 +1,4 @@
-//! A client among many: it holds a session, takes a lock, writes and reads, again and again.
+//! An ordinary client beside the load. It holds a session, and keeps locking, writing and reading.
 
 use std::{
     sync::{
@@ -14,9 +14,9 @@ use ringfence_client::{Client, Session, SessionOptions};
 use ringfence_cluster::{Cluster, times};
 use tokio::{runtime::Builder, time::Instant};
 
-/// Of its session, and the time within which each of its calls must be over.
+/// The session's TTL, which is also the deadline of each call.
 const TTL: Duration = Duration::from_secs(5);
-/// Between two rounds.
+/// The pause between two rounds.
 const PACE: Duration = Duration::from_millis(5);
 
 /// How long calls took.
@@ -24,8 +24,7 @@ const PACE: Duration = Duration::from_millis(5);
 pub struct Times(Vec<Duration>);
 
 impl Times {
-    /// The time within which so many of a hundred were over, by the nearest rank, in milliseconds;
-    /// 0 of none.
+    /// The nearest-rank percentile, in milliseconds; 0 if there were no calls.
     #[must_use]
     pub fn ms(&self, percent: usize) -> f64 {
         let mut sorted = self.0.clone();
@@ -33,46 +32,45 @@ impl Times {
         times::ms(times::within(&sorted, percent * 10))
     }
 
-    /// How many there were.
+    /// The number of calls.
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.len()
     }
 }
 
-/// What it saw.
+/// The latencies that the witness saw.
 #[derive(Debug, Default)]
 pub struct Seen {
-    /// Taking a lock of its own, and giving it back.
+    /// Taking and releasing an uncontended lock.
     pub locks: Times,
-    /// Puts. Those that failed took their time, too.
+    /// Puts, including failed ones.
     pub writes: Times,
-    /// Linearizable gets, likewise.
+    /// Linearizable gets, including failed ones.
     pub reads: Times,
 }
 
-/// One that works until it is told to end.
+/// A running witness.
 pub struct Witness {
     end: Arc<AtomicBool>,
     work: JoinHandle<anyhow::Result<(Seen, Vec<String>)>>,
 }
 
 impl Witness {
-    /// Begins.
+    /// Starts the witness.
     ///
     /// # Errors
-    /// If there is no thread for it.
+    /// If its thread can't be started.
     pub fn start(cluster: &Cluster) -> anyhow::Result<Self> {
         let end = Arc::<AtomicBool>::default();
         let work = work(cluster.client_builder().deadline(TTL).build()?, end.clone());
-        // A runtime of its own: what those do who ask too much must not come between it and the
-        // servers.
+        // It gets its own runtime, so that the load's tasks can't delay it.
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let work = thread::Builder::new().name("witness".to_owned()).spawn(move || runtime.block_on(work))?;
         Ok(Self { end, work })
     }
 
-    /// Ends it, and gives what it saw and what was broken.
+    /// Stops the witness. Returns its latencies and the broken requirements.
     ///
     /// # Errors
     /// If it couldn't even open its session.
@@ -89,12 +87,12 @@ async fn work(client: Client, end: Arc<AtomicBool>) -> anyhow::Result<(Seen, Vec
     if locks.count() == 0 {
         broken.push("the client beside it never got its lock".to_owned());
     }
-    // It may be lost, which was said already.
+    // The session may be lost, which is already reported.
     drop(session.close().await);
     Ok((Seen { locks, writes, reads }, broken))
 }
 
-/// Renews and locks: what must go on.
+/// Takes and releases a lock in a loop. Under any load, this must succeed.
 async fn locking(client: &Client, session: &Session, end: &AtomicBool) -> (Times, Vec<String>) {
     let (mut times, mut broken) = (Times::default(), Vec::new());
     while !end.load(Ordering::Relaxed) {
@@ -108,7 +106,7 @@ async fn locking(client: &Client, session: &Session, end: &AtomicBool) -> (Times
         if !session.is_valid() {
             broken.push("a session was lost whose client was there".to_owned());
         }
-        // Nothing gets better by saying it again and again.
+        // Three reports of a failure are enough.
         if broken.len() >= 3 {
             break;
         }
@@ -117,8 +115,7 @@ async fn locking(client: &Client, session: &Session, end: &AtomicBool) -> (Times
     (times, broken)
 }
 
-/// Writes and reads as others do, who may be too many. Whether that is done is not what is asked
-/// about here.
+/// Writes and reads in a loop. These calls compete with the load, so they may fail.
 async fn using(client: &Client, end: &AtomicBool) -> (Times, Times) {
     let (mut writes, mut reads) = (Times::default(), Times::default());
     while !end.load(Ordering::Relaxed) {

@@ -1,4 +1,4 @@
-//! What writes waited for while a snapshot was under way, and while none was.
+//! Compares the latencies of writes during snapshots with those of other writes.
 
 use std::{
     fmt::{self, Display},
@@ -8,7 +8,7 @@ use std::{
 use anyhow::bail;
 use ringfence_cluster::times::{ms, within};
 
-/// From one moment to another, both since the start.
+/// A period, as offsets from the start of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
     /// Its beginning.
@@ -30,11 +30,11 @@ impl Span {
 /// A write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Write {
-    /// When it was meant to begin.
+    /// When it was due.
     pub meant: Duration,
-    /// From then on.
+    /// Its latency, counted from when it was due.
     pub took: Duration,
-    /// It wasn't done, or nobody knows whether it was.
+    /// It failed, or its outcome is unknown.
     pub failed: bool,
 }
 
@@ -55,48 +55,47 @@ impl Waits {
         Self(all)
     }
 
-    /// How many there were.
+    /// The number of writes.
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// The time within which so many of a thousand were over, in milliseconds.
+    /// The latency at this quantile, given in thousandths, in milliseconds.
     #[must_use]
     pub fn ms(&self, permille: usize) -> f64 {
         ms(within(&self.0, permille))
     }
 }
 
-/// What was found.
+/// The result of a run.
 ///
-/// The slowest of many writes is slower than the slowest of few, and one slow write in minutes, of
-/// whatever cause, says nothing. So **longer** compares like with like, and more than once: of each
-/// time that snapshots were under way the slowest write, and of each window of that length in which
-/// none was the slowest write; and the middle of the former less the middle of the latter. A write
-/// belongs to a snapshot if it was under way at any moment of it, from the moment at which it was
-/// meant to begin.
+/// The slowest of many writes tends to be slower than the slowest of few, and a single slow write
+/// proves nothing. So the **longer** figure compares periods of equal length. It takes the slowest
+/// write of each period with a snapshot, and of each equally long window without one, and subtracts
+/// the two medians. A write belongs to a snapshot if it overlaps it, counting from when the write
+/// was due.
 #[derive(Debug)]
 pub struct Findings {
     /// How long each snapshot took, the shortest first.
     pub snapshots: Vec<Duration>,
-    /// The slowest write of each time that any was under way, the shortest first. Snapshots of
-    /// several members that overlap are one time.
+    /// The slowest write of each period with a snapshot, shortest first. Overlapping snapshots of
+    /// several members form one period.
     pub worst_during: Vec<Duration>,
     /// The slowest write of each window without one, likewise.
     pub worst_without: Vec<Duration>,
-    /// How long those windows are: as long as the middle one of the times with one.
+    /// The length of those windows, which is the median length of the periods with a snapshot.
     pub window: Duration,
-    /// Writes while one was under way.
+    /// The writes during snapshots.
     pub during: Waits,
     /// All others.
     pub without: Waits,
-    /// Of all of them, those that failed. The time that they took counts, too.
+    /// The number of failed writes. Their latencies count too.
     pub failed: usize,
 }
 
 impl Findings {
-    /// Sorts writes by snapshots. `around`: what else belongs to a snapshot, before and after it.
+    /// Assigns the writes to snapshots. `before` and `after` extend each snapshot's period.
     ///
     /// # Errors
     /// If there were no snapshots or no time without one.
@@ -162,7 +161,7 @@ impl Display for Findings {
     }
 }
 
-/// Spans with what belongs to them before and after, in order; those that meet are one.
+/// Extends the spans by `before` and `after`, sorts them, and merges those that overlap.
 pub fn joined(spans: &[Span], before: Duration, after: Duration) -> Vec<Span> {
     let mut all: Vec<Span> =
         spans.iter().map(|span| Span { from: span.from.saturating_sub(before), to: span.to + after }).collect();
@@ -177,8 +176,8 @@ pub fn joined(spans: &[Span], before: Duration, after: Duration) -> Vec<Span> {
     joined
 }
 
-/// Windows of a length in all that isn't in `times`, which are in order and apart. What is left of
-/// a gap isn't in any.
+/// Cuts the gaps between `times` into windows of `length`, and drops the remainders. `times` must
+/// be sorted and disjoint.
 fn windows(times: &[Span], whole: Span, length: Duration) -> Vec<Span> {
     let mut windows = Vec::new();
     if length.is_zero() {
@@ -225,14 +224,14 @@ mod tests {
     }
 
     #[test]
-    fn snapshots_that_meet_are_one_time() {
+    fn overlapping_snapshots_form_one_period() {
         let spans = [span(100, 200), span(10, 20), span(150, 300), span(305, 310)];
         assert_eq!(joined(&spans, NONE, NONE), [span(10, 20), span(100, 300), span(305, 310)]);
         assert_eq!(joined(&spans, time(50), time(5)), [span(0, 25), span(50, 315)]);
     }
 
     #[test]
-    fn windows_lie_in_what_is_without_a_snapshot() {
+    fn windows_lie_between_snapshots() {
         let times = [span(100, 200), span(230, 300)];
         let found = windows(&times, span(0, 390), time(40));
         assert_eq!(found, [span(0, 40), span(40, 80), span(300, 340), span(340, 380)]);
@@ -241,13 +240,13 @@ mod tests {
     }
 
     #[test]
-    fn a_write_belongs_to_a_snapshot_that_it_met() {
+    fn a_write_belongs_to_a_snapshot_that_it_overlaps() {
         let writes = vec![
             write(10, 7),
-            // It waited into the snapshot.
+            // It began before the snapshot, and ended during it.
             write(90, 30),
             write(150, 5),
-            // It was late because of it, which isn't seen in when it began.
+            // It began during the snapshot, and ended after it.
             write(195, 20),
             write(250, 9),
             write(350, 3),
@@ -261,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn one_slow_write_is_not_the_middle() {
+    fn one_slow_write_does_not_move_the_median() {
         let writes = (0..100).map(|number| write(number * 10, if number == 55 { 9 } else { 2 })).collect();
         let snapshots = vec![span(100, 200), span(500, 600), span(800, 900)];
         let found = Findings::of(writes, snapshots.clone(), span(0, 1000), (NONE, NONE)).expect("findings");
@@ -271,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn without_anything_to_compare_it_says_so() {
+    fn a_run_without_anything_to_compare_is_an_error() {
         let writes = vec![write(10, 2)];
         assert!(Findings::of(writes.clone(), Vec::new(), span(0, 100), (NONE, NONE)).is_err());
         assert!(Findings::of(writes, vec![span(0, 100)], span(0, 100), (NONE, NONE)).is_err());

@@ -1,6 +1,5 @@
-//! Knows when snapshots are written. A member writes each to a file of a temporary name, and gives
-//! it its own name when it is synced: so looking at the names, every few milliseconds, tells the
-//! beginning and the end.
+//! Detects when members write snapshots. A member writes each one under a temporary name, and
+//! renames it after the sync. So polling the file names shows each start and end.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,14 +17,14 @@ use ringfence_cluster::Cluster;
 
 use super::findings::Span;
 
-/// Between two looks.
+/// The time between two polls.
 const PAUSE: Duration = Duration::from_millis(2);
 /// In a member's data directory.
 const FOLDER: &str = "snapshots";
 const UNFINISHED: &str = ".tmp";
 const WHOLE: &str = ".snapshot";
 
-/// Looks at the directories of all members until it is ended, or the value goes.
+/// Polls the directories of all members until it is ended or dropped.
 pub struct Lookout {
     seen: Arc<Mutex<Seen>>,
     over: Arc<AtomicBool>,
@@ -40,18 +39,18 @@ struct Seen {
     under_way: bool,
 }
 
-/// A member's directory, as it was at the last look.
+/// A member's directory at the last poll.
 #[derive(Debug, Default)]
 struct Directory {
     looked: Duration,
-    /// With the last look before each was there.
+    /// Each temporary file, with the time of the last poll before it appeared.
     unfinished: BTreeMap<String, Duration>,
     whole: BTreeSet<String>,
 }
 
 impl Directory {
-    /// Looks anew: which snapshots stand now that didn't, each from the look before it was seen to
-    /// this one, and how many were given up.
+    /// Compares the names with the last poll. Returns the periods of the newly finished snapshots,
+    /// and the number of abandoned ones.
     fn look(&mut self, now: Duration, names: Vec<String>) -> (Vec<Span>, usize) {
         let unfinished: BTreeSet<&String> = names.iter().filter(|name| name.ends_with(UNFINISHED)).collect();
         let whole: BTreeSet<String> = names.iter().filter(|name| name.ends_with(WHOLE)).cloned().collect();
@@ -63,7 +62,7 @@ impl Directory {
         let stand = whole.difference(&self.whole).count();
         let given_up = ended.len().saturating_sub(stand);
         ended.truncate(stand);
-        // Written between two looks.
+        // A snapshot may begin and end between two polls.
         ended.resize(stand, Span { from: self.looked, to: now });
         (self.looked, self.whole) = (now, whole);
         (ended, given_up)
@@ -71,7 +70,7 @@ impl Directory {
 }
 
 impl Lookout {
-    /// Begins to look. Times are since `begun`.
+    /// Starts polling. All times count from `begun`.
     ///
     /// # Errors
     /// If a directory can't be read, or there is no thread.
@@ -90,7 +89,7 @@ impl Lookout {
             while !is_over.load(Ordering::Relaxed) {
                 let mut under_way = false;
                 for (path, directory) in &mut directories {
-                    // It is there as long as the cluster is.
+                    // The directory exists as long as the cluster does.
                     let Ok(names) = names(path) else { continue };
                     let (written, given_up) = directory.look(begun.elapsed(), names);
                     under_way |= !directory.unfinished.is_empty();
@@ -106,17 +105,17 @@ impl Lookout {
         Ok(Self { seen, over, looking: Some(looking) })
     }
 
-    /// All that were written so far.
+    /// The periods of all finished snapshots.
     pub fn written(&self) -> Vec<Span> {
         lock(&self.seen).written.clone()
     }
 
-    /// One is being written.
+    /// Whether a snapshot is being written.
     pub fn sees_one(&self) -> bool {
         lock(&self.seen).under_way
     }
 
-    /// All that were written, and how many were begun and given up.
+    /// Stops polling. Returns the finished snapshots, and the number of abandoned ones.
     pub fn end(self) -> (Vec<Span>, usize) {
         let mut seen = lock(&self.seen);
         (std::mem::take(&mut seen.written), seen.given_up)
@@ -127,7 +126,7 @@ impl Drop for Lookout {
     fn drop(&mut self) {
         self.over.store(true, Ordering::Relaxed);
         if let Some(looking) = self.looking.take() {
-            // It fails only if it panicked, which was told by then.
+            // Joining fails only after a panic, which is already printed.
             drop(looking.join());
         }
     }
@@ -154,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_under_way_from_the_look_before_it_was_seen_until_it_stands() {
+    fn a_snapshot_lasts_from_the_poll_before_its_file_until_the_rename() {
         let mut directory = Directory::default();
         let mut look =
             |at, names: &[&str]| directory.look(ms(at), names.iter().map(|name| (*name).to_owned()).collect());

@@ -1,9 +1,8 @@
-//! How much longer writes wait while snapshots are written: a cluster of many keys, clients that
-//! write at a constant rate, and members that write snapshots of all of it, again and again.
+//! Measures how much snapshots delay writes. Clients write at a constant rate to a cluster with
+//! many keys, whose members keep writing snapshots.
 //!
-//! [`lookout`] knows from the members' directories when each snapshot was begun and when it stood,
-//! [`writers`] write, and [`findings`] sorts the writes by that and says how much longer the
-//! slowest waited.
+//! [`lookout`] detects the start and end of each snapshot, [`writers`] make the load, and
+//! [`findings`] compares the latencies.
 
 mod findings;
 mod lookout;
@@ -24,38 +23,38 @@ use self::{lookout::Lookout, writers::Writers};
 pub const CLIENTS: usize = 16;
 /// Bytes of a value.
 pub const VALUE_BYTES: usize = 256;
-/// Before a snapshot's file is there its state is taken, and after it stands the one before the
-/// last and the log below it are removed: all of that is part of it.
+/// A member clones the state before a snapshot's file appears, and afterwards deletes an older
+/// snapshot and purges the log. These margins count that work as part of the snapshot.
 const BEFORE: Duration = Duration::from_millis(100);
 const AFTER: Duration = Duration::from_millis(500);
-/// After the start, until writes count.
+/// The time after the start during which writes aren't measured.
 const WARMUP: Duration = Duration::from_secs(3);
-/// How often it is looked whether there were enough snapshots.
+/// The time between two checks whether there were enough snapshots.
 const POLL: Duration = Duration::from_millis(200);
-/// One snapshot after the other may take so long, about; then it isn't waited for any more.
+/// The approximate timeout for each snapshot.
 const EACH_WITHIN: Duration = Duration::from_secs(180);
 
-/// How much.
+/// The size of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
-    /// Keys that there are, of [`VALUE_BYTES`] each.
+    /// The number of keys, with [`VALUE_BYTES`] each.
     pub keys: usize,
     /// Writes a second, of all clients together.
     pub rate: u32,
-    /// A snapshot is due after so many bytes of log.
+    /// A snapshot is due after this many bytes of log.
     pub snapshot_bytes: u32,
-    /// How many times snapshots are waited for. Those of several members that overlap are one time.
+    /// The number of periods with a snapshot to measure. Overlapping snapshots form one period.
     pub times: usize,
 }
 
 impl Size {
-    /// What is wanted of a cluster. A snapshot of each member about every half minute.
+    /// The full size. Each member writes a snapshot about every half minute.
     #[must_use]
     pub fn whole() -> Self {
         Self { keys: 1_000_000, rate: 500, snapshot_bytes: 6 << 20, times: 10 }
     }
 
-    /// Little enough to try it. A snapshot of each member about every six seconds.
+    /// A quick trial. Each member writes a snapshot about every six seconds.
     #[must_use]
     pub fn small() -> Self {
         Self { keys: 20_000, rate: 500, snapshot_bytes: 1 << 20, times: 3 }
@@ -65,7 +64,7 @@ impl Size {
 /// Starts a cluster below a directory, writes all keys, restarts it with snapshots that are due
 /// often, and measures.
 ///
-/// `told` is told how far it is.
+/// It reports its progress to `told`.
 ///
 /// # Errors
 /// If the cluster can't be started or written to, snapshots don't come, or they leave no time
@@ -98,7 +97,7 @@ pub async fn run(directory: &Path, size: Size, told: impl Fn(&str)) -> anyhow::R
     Findings::of(counted, written, whole, (BEFORE, AFTER))
 }
 
-/// Until there were snapshots so many times, and the last of them is over.
+/// Waits until `times` periods with a snapshot have ended.
 async fn wait(lookout: &Lookout, times: usize, begun: Instant, told: impl Fn(&str)) -> anyhow::Result<()> {
     let mut before = 0;
     loop {

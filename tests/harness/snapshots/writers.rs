@@ -1,4 +1,4 @@
-//! Clients that write: all keys as fast as goes, and then at a constant rate.
+//! Clients that first write all keys at full speed, and then write at a constant rate.
 
 use std::{
     sync::{
@@ -15,13 +15,13 @@ use tokio::task::JoinSet;
 
 use super::{CLIENTS, Size, VALUE_BYTES, findings::Write};
 
-/// Writes at a time while the keys are written. They share a connection.
+/// Concurrent writes while the keys are filled in. They share a connection.
 const AT_A_TIME: usize = 512;
-/// Between the keys of one write and the next: all parts of the keyspace are written to. Prime, and
-/// so a divisor of no number of keys.
+/// The step between the keys of two writes. It is a large prime, so the writes spread over all
+/// keys.
 const STRIDE: usize = 7_368_787;
 
-/// Writes so many keys.
+/// Writes this many keys.
 pub async fn fill(cluster: &Cluster, keys: usize, told: impl Fn(&str)) -> anyhow::Result<()> {
     let client = cluster.client_builder().deadline(Duration::from_secs(60)).build()?;
     let put = |number| {
@@ -43,14 +43,14 @@ fn key(number: usize) -> String {
     format!("snapshots/{number:08}")
 }
 
-/// Those that write at a constant rate, each on a connection of its own.
+/// The clients that write at a constant rate, each on its own connection.
 pub struct Writers {
     over: Arc<AtomicBool>,
     writing: JoinSet<Vec<Write>>,
 }
 
 impl Writers {
-    /// Begins to write. Times are since `begun`.
+    /// Starts writing. All times count from `begun`.
     ///
     /// # Errors
     /// If a client can't connect.
@@ -67,7 +67,7 @@ impl Writers {
         Ok(Self { over, writing })
     }
 
-    /// Ends them, and gives all that they wrote.
+    /// Stops the clients, and returns all their writes.
     ///
     /// # Errors
     /// If one panicked.
@@ -81,8 +81,8 @@ impl Writers {
     }
 }
 
-/// One client. A write that is late since the one before it took so long waits from the moment at
-/// which it was meant to begin.
+/// Runs one client. A write's latency counts from when it was due, even if the previous write
+/// delayed it.
 async fn write(
     client: Client,
     number: u32,

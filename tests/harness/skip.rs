@@ -1,0 +1,27 @@
+//! Reports tests that can't run on this machine.
+
+use std::{
+    env,
+    fs::OpenOptions,
+    io::{self, Write},
+    thread,
+};
+
+/// Names the file in which `scripts/test` collects skipped tests.
+const REPORT_VARIABLE: &str = "TEST_REPORT";
+
+/// Reports that the current test can't run, and why. The caller then returns.
+///
+/// `scripts/test` lists skipped tests in its last lines, and `.ci/run` fails if there is one.
+///
+/// # Panics
+/// If the report can't be written.
+pub fn skip(reason: &str) {
+    let line = format!("skipped: {}: {reason}\n", thread::current().name().unwrap_or("a test"));
+    // The test runner would hide `eprintln!` in a test that passes.
+    io::stderr().write_all(line.as_bytes()).expect("standard error is writable");
+    if let Some(path) = env::var_os(REPORT_VARIABLE) {
+        let report = OpenOptions::new().create(true).append(true).open(path);
+        report.and_then(|mut report| report.write_all(line.as_bytes())).expect("the report is writable");
+    }
+}
