@@ -1,4 +1,4 @@
-//! Asks nodes how they are, over their own API.
+//! Queries a node's status over its gRPC API.
 
 use std::{path::Path, time::Duration};
 
@@ -13,11 +13,11 @@ use crate::{
     settings::{CLIENT_TLS_CA, CLIENT_TLS_CERT},
 };
 
-/// How long a node that is up may take to accept a connection, and then to answer.
+/// Timeouts for connecting to a running node, and for its response.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
-/// A node's account of the cluster; with `local`, of itself alone.
+/// Fetches a node's view of the cluster; with `local`, only its own status.
 ///
 /// # Errors
 /// [`ClusterError::Rpc`] if it doesn't answer in time, or refuses.
@@ -27,8 +27,7 @@ pub(crate) async fn status(node: &Node, local: bool) -> Result<ClusterStatusResp
         .map_err(|error| failed(error.to_string()))?
         .connect_timeout(CONNECT_LIMIT)
         .timeout(ANSWER_LIMIT);
-    // A paused node's system still accepts connections, so that only the limit ends the wait for
-    // its first words.
+    // The kernel accepts connections even for a paused node, so the handshake needs a timeout too.
     let asked = async {
         let connected = match connector(node)? {
             Some(connector) => endpoint.connect_with_connector(connector).await,
@@ -43,7 +42,8 @@ pub(crate) async fn status(node: &Node, local: bool) -> Result<ClusterStatusResp
         .unwrap_or_else(|_| Err(failed("no answer in time".to_owned())))
 }
 
-/// For a node with TLS: beside the CA that its settings name is the client's certificate.
+/// Builds the TLS connector for a node that has TLS. The client's certificate is in the same
+/// directory as the CA that the node's settings name.
 fn connector(node: &Node) -> Result<Option<Connector>, ClusterError> {
     let file = |key: &str| node.settings().other.get(key).and_then(toml::Value::as_str).map(Path::new);
     if file(CLIENT_TLS_CERT).is_none() {
@@ -58,7 +58,7 @@ fn connector(node: &Node) -> Result<Option<Connector>, ClusterError> {
     connector.map(Some).map_err(|error| ClusterError::Certificates { message: error.to_string() })
 }
 
-/// An error with its causes; the transport's own says little.
+/// Formats an error with its causes, because tonic's own message says little.
 fn chain(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")

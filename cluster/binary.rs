@@ -7,11 +7,11 @@ use crate::error::ClusterError;
 /// The environment variable that names the server's binary.
 pub const VARIABLE: &str = "RINGFENCED";
 
-/// The binary of this name, `ringfenced` or `ringfence`: named by `variable`, or beside the running
-/// program, or one directory above it (where a test's own binary lies below the others').
+/// Finds the program `name`: at the path in `variable` if that is set, otherwise beside the running
+/// program, or one directory above it, since cargo puts tests into a subdirectory.
 ///
 /// # Errors
-/// If there is none; names the places.
+/// If it isn't found. The error lists the paths that were tried.
 pub fn find(name: &str, variable: &str) -> Result<PathBuf, ClusterError> {
     if let Some(path) = std::env::var_os(variable) {
         let path = PathBuf::from(path);

@@ -20,7 +20,7 @@ pub const CLIENT_PORT_FIRST: u16 = 7601;
 pub const PEER_PORT_FIRST: u16 = 7611;
 /// The first ZooKeeper port of the local cluster.
 pub const ZOOKEEPER_PORT_FIRST: u16 = 7621;
-/// The ports above must not run into each other.
+/// With more nodes, the port ranges above would overlap.
 pub const NODES_MAX: usize = 9;
 
 /// The folder of the certificates in a cluster's directory.
@@ -33,15 +33,15 @@ pub enum Ports {
     Auto,
     /// On consecutive ones.
     From {
-        /// Of node 1, for clients.
+        /// The client port of node 1.
         client: u16,
-        /// Of node 1, for members.
+        /// The peer port of node 1.
         peer: u16,
     },
 }
 
-/// Describes a cluster of processes on this machine. Three nodes on free ports, in a temporary
-/// directory, that end with the value, unless told otherwise.
+/// Describes a cluster of processes on this machine. By default it has three nodes on free ports,
+/// in a temporary directory, and dropping the cluster kills them.
 #[derive(Debug)]
 pub struct Builder {
     name: String,
@@ -78,7 +78,7 @@ impl Default for Builder {
 }
 
 impl Builder {
-    /// The cluster's name, "test" unless told otherwise.
+    /// Sets the cluster's name. The default is "test".
     #[must_use]
     pub fn name(mut self, name: &str) -> Self {
         self.name = name.to_owned();
@@ -107,16 +107,16 @@ impl Builder {
         self
     }
 
-    /// These members, at their own addresses, instead of a number of them on the loopback address:
-    /// for nodes in networks of their own.
+    /// Uses these members and addresses instead of the loopback address. It is for nodes in their
+    /// own network namespaces.
     #[must_use]
     pub fn members(mut self, members: Vec<MemberSettings>) -> Self {
         self.members = members;
         self
     }
 
-    /// Starts a node through this command, whose last argument is followed by the server's own: for
-    /// a node in a network of its own. It must become the server itself, under the same process id.
+    /// Starts a node through a wrapper command, such as `ip netns exec`, with the server's command
+    /// line appended. The wrapper must `exec` the server, so that the process id stays the same.
     #[must_use]
     pub fn through(mut self, id: u64, command: Vec<String>) -> Self {
         self.through.insert(id, command);
@@ -130,14 +130,14 @@ impl Builder {
         self
     }
 
-    /// A key of every node's configuration file, for example `snapshot_entries`.
+    /// Sets a key in every node's configuration file, for example `snapshot_entries`.
     #[must_use]
     pub fn setting(mut self, key: &str, value: impl Into<toml::Value>) -> Self {
         self.settings.insert(key.to_owned(), value.into());
         self
     }
 
-    /// Each node serves its HTTP side, on a free port of its own: [`Node::http_address`].
+    /// Gives each node a free port for health and metrics: [`Node::http_address`].
     #[must_use]
     pub fn http(mut self) -> Self {
         self.http = true;
@@ -158,8 +158,8 @@ impl Builder {
         self
     }
 
-    /// An environment variable of every node. Of the caller's own, those that begin with
-    /// `RINGFENCE` don't reach the nodes.
+    /// Sets an environment variable for every node. The nodes don't inherit the caller's variables
+    /// that begin with `RINGFENCE`.
     #[must_use]
     pub fn environment(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));

@@ -1,9 +1,8 @@
-//! Certificates for trying things and for tests: a CA, certificates for nodes, and for clients.
+//! Makes test certificates for a CA, nodes and clients.
 //!
-//! They stand in one directory, as PEM: `ca.pem` and `ca.key`, `node1.pem` and `node1.key`, …,
-//! `client.pem` and `client.key`. A CA that is there already signs the new ones, so that making
-//! them again renews them. The keys are nobody's but this machine's: anyone who can read the
-//! directory can sign.
+//! They are PEM files in one directory: `ca.pem` and `ca.key`, `node1.pem` and `node1.key`, …,
+//! `client.pem` and `client.key`. An existing CA signs the new ones, so making them again renews
+//! them. Use them only for tests: anyone who can read the directory can sign.
 
 use std::{
     fs,
@@ -24,11 +23,11 @@ use crate::{
     settings::{NodeSettings, ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN},
 };
 
-/// The names that a node of the local cluster is found under.
+/// The host names in the certificates of the local cluster.
 pub const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// Clocks may differ a little.
+/// Certificates are backdated by this much, because clocks may differ.
 const BEFORE: Duration = Duration::from_secs(3600);
 /// A CA outlives what it signs.
 const CA_DAYS: u32 = 3650;
@@ -36,16 +35,16 @@ const CA_DAYS: u32 = 3650;
 /// What a certificate is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
-    /// A node: it serves, and dials other nodes.
+    /// A node, which is both a server and a client of other nodes.
     Node,
-    /// A client alone.
+    /// Only a client.
     Client,
 }
 
 /// When a certificate is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Validity {
-    /// From an hour ago, for so many days.
+    /// From an hour ago, for this many days.
     Days(u32),
     /// Until yesterday.
     Expired,
@@ -56,11 +55,11 @@ pub enum Validity {
 pub struct Certificate {
     /// The certificate, PEM.
     pub cert: PathBuf,
-    /// The key, PEM, readable for its owner alone.
+    /// The key, PEM, which only its owner can read.
     pub key: PathBuf,
 }
 
-/// Settings of the client whose certificate is in this directory.
+/// The TLS options for a client that uses the certificates in this directory.
 pub fn client_options(directory: &Path) -> TlsOptions {
     let own = of_name(directory, "client");
     TlsOptions::new().ca_file(directory.join("ca.pem")).identity_files(own.cert, own.key)
@@ -73,7 +72,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// The CA of this directory; made if there is none. The directory is made, too.
+    /// Opens the CA in this directory. Creates the CA and the directory if they are missing.
     ///
     /// # Errors
     /// If a file can't be read or written, or holds no key.
@@ -98,11 +97,11 @@ impl Authority {
         self.directory.join("ca.pem")
     }
 
-    /// Makes a certificate of this name in the CA's directory, for these hosts and addresses; one
-    /// that is there is replaced.
+    /// Signs a certificate for these host names and addresses, and saves it as `name` in the CA's
+    /// directory. It replaces an existing one.
     ///
     /// # Errors
-    /// If a file can't be written, or a host is none.
+    /// If a file can't be written, or a host name is invalid.
     pub fn sign(
         &self,
         name: &str,
@@ -132,12 +131,12 @@ impl Authority {
         Ok(made)
     }
 
-    /// Where the certificate of this name is, or would be.
+    /// The paths of the certificate with this name, whether it exists or not.
     pub fn certificate(&self, name: &str) -> Certificate {
         of_name(&self.directory, name)
     }
 
-    /// Makes certificates for this many nodes, found under these names, and one for a client.
+    /// Makes certificates with these host names for this many nodes, and one for a client.
     ///
     /// # Errors
     /// As [`Authority::sign`].
@@ -149,7 +148,7 @@ impl Authority {
         Ok(())
     }
 
-    /// Has a node use its certificate of this directory on both ports.
+    /// Changes a node's settings to use its certificate from this directory on all its ports.
     pub fn configure(&self, settings: &mut NodeSettings) {
         let own = self.certificate(&format!("node{}", settings.node_id));
         if let Some(address) = settings.other.remove(ZOOKEEPER_LISTEN) {
@@ -163,13 +162,13 @@ impl Authority {
     }
 }
 
-/// Where the certificate of this name is in a directory of them, or would be.
+/// The paths of the certificate with this name in `directory`, whether it exists or not.
 pub fn of_name(directory: &Path, name: &str) -> Certificate {
     Certificate { cert: directory.join(format!("{name}.pem")), key: directory.join(format!("{name}.key")) }
 }
 
-/// The same for the same key, so that a CA that was made before is known again by its key alone.
-/// Each has a name of its own, by which those who verify tell them apart.
+/// The CA's parameters. They derive from its key, so the key alone is enough to reopen a CA. Each
+/// CA gets its own name, so that verifiers can tell two of them apart.
 fn authority(pair: &KeyPair) -> Result<CertificateParams, ClusterError> {
     let mut params = CertificateParams::new(Vec::new()).map_err(failed)?;
     let mark: String = pair.public_key_raw().iter().rev().take(4).map(|byte| format!("{byte:02x}")).collect();
@@ -185,7 +184,7 @@ fn span(from: SystemTime, until: SystemTime) -> (OffsetDateTime, OffsetDateTime)
     (from.into(), until.into())
 }
 
-/// Under another name first, so that nobody reads half of it.
+/// Writes a temporary file and renames it, so that no reader sees half a file.
 fn save(path: &Path, text: &str, mode: u32) -> Result<(), ClusterError> {
     let unfinished = path.with_extension("new");
     let write = || -> std::io::Result<()> {

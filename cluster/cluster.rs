@@ -1,4 +1,4 @@
-//! The nodes together: start, stop, and what only all of them can say.
+//! Operations on all nodes together: start, stop, and waiting for a leader.
 
 use std::{
     future::Future,
@@ -26,24 +26,24 @@ use crate::{
 /// How long nodes may take to become ready. Far more than they need, so that a busy machine fails
 /// no test; a node that has died ends the wait at once.
 pub const READY_LIMIT: Duration = Duration::from_secs(60);
-/// How often a wait asks again.
+/// The time between two polls of a wait.
 const POLL: Duration = Duration::from_millis(50);
 /// How much of a dead node's log an error shows.
 const TAIL_LINES: usize = 15;
 
 /// A cluster of processes on this machine.
 ///
-/// One that was made by [`Cluster::builder`] ends with the value: its processes are killed, and a
-/// temporary directory is deleted, unless the thread is panicking; then it is kept, for its logs.
+/// Dropping a cluster from [`Cluster::builder`] kills its processes and deletes its temporary
+/// directory. If the thread is panicking, the directory stays, so that you can read the logs.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
     directory: PathBuf,
     temporary: Option<TempDir>,
     reserved: Vec<ReservedPort>,
-    /// The processes end with this value.
+    /// Dropping this value kills the processes.
     owned: bool,
-    /// The highest number that a node has had: no number is given twice.
+    /// The highest id that a node has had. Ids are never reused.
     last_id: u64,
 }
 
@@ -63,7 +63,7 @@ impl Cluster {
         Self { nodes, directory, temporary, reserved, owned: true, last_id }
     }
 
-    /// A cluster whose processes run on when this value goes.
+    /// A cluster whose processes keep running when this value is dropped.
     pub(crate) fn lasting(nodes: Vec<Node>, directory: PathBuf) -> Self {
         let last_id = last(&nodes);
         Self { nodes, directory, temporary: None, reserved: Vec::new(), owned: false, last_id }
@@ -98,7 +98,7 @@ impl Cluster {
         self.nodes.iter().map(Node::endpoint).collect()
     }
 
-    /// Its nodes have TLS on their client ports.
+    /// Whether the nodes have TLS on their client ports.
     pub fn has_tls(&self) -> bool {
         self.endpoints().iter().any(|endpoint| endpoint.starts_with("https:"))
     }
@@ -109,13 +109,13 @@ impl Cluster {
         if self.has_tls() { builder.tls(certs::client_options(&self.certs())) } else { builder }
     }
 
-    /// Makes one node more, with free ports and the next number, that waits to be added to this
-    /// cluster: its files only, nothing runs yet. It has the first node's program and settings.
-    /// Answers its id.
+    /// Writes the files of a new node that can be added to this cluster, and returns its id. The
+    /// node gets free ports, the next id, and the first node's program and settings. It isn't
+    /// started.
     ///
     /// # Errors
-    /// If there are no free ports, a file can't be written, or there is no node whose settings it
-    /// could have.
+    /// If there are no free ports, a file can't be written, or the cluster has no node to copy
+    /// settings from.
     pub fn make_joining(&mut self) -> Result<u64, ClusterError> {
         let id = self.last_id + 1;
         let Some(like) = self.nodes.first() else {
@@ -129,7 +129,7 @@ impl Cluster {
         Ok(id)
     }
 
-    /// Kills a node if it runs, and counts it among the nodes no more. What it stored stays.
+    /// Kills a node if it runs, and removes it from the list of nodes. Its data stays.
     ///
     /// # Errors
     /// If there is no such node, or the system doesn't end it.
@@ -156,12 +156,12 @@ impl Cluster {
     /// Stops every node that runs (TERM), all at once, and waits until they are gone.
     ///
     /// # Errors
-    /// If one is still there after [`crate::STOP_LIMIT`]; the others are stopped all the same.
+    /// If one still runs after [`crate::STOP_LIMIT`]. The others are stopped anyway.
     pub async fn stop(&self) -> Result<(), ClusterError> {
         self.end_all(Node::stop).await
     }
 
-    /// Kills every node that runs (KILL): first all, then waits.
+    /// Kills all running nodes at once (KILL), and waits until they are gone.
     ///
     /// # Errors
     /// If the system doesn't end one.
@@ -212,7 +212,7 @@ impl Cluster {
         .await
     }
 
-    /// Waits until a node answers, follows a leader, or leads, and has what was committed before it
+    /// Waits until a node answers, knows a leader, and has applied all that was committed before it
     /// started.
     ///
     /// # Errors
@@ -223,7 +223,8 @@ impl Cluster {
         self.until(&what, std::slice::from_ref(node), || async { led(node).await.map(drop) }).await
     }
 
-    /// Waits until a majority of the nodes follow a leader who is one of them; answers its id.
+    /// Waits until a majority of the nodes, including the leader, agree on the leader. Returns its
+    /// id.
     ///
     /// # Errors
     /// If that takes longer than [`READY_LIMIT`].
@@ -244,7 +245,7 @@ impl Cluster {
         .await
     }
 
-    /// A node's account of itself and of all members.
+    /// Fetches the status of all members through one node.
     ///
     /// # Errors
     /// If it doesn't answer within a few seconds.
@@ -252,7 +253,7 @@ impl Cluster {
         ask::status(self.node(id)?, false).await
     }
 
-    /// A node's account of itself alone.
+    /// Fetches only this node's own status.
     ///
     /// # Errors
     /// If it doesn't answer within a few seconds.
@@ -260,8 +261,7 @@ impl Cluster {
         ask::status(self.node(id)?, true).await
     }
 
-    /// Asks again and again until the answer is good. The death of one of these nodes ends it at
-    /// once.
+    /// Polls `ask` until it succeeds. Fails at once if one of the `needed` nodes dies.
     pub(crate) async fn until<T, F>(
         &self,
         what: &str,
@@ -297,7 +297,7 @@ impl Cluster {
     {
         let ends = self.nodes.iter().filter(|node| node.condition() != Condition::Gone).map(end);
         let ended = join_all(ends).await;
-        // Gone by itself in the meantime is as good as stopped.
+        // A node that has exited by itself counts as stopped.
         let failed = ended.into_iter().find(|end| !matches!(end, Ok(()) | Err(ClusterError::NotRunning { .. })));
         failed.unwrap_or(Ok(()))
     }
@@ -307,11 +307,11 @@ fn last(nodes: &[Node]) -> u64 {
     nodes.iter().map(Node::id).max().unwrap_or(0)
 }
 
-/// Whom this node follows, or why it isn't ready.
+/// Returns the leader that this node follows, or the reason why the node isn't ready.
 async fn led(node: &Node) -> Result<u64, String> {
     match ask::status(node, true).await {
         Ok(answer) if answer.leader == 0 => Err(format!("node {} knows no leader", node.id())),
-        // Released servers don't say.
+        // Older servers don't send this field.
         Ok(answer) if answer.members.iter().any(|own| own.caught_up == Some(false)) => {
             Err(format!("node {} has yet to catch up", node.id()))
         }

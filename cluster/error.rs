@@ -1,16 +1,16 @@
-//! What can go wrong with a cluster of processes.
+//! The errors of a local cluster.
 
 use std::{io, path::Path, path::PathBuf, time::Duration};
 
-/// Why something could not be done with the cluster or one of its nodes.
+/// Why an operation on the cluster or one of its nodes failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
-    /// A file, a directory or a process could not be worked with.
+    /// An operation on a file, directory or process failed.
     #[error("cannot {what} {}: {source}", path.display())]
     Io {
-        /// A verb.
+        /// The operation, as a verb.
         what: &'static str,
-        /// With what.
+        /// The file, directory or program.
         path: PathBuf,
         /// The system's reason.
         source: io::Error,
@@ -18,41 +18,41 @@ pub enum ClusterError {
     /// There is no server to start.
     #[error("no ringfenced found (looked for {}): build it with `cargo build --workspace --bins`, or name it in RINGFENCED", looked.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", "))]
     NoBinary {
-        /// Where it was looked for.
+        /// The paths that were tried.
         looked: Vec<PathBuf>,
     },
-    /// The cluster has no node of this number.
+    /// The cluster has no node with this id.
     #[error("there is no node {id}; {}", there_are(known))]
     NoSuchNode {
-        /// What was asked for.
+        /// The requested id.
         id: u64,
-        /// What there is.
+        /// The ids that exist.
         known: Vec<u64>,
     },
-    /// The node has no process to do this to.
+    /// The node isn't running.
     #[error("node {id} is not running")]
     NotRunning {
         /// The node.
         id: u64,
     },
-    /// The node's process ended while it was to become ready.
+    /// The node's process exited before it was ready.
     #[error("node {id} stopped while it started; the end of {}:\n{tail}", log.display())]
     Died {
         /// The node.
         id: u64,
         /// Its log.
         log: PathBuf,
-        /// The last lines of it.
+        /// The log's last lines.
         tail: String,
     },
-    /// What was waited for did not come.
+    /// A wait timed out.
     #[error("{what} not within {waited:?}: {last}")]
     TimedOut {
-        /// What was waited for.
+        /// The awaited condition.
         what: String,
-        /// For how long.
+        /// The time that the wait took.
         waited: Duration,
-        /// What was last seen.
+        /// The last observed state.
         last: String,
     },
     /// A node's configuration can't be read.
@@ -66,33 +66,33 @@ pub enum ClusterError {
     /// The cluster in the directory has another number of nodes.
     #[error("{} holds a cluster of {present} nodes, not of {asked}: run `scripts/cluster wipe` first, or leave --nodes out", directory.display())]
     OtherSize {
-        /// Of the cluster.
+        /// The cluster's directory.
         directory: PathBuf,
-        /// Nodes it has.
+        /// The number of nodes that it has.
         present: usize,
-        /// Nodes asked for.
+        /// The requested number.
         asked: usize,
     },
     /// The cluster in the directory was made without TLS.
     #[error("{} holds a cluster without TLS: run `scripts/cluster wipe` first, or leave --tls out", directory.display())]
     WithoutTls {
-        /// Of the cluster.
+        /// The cluster's directory.
         directory: PathBuf,
     },
-    /// The files for a new cluster are of another number of nodes.
+    /// The configuration files describe another number of nodes than was requested.
     #[error("{} has files for {written} nodes, not for {asked}: write node1.toml to node{asked}.toml, or leave --nodes out", configuration.display())]
     OtherFiles {
         /// Where the files are.
         configuration: PathBuf,
-        /// Nodes there are files for.
+        /// The number of nodes that have a file.
         written: usize,
-        /// Nodes asked for.
+        /// The requested number.
         asked: usize,
     },
     /// The cluster in the directory was founded with other addresses than its files name now.
     #[error("{} holds a cluster on {founded}, and {} says {written}: members know each other by the addresses of the beginning, so run `scripts/cluster wipe` first, or put them back", directory.display(), configuration.display())]
     OtherPorts {
-        /// Of the cluster.
+        /// The cluster's directory.
         directory: PathBuf,
         /// The addresses that it was founded with.
         founded: String,
@@ -104,12 +104,12 @@ pub enum ClusterError {
     /// There are not enough free ports.
     #[error("no free port left from {first} to {last}")]
     NoPorts {
-        /// First that was tried.
+        /// The first port that was tried.
         first: u16,
-        /// Last that was tried.
+        /// The last port that was tried.
         last: u16,
     },
-    /// A port that a node needs is taken by something else.
+    /// Another program uses a port that a node needs.
     #[error("port {address} of node {id} is in use by another process")]
     PortInUse {
         /// The node.
@@ -120,27 +120,27 @@ pub enum ClusterError {
     /// A certificate can't be made, or can't be used.
     #[error("certificates: {message}")]
     Certificates {
-        /// Why.
+        /// The reason.
         message: String,
     },
-    /// A node isn't well, so that another can't be taken away.
+    /// A node is unhealthy, so restarting another could cost the majority.
     #[error(
         "nothing was restarted, since not all nodes are well: {why}; see `scripts/cluster status`, and `scripts/cluster up` starts what doesn't run"
     )]
     NotWhole {
-        /// Which, and how.
+        /// The node and its problem.
         why: String,
     },
-    /// What a client was told didn't hold.
+    /// The cluster broke a guarantee.
     #[error("a promise was broken: {what}")]
     Broken {
-        /// Which.
+        /// The guarantee.
         what: String,
     },
-    /// The client that looks on could not do its work.
+    /// The client that checks a rolling restart failed.
     #[error("the client that looks on: {message}")]
     Client {
-        /// Why.
+        /// The reason.
         message: String,
     },
     /// A node did not answer, or answered with an error.
@@ -148,7 +148,7 @@ pub enum ClusterError {
     Rpc {
         /// The node.
         id: u64,
-        /// Why.
+        /// The reason.
         message: String,
     },
 }

@@ -1,10 +1,10 @@
 //! A cluster on one machine: N servers as processes of their own, started, killed, paused and
 //! restarted.
 //!
-//! Tests and people use the same code. A test describes a cluster with [`Cluster::builder`]: free
-//! ports, a temporary directory, processes that end with the value. `scripts/cluster` works on a
-//! lasting one ([`local`]) under `.ringfence/`, whose processes run on and are found again by their
-//! pid files.
+//! Tests and `scripts/cluster` share this code. A test uses [`Cluster::builder`], and gets free
+//! ports, a temporary directory, and processes that are killed on drop. `scripts/cluster` manages a
+//! persistent cluster ([`local`]) under `.ringfence/`, and finds its processes again by their pid
+//! files.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), ringfence_cluster::ClusterError> {
@@ -17,19 +17,18 @@
 //! # }
 //! ```
 //!
-//! What it holds to:
+//! Invariants:
 //!
-//! - **A signal never hits a stranger.** A process is its id and the moment of its start
+//! - **A signal never hits another process.** A process is identified by its id and its start time
 //!   ([`process`]).
-//! - **Ready means ready.** A node is ready when it says over its own API whom it follows; nothing
-//!   here sleeps and hopes. Every wait has a bound, and what it says at the end of it names the
-//!   node and what was last seen.
-//! - **A port stays a node's own** while the node is down ([`ports`]).
-//! - **What stands in the files is what runs**: variables `RINGFENCE…` of the caller don't reach
-//!   the servers.
+//! - **No wait is a fixed sleep.** A node is ready when its API reports a leader. Every wait has a
+//!   timeout, and its error names the node and the last observed state.
+//! - **A node keeps its ports** while it is down ([`ports`]).
+//! - **Only the files configure a node.** The servers don't inherit the caller's `RINGFENCE…`
+//!   variables.
 //!
-//! Read in this order: [`cluster`] (what one does), [`builder`] (what it is made of), [`node`],
-//! [`process`], [`settings`], [`certs`], [`local`], [`roll`].
+//! Read in this order: [`cluster`], [`builder`], [`node`], [`process`], [`settings`], [`certs`],
+//! [`local`], [`roll`].
 
 pub mod binary;
 pub mod builder;

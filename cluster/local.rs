@@ -1,11 +1,10 @@
-//! The lasting cluster that `scripts/cluster` works on.
+//! The persistent cluster that `scripts/cluster` manages.
 //!
 //! Its directory holds `node1`, `node2`, …, each with the node's `data`, `log` and `pid`. A new
-//! cluster is made from the files `node1.toml`, `node2.toml`, … of a directory, `cluster/local`
-//! unless another is named, which people may edit; any other shape gets files of its own in the
-//! nodes' directories. How many nodes there are is how many such directories there are, and their
-//! addresses are those of the beginning: neither can be changed later, since they would be another
-//! cluster.
+//! cluster is made from the editable files `node1.toml`, `node2.toml`, … in `cluster/local` or
+//! another directory. If the user asks for another size, other ports or TLS, each node gets a
+//! generated file in its own directory. The number of nodes and their addresses can't change later,
+//! because that would be another cluster.
 
 use std::{
     fs,
@@ -26,37 +25,37 @@ use crate::{
     },
 };
 
-/// Where the files of a new cluster are, unless told otherwise.
+/// The default directory of the editable configuration files.
 pub const CONFIGURATION: &str = "cluster/local";
-/// The directory of a cluster, unless told otherwise; `data_dir` in those files names it.
+/// The default directory of the cluster. `data_dir` in those files points into it.
 pub const DIRECTORY: &str = ".ringfence";
 
-/// Nodes of a cluster that nobody asked to be larger or smaller.
+/// The default number of nodes.
 const NODES_DEFAULT: usize = 3;
-/// The name of every cluster on this machine alone.
+/// The name of every local cluster.
 const CLUSTER: &str = "local";
-/// In a node's directory: the addresses with which it was founded.
+/// A file in a node's directory that records the addresses with which it was founded.
 const FOUNDED: &str = "founded";
-/// In a node's directory, if it has a file of its own: the directory of the files that people
-/// wrote, which it was made from.
+/// A file in a node's directory that names the directory of editable files from which the node's
+/// own configuration was generated.
 const WRITTEN: &str = "written";
 
-/// In the cluster's directory: this program and the server, a path a line, for `scripts/cluster` in
-/// another shell.
+/// A file in the cluster's directory with the paths of this program and of the server, one on each
+/// line. `scripts/cluster` reads it in later calls.
 const PROGRAMS: &str = "programs";
 
-/// Where the lasting cluster is, and how it is to be made if it isn't there.
+/// The location of the persistent cluster, and of the files from which to create it.
 #[derive(Clone, Debug)]
 pub struct Place {
     /// Data, logs and pids.
     pub directory: PathBuf,
-    /// The files of a new cluster, where somebody named a place for them: then they must be there,
-    /// unless free ports are asked for. Otherwise [`CONFIGURATION`].
+    /// The directory of the editable files; [`CONFIGURATION`] by default. If it is set, the files
+    /// must exist, unless the user asks for free ports.
     pub configuration: Option<PathBuf>,
 }
 
 impl Place {
-    /// The cluster that is there. One that was never started has no nodes.
+    /// Opens the existing cluster. One that was never started has no nodes.
     ///
     /// # Errors
     /// If a node's configuration can't be read, or there is no server to start.
@@ -72,12 +71,11 @@ impl Place {
         Ok(Cluster::lasting(nodes, self.directory.clone()))
     }
 
-    /// The cluster that is there, or a new one of this shape. Nothing is started.
+    /// Opens the existing cluster, or creates one with these options. Starts nothing.
     ///
     /// # Errors
-    /// If there is one of another size or on other ports, or one without TLS where it is asked for;
-    /// if the files for a new one contradict each other or what is asked for; and as
-    /// [`Place::open`].
+    /// If the existing cluster has another size or other ports, or lacks the requested TLS. If the
+    /// files for a new one contradict each other or the options. Also as [`Place::open`].
     pub fn open_or_create(
         &self,
         nodes: Option<usize>,
@@ -89,7 +87,7 @@ impl Place {
             (present, Some(asked)) if present != asked => {
                 return Err(ClusterError::OtherSize { directory: self.directory.clone(), present, asked });
             }
-            // The files name other ports than those that were free.
+            // The cluster runs on free ports, so the files name other ports.
             _ if ports.is_some() && !self.is_usual() => {}
             _ => self.take_over()?,
         }
@@ -100,7 +98,7 @@ impl Place {
         Ok(cluster)
     }
 
-    /// Notes which programs the cluster is started with.
+    /// Records the programs with which the cluster is started.
     ///
     /// # Errors
     /// If that can't be written.
@@ -118,8 +116,7 @@ impl Place {
         write().map_err(|error| ClusterError::io("write", &note, error))
     }
 
-    /// Kills what runs, and deletes the nodes' directories. Nothing else in the directory is
-    /// touched.
+    /// Kills the running nodes, and deletes their directories. Other files stay.
     ///
     /// # Errors
     /// If a process can't be ended or a file can't be deleted.
@@ -131,14 +128,14 @@ impl Place {
             let own = self.node_directory(id);
             fs::remove_dir_all(&own).map_err(|error| ClusterError::io("delete", &own, error))?;
         }
-        // There is none if nothing was started.
+        // The file is missing if nothing was started.
         let _ = fs::remove_file(self.directory.join(PROGRAMS));
-        // It stays if somebody has put something else there.
+        // The directory stays if it holds other files.
         let _ = fs::remove_dir(&self.directory);
         Ok(())
     }
 
-    /// Fails if a port that a node needs, which doesn't run yet, is taken.
+    /// Checks that the ports of all stopped nodes are free.
     ///
     /// # Errors
     /// [`ClusterError::PortInUse`].
@@ -175,8 +172,7 @@ impl Place {
             }
             let own = self.node_directory(settings.node_id);
             fs::create_dir_all(&own).map_err(|error| ClusterError::io("create", &own, error))?;
-            // People's own files are used where they are, so that what they change in them holds
-            // from the next start on.
+            // Use the editable files in place, so that edits apply at the next start.
             let written = NodeSettings::load(&self.file(settings.node_id)).ok();
             let in_place = self.is_usual() && written.as_ref() == Some(&settings);
             if !in_place {
@@ -191,8 +187,8 @@ impl Place {
         Ok(())
     }
 
-    /// The settings of a new cluster's nodes: those that are written, unless another shape is asked
-    /// for.
+    /// The settings of a new cluster's nodes: those in the files, unless the user asks for another
+    /// size or other ports.
     fn planned(&self, asked: Option<usize>, ports: Option<Ports>) -> Result<Vec<NodeSettings>, ClusterError> {
         let written = self.written(ports.is_none())?;
         let usual = members_from(NODES_DEFAULT, CLIENT_PORT_FIRST, PEER_PORT_FIRST);
@@ -205,7 +201,7 @@ impl Place {
             (None, asked) if !written.is_empty() && asked.is_none_or(|asked| asked == written.len()) => {
                 return Ok(written);
             }
-            // Without a changed port, any number of nodes gets the usual ports.
+            // Another size is possible only if the files have the default ports.
             (None, Some(asked)) if !written.is_empty() && written.iter().any(|node| node.members != usual) => {
                 return Err(ClusterError::OtherFiles { configuration: configuration(), written: written.len(), asked });
             }
@@ -226,8 +222,8 @@ impl Place {
         Ok(nodes)
     }
 
-    /// What stands in the files for a new cluster, with data in this directory. Nothing where there
-    /// are none, unless a place for them was named and they are needed.
+    /// Reads the files for a new cluster, and puts its data into this directory. Missing files are
+    /// an error only if the user named their directory and they are `needed`.
     fn written(&self, needed: bool) -> Result<Vec<NodeSettings>, ClusterError> {
         let mut written = Vec::new();
         for id in (1..).take(NODES_MAX) {
@@ -251,8 +247,7 @@ impl Place {
         Ok(written)
     }
 
-    /// Takes over what was changed in the files of a cluster that is there, except for addresses,
-    /// which can't change.
+    /// Applies edits of the files to an existing cluster. Refuses changed addresses.
     pub(crate) fn take_over(&self) -> Result<(), ClusterError> {
         for id in (1..).take(self.size()) {
             let own = self.node_directory(id);
@@ -261,7 +256,7 @@ impl Place {
             let mut now = NodeSettings::load(&file)?;
             let founded = match fs::read_to_string(own.join(FOUNDED)) {
                 Ok(founded) => founded,
-                // Made by an earlier version.
+                // An earlier version made this cluster.
                 Err(_) if in_place => addresses(&NodeSettings::load(&file_in(Path::new(CONFIGURATION), id))?),
                 Err(_) => addresses(&NodeSettings::load(&own.join("config.toml"))?),
             };
@@ -276,7 +271,7 @@ impl Place {
             let config = own.join("config.toml");
             if !in_place {
                 let before = NodeSettings::load(&config)?;
-                // Another number of nodes may have been asked for than there are files.
+                // The cluster may have another number of nodes than there are files.
                 now.members = before.members;
                 // `--tls` has moved ZooKeeper's port to TLS.
                 if before.other.contains_key(CLIENT_TLS_CERT)
@@ -301,7 +296,8 @@ impl Place {
         Ok(())
     }
 
-    /// The file in which people change a node's settings. None if its own was made from none.
+    /// The editable file for a node's settings. `None` if its configuration was generated without
+    /// one.
     fn file_of_people(&self, id: u64) -> Option<PathBuf> {
         if self.configuration.is_some() || !self.has_own_file(id) {
             return Some(self.file(id));
@@ -310,8 +306,7 @@ impl Place {
         Some(file_in(Path::new(&written), id)).filter(|file| file.exists())
     }
 
-    /// Notes from where a node's own file was made, so that what is changed there holds from the
-    /// next start on.
+    /// Records the source of a node's generated file, so that edits there apply at the next start.
     fn note_written(&self, own: &Path) -> Result<(), ClusterError> {
         let note = own.join(WRITTEN);
         std::path::absolute(self.configuration())
@@ -319,7 +314,7 @@ impl Place {
             .map_err(|error| ClusterError::io("write", &note, error))
     }
 
-    /// Nobody named another place for the files.
+    /// Whether the editable files are in the default directory.
     fn is_usual(&self) -> bool {
         self.configuration() == Path::new(CONFIGURATION)
     }
@@ -328,7 +323,7 @@ impl Place {
         self.configuration.as_deref().unwrap_or(Path::new(CONFIGURATION))
     }
 
-    /// The file that people write for a node.
+    /// The path of a node's editable file.
     fn file(&self, id: u64) -> PathBuf {
         file_in(self.configuration(), id)
     }
@@ -375,7 +370,7 @@ fn fit_to_server(settings: &mut NodeSettings) {
     }
 }
 
-/// By which a node is known to the others, and to clients.
+/// The addresses at which clients and other members reach a node.
 fn addresses(settings: &NodeSettings) -> String {
     format!("{} and {}", settings.client_address, settings.peer_address)
 }

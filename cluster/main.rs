@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-// They don't mind a reader that has closed the pipe, as `head` does.
+// These macros ignore a closed pipe, as after `head`.
 use anstream::{eprintln, println};
 use clap::{Parser, Subcommand};
 use ringfence_cluster::{
@@ -22,10 +22,10 @@ use ringfence_cluster::{
 #[derive(Parser)]
 #[command(name = "scripts/cluster", version, arg_required_else_help = true)]
 struct Arguments {
-    /// Where data, logs and pids are.
+    /// The directory for data, logs and pid files.
     #[arg(long, default_value = DIRECTORY, global = true)]
     directory: PathBuf,
-    /// Where the files of a new cluster's nodes are, node1.toml and so on, with ports and settings
+    /// The directory with node1.toml and so on, which give a new cluster its ports and settings
     /// [default: cluster/local].
     #[arg(long, global = true)]
     configuration: Option<PathBuf>,
@@ -35,71 +35,70 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Start every node that doesn't run, and wait until all are ready. What was stored before is
-    /// still there.
+    /// Start all stopped nodes with their existing data, and wait until all are ready.
     Up {
-        /// How many nodes a new cluster gets [default: as many as there are files for, which are
-        /// 3].
+        /// The number of nodes in a new cluster [default: one for each file, which is 3].
         #[arg(long, value_parser = clap::value_parser!(u8).range(1..=9))]
         nodes: Option<u8>,
-        /// A new cluster listens on free ports, whatever its files say.
+        /// Give a new cluster free ports instead of those in its files.
         #[arg(long)]
         free_ports: bool,
-        /// A new cluster has TLS on both ports, with certificates in its directory's `certs`.
+        /// Give a new cluster TLS, with certificates in `certs` in its directory.
         #[arg(long)]
         tls: bool,
     },
-    /// Stop every node; what they store stays.
+    /// Stop all nodes, and keep their data.
     Down,
-    /// Say of every node whether it runs, where, and what it says of itself.
+    /// Show each node's state, address and leader.
     Status {
-        /// One JSON object a line, one line a node.
+        /// Print one JSON object for each node.
         #[arg(long)]
         json: bool,
     },
     /// Kill a node (kill -9).
     Kill { node: u64 },
-    /// Halt a node (STOP): it keeps its connections and says nothing.
+    /// Pause a node (SIGSTOP): it keeps its connections but doesn't answer.
     Pause { node: u64 },
-    /// Let a paused node go on.
+    /// Resume a paused node.
     Resume { node: u64 },
     /// Stop a node if it runs, start it, and wait until it is ready.
     Restart { node: u64 },
-    /// Restart all nodes, one after another, as for an upgrade, while a client writes and holds a
-    /// lock; say how long it had to wait.
+    /// Restart the nodes one by one, as in an upgrade, while a client writes and holds a lock;
+    /// report the client's waits.
     Roll {
-        /// One JSON object a line, one line a node.
+        /// Print one JSON object for each node.
         #[arg(long)]
         json: bool,
     },
     /// Make test certificates: a CA, unless one is there, and one certificate for each node and for
     /// a client.
     Certs {
-        /// Where they go. The CA of another directory is another one.
+        /// The directory for the certificates. Each directory has its own CA.
         #[arg(default_value = ".ringfence/certs")]
         certs: PathBuf,
-        /// For so many nodes.
+        /// The number of nodes.
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
         nodes: u8,
-        /// A host or an address of the nodes, besides localhost, 127.0.0.1 and ::1.
+        /// A host name or address of the nodes, besides localhost, 127.0.0.1 and ::1.
         #[arg(long = "host")]
         hosts: Vec<String>,
-        /// How long the nodes' and the client's are valid. The CA is valid for ten years.
+        /// Days for which the nodes' and the client's certificates are valid. The CA is valid for
+        /// ten years.
         #[arg(long, default_value_t = 365, conflicts_with = "expired")]
         days: u32,
         /// Make certificates that expired yesterday.
         #[arg(long)]
         expired: bool,
     },
-    /// Kill every node, and delete all that they stored.
+    /// Kill all nodes, and delete their data.
     Wipe,
     /// Show the end of a node's log.
     Logs {
         node: u64,
-        /// How many lines.
+        /// The number of lines.
         #[arg(short = 'n', long, default_value_t = 50)]
         lines: usize,
-        /// Go on as the log grows, until interrupted.
+        /// Keep printing as the log grows, until interrupted.
         #[arg(short, long)]
         follow: bool,
     },
@@ -195,14 +194,14 @@ fn tell_step(step: &Step, json: bool) {
     }
 }
 
-/// `scripts/cluster` goes to the repository's root first; people name a directory from where they
-/// are.
+/// Resolves a path against the user's working directory, which `scripts/cluster` has left for the
+/// repository's root.
 fn seen_by_caller(named: PathBuf) -> PathBuf {
     let seen = std::env::var_os("OLDPWD").map(|before| Path::new(&before).join(&named));
     seen.filter(|seen| !named.exists() && seen.exists()).unwrap_or(named)
 }
 
-/// The line that has the command line reach this cluster, from any directory.
+/// Prints the `export` line with which `ringfence` reaches this cluster from any directory.
 fn tell_environment(cluster: &Cluster) {
     let mut line = format!("export RINGFENCE_ENDPOINTS={}", cluster.endpoints().join(","));
     let certs = std::path::absolute(cluster.certs()).unwrap_or_else(|_| cluster.certs());
@@ -222,13 +221,13 @@ fn tell_environment(cluster: &Cluster) {
     println!("For the command line:\n  {line}");
 }
 
-/// A word that a shell takes as it is.
+/// Quotes a word for the shell, if necessary.
 fn for_shell(word: &str) -> String {
     let plain = |letter: char| letter.is_alphanumeric() || "/._-+:,@%=".contains(letter);
     if word.chars().all(plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
-/// One line a node.
+/// Prints one line for each node.
 async fn show(cluster: &Cluster, json: bool) {
     if cluster.nodes().is_empty() {
         eprintln!("There are no nodes in {}; `scripts/cluster up` starts three.", cluster.directory().display());
@@ -281,7 +280,7 @@ async fn logs(node: &Node, lines: usize, follow: bool) -> Result<(), ClusterErro
         let mut grown = Vec::new();
         end += log.read_to_end(&mut grown).map_err(failed)? as u64;
         match std::io::stdout().write_all(&grown) {
-            // Nobody reads it any more.
+            // The reader has closed the pipe.
             Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
             written => written.map_err(failed)?,
         }

@@ -29,9 +29,9 @@ const TAIL_BYTES: u64 = 16 * 1024;
 /// The owner of the processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Keeping {
-    /// This value owns them: they end with it.
+    /// Dropping the cluster kills them.
     WithUs,
-    /// Nobody owns them: they run on, and a later command finds them by their pid files.
+    /// They outlive this program, and a later command finds them by their pid files.
     OnTheirOwn,
 }
 
@@ -74,13 +74,13 @@ impl Node {
         }
     }
 
-    /// Its process is started through this command, which becomes the server.
+    /// Starts the node through this wrapper command, which must `exec` the server.
     pub(crate) fn through(mut self, command: Vec<String>) -> Self {
         self.through = command;
         self
     }
 
-    /// Writes the files of a node with this one's program and settings, which waits to be added.
+    /// Writes the files of a new joining node, with this node's program and settings.
     pub(crate) fn joining(&self, member: &MemberSettings, directory: &Path) -> Result<Self, ClusterError> {
         let own = directory.join(format!("node{}", member.id));
         let mut other = self.settings.other.clone();
@@ -125,7 +125,7 @@ impl Node {
         &self.settings.peer_address
     }
 
-    /// `host:port` of its HTTP side, if it has one.
+    /// `host:port` for health and metrics, if the node has such a port.
     pub fn http_address(&self) -> Option<&str> {
         self.settings.other.get(HTTP_LISTEN)?.as_str()
     }
@@ -165,12 +165,12 @@ impl Node {
         self.process().map_or(Condition::Gone, |process| process.condition())
     }
 
-    /// Its process ended, although this crate didn't end it.
+    /// Whether its process exited without being stopped by this crate.
     pub fn has_died(&self) -> bool {
         self.pid_file.exists() && self.condition() == Condition::Gone
     }
 
-    /// It was started, not ended since, and isn't paused: it must answer sooner or later.
+    /// Whether the node should answer: it was started, and has been neither stopped nor paused.
     pub(crate) fn is_to_answer(&self) -> bool {
         self.pid_file.exists() && self.condition() != Condition::Paused
     }
@@ -200,26 +200,26 @@ impl Node {
         let mut words = self.through.iter().map(AsRef::<OsStr>::as_ref).chain([self.binary.as_os_str()]);
         let mut command = Command::new(words.next().unwrap_or(self.binary.as_os_str()));
         command.args(words).arg("--config").arg(&self.config).stdin(Stdio::null()).stdout(log).stderr(errors);
-        // The caller's environment may be meant for other servers: only the files count here.
+        // The caller's variables may be meant for other servers.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("RINGFENCE") {
                 command.env_remove(name);
             }
         }
         if never_ran {
-            // It has had no disk to lose.
+            // A node that never ran can't have lost its disk, so it needn't wait before founding.
             command.env("RINGFENCE_FOUNDING_WAIT_MS", "0");
         }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         if self.keeping == Keeping::OnTheirOwn {
-            // A Ctrl-C at the terminal is not meant for it.
+            // Keep a Ctrl-C in the terminal from reaching the server.
             command.process_group(0);
         }
         let mut started = command.spawn().map_err(|error| ClusterError::io("start", &self.binary, error))?;
         if let Some(process) = Process::of(started.id())
             && let Err(error) = process.save(&self.pid_file)
         {
-            // A process that nobody can find again must not run.
+            // Without its pid file, no later command could stop the process.
             let _ = started.kill();
             let _ = started.wait();
             return Err(error);
@@ -245,8 +245,8 @@ impl Node {
         self.end(Signal::TERM, STOP_LIMIT).await
     }
 
-    /// Halts the process (STOP), and waits until it stands still. It keeps its connections and
-    /// says nothing until it is resumed.
+    /// Pauses the process (STOP), and waits until it has stopped. It keeps its connections, but
+    /// doesn't answer until it is resumed.
     ///
     /// # Errors
     /// If it doesn't run.
@@ -254,7 +254,7 @@ impl Node {
         self.bring_to(Signal::STOP, |now| now == Condition::Paused).await
     }
 
-    /// Lets a paused process go on (CONT).
+    /// Resumes a paused process (CONT).
     ///
     /// # Errors
     /// If it doesn't run.
@@ -281,7 +281,7 @@ impl Node {
         ended.and_then(|status| status.code())
     }
 
-    /// The last lines of its log, for people; empty if there are none.
+    /// The last lines of its log; empty if there is no log.
     pub fn log_tail(&self, lines: usize) -> String {
         let read = || -> std::io::Result<String> {
             let mut file = File::open(&self.log)?;
@@ -319,7 +319,7 @@ impl Node {
                 last: format!("it still runs; `scripts/cluster kill {}` ends it by force", self.id()),
             });
         }
-        // Ended processes stay in the system's table until their parent has asked for them.
+        // Reap the child, or it stays a zombie.
         if let Some(mut child) = self.child().take() {
             *self.ended.lock().unwrap_or_else(PoisonError::into_inner) = child.wait().ok();
         }

@@ -1,9 +1,8 @@
 //! Ports that stay free while a node is down.
 //!
-//! A port that the system hands out on request may be given to somebody else's outgoing connection
-//! while its node is killed and not yet restarted. So ports are taken from below the range for
-//! outgoing connections, and each is reserved among all processes that use this crate by a locked
-//! file, for as long as the cluster lives.
+//! While a node is down, the kernel could give an ephemeral port of that node to an outgoing
+//! connection. So this module takes ports below the ephemeral range. A lock file reserves each one
+//! against other processes that use this crate, for as long as the cluster lives.
 
 use std::{
     fs::{self, File},
@@ -12,11 +11,12 @@ use std::{
 
 use crate::error::ClusterError;
 
-/// Below 32768, where Linux begins to hand out ports, and above the usual servers'.
+/// The range lies below Linux's ephemeral ports, which begin at 32768, and above the well-known
+/// ones.
 const FIRST: u16 = 20_000;
 const LAST: u16 = 31_999;
 
-/// A port that nobody else who uses this crate takes while this value lives.
+/// A port that no other user of this crate takes until this value is dropped.
 #[derive(Debug)]
 pub struct ReservedPort {
     number: u16,
@@ -38,7 +38,7 @@ pub fn reserve(count: usize) -> Result<Vec<ReservedPort>, ClusterError> {
     let directory = std::env::temp_dir().join("ringfence-ports");
     fs::create_dir_all(&directory).map_err(|error| ClusterError::io("create", &directory, error))?;
     let mut reserved = Vec::with_capacity(count);
-    // Processes start looking at different places, so that they seldom meet.
+    // Each process starts its search at another port, so that they seldom compete.
     let span = LAST - FIRST + 1;
     let start = (std::process::id().wrapping_mul(97) % u32::from(span)) as u16;
     for step in 0..span {
@@ -71,7 +71,7 @@ pub fn reserve_one() -> Result<ReservedPort, ClusterError> {
     reserve(1)?.pop().ok_or(ClusterError::NoPorts { first: FIRST, last: LAST })
 }
 
-/// Nobody listens on this port of the loopback address.
+/// Whether this port of the loopback address can be bound.
 pub fn is_free(port: u16) -> bool {
     TcpListener::bind(("127.0.0.1", port)).is_ok()
 }

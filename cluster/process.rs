@@ -1,4 +1,4 @@
-//! Identifies one process for certain.
+//! Identifies a process even after its id is reused.
 //!
 //! The system reuses process ids, so a process is named by its id, its start time and the boot that
 //! this time counts from. A signal goes through a handle that is opened first and checked
@@ -11,7 +11,7 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use crate::error::ClusterError;
 
-/// The time between two looks at a process.
+/// The time between two polls of a process.
 const POLL: Duration = Duration::from_millis(5);
 
 /// A process that was started once, whether it still runs or not.

@@ -16,7 +16,7 @@ use tokio::{task::JoinHandle, time::Instant};
 
 use crate::{cluster::Cluster, error::ClusterError, process::Condition, times};
 
-/// Keys of the client begin with this; they are deleted at the end.
+/// The prefix of the client's keys, which are deleted at the end.
 const PREFIX: &str = "ringfence-roll/writes/";
 /// The lock that it holds.
 const LOCK: &str = "ringfence-roll/lock";
@@ -137,7 +137,7 @@ fn failed(error: Error) -> ClusterError {
     ClusterError::Client { message: error.to_string() }
 }
 
-/// Puts, one after another, and remembers what was acknowledged.
+/// Writes keys one after another, and remembers which writes were acknowledged.
 struct Writer {
     seen: Arc<Mutex<Seen>>,
     writing: JoinHandle<()>,
@@ -183,7 +183,7 @@ impl Writer {
         let writing = tokio::spawn(async move {
             for number in 0.. {
                 let (key, begun) = (number % KEYS, Instant::now());
-                // It counts as possible before it is sent: the task may be ended at any time.
+                // Record the write before sending it, because the task may be aborted at any time.
                 lock(&noting).keys.entry(key).or_default().unknown.push(number);
                 let done = client.kv().put(format!("{PREFIX}{key}"), number.to_string()).await;
                 lock(&noting).ended(key, number, begun.elapsed(), done.is_ok());
@@ -193,14 +193,14 @@ impl Writer {
         Self { seen, writing }
     }
 
-    /// Takes the times of this turn, the shortest first, and begins another.
+    /// Returns the latencies since the last call, shortest first.
     fn turn(&self) -> Vec<Duration> {
         let mut took = std::mem::take(&mut lock(&self.seen).took);
         took.sort_unstable();
         took
     }
 
-    /// Ends the writing, reads all, and deletes it.
+    /// Stops writing, checks the value of every key, and deletes the keys.
     async fn check(mut self, client: &Client) -> Result<(), ClusterError> {
         self.writing.abort();
         let _ = (&mut self.writing).await;

@@ -21,10 +21,10 @@ pub const ZOOKEEPER_LISTEN: &str = "zookeeper_listen";
 /// The same with TLS.
 pub const ZOOKEEPER_TLS_LISTEN: &str = "zookeeper_tls_listen";
 
-/// The key of a node's certificate for clients. No TLS for them without it.
+/// The key for the client port's certificate. Without it, that port has no TLS.
 pub const CLIENT_TLS_CERT: &str = "client_tls_cert";
-/// The key of the CAs of clients' certificates. The same CA signed the node's own, in clusters that
-/// this crate makes.
+/// The key for the CAs of client certificates. In this crate's clusters, the same CA also signs the
+/// nodes' certificates.
 pub const CLIENT_TLS_CA: &str = "client_tls_ca";
 
 /// A member as every node's file lists it.
@@ -43,7 +43,7 @@ pub struct MemberSettings {
 pub struct NodeSettings {
     /// The cluster's name; members of another cluster are refused.
     pub cluster: String,
-    /// Which of the members this is.
+    /// This node's id among the members.
     pub node_id: u64,
     /// Where log and snapshots are; relative to the directory in which the server was started.
     pub data_dir: PathBuf,

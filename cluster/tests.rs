@@ -1,4 +1,5 @@
-//! These tests start, halt, end and find processes. Stand-ins take the server's place.
+//! Tests of starting, pausing, stopping and finding processes. Shell scripts stand in for the
+//! server.
 
 use std::{
     fs,
@@ -31,7 +32,7 @@ fn sleepers(directory: &TempDir) -> Cluster {
 }
 
 #[test]
-fn a_signal_never_hits_a_process_that_took_over_the_number() {
+fn a_signal_never_hits_a_process_that_reused_the_pid() {
     let mut child = Command::new("sleep").arg("1000").stdin(Stdio::null()).spawn().unwrap();
     let real = Process::of(child.id()).unwrap();
     // A pid file from before a reboot, or from before the id was reused, looks like this.
@@ -51,7 +52,7 @@ fn a_signal_never_hits_a_process_that_took_over_the_number() {
 }
 
 #[test]
-fn a_pid_file_with_anything_else_in_it_names_nobody() {
+fn a_malformed_pid_file_names_no_process() {
     let directory = TempDir::new().unwrap();
     let file = directory.path().join("pid");
     assert_eq!(Process::load(&file), None);
@@ -65,7 +66,7 @@ fn a_pid_file_with_anything_else_in_it_names_nobody() {
 }
 
 #[tokio::test]
-async fn nodes_are_halted_resumed_and_ended_one_by_one() {
+async fn nodes_are_paused_resumed_and_killed_one_by_one() {
     let directory = TempDir::new().unwrap();
     let cluster = sleepers(&directory);
     let [one, two, three] = cluster.nodes() else { panic!("three nodes") };
@@ -99,7 +100,7 @@ async fn nodes_are_halted_resumed_and_ended_one_by_one() {
 }
 
 #[tokio::test]
-async fn a_node_that_ends_as_soon_as_it_goes_on_counts_as_resumed() {
+async fn a_node_that_exits_right_after_resuming_counts_as_resumed() {
     let directory = TempDir::new().unwrap();
     let cluster = sleepers(&directory);
     let node = &cluster.nodes()[0];
@@ -114,7 +115,7 @@ async fn a_node_that_ends_as_soon_as_it_goes_on_counts_as_resumed() {
 }
 
 #[tokio::test]
-async fn a_node_that_dies_while_it_starts_is_told_with_its_last_words() {
+async fn a_death_at_startup_is_reported_with_the_log() {
     let directory = TempDir::new().unwrap();
     let binary = stand_in(&directory, "echo \"reading $2\"; echo 'the disk is damaged' >&2; exit 3");
     let Err(ClusterError::Died { id: 1, tail, .. }) = Cluster::builder().nodes(1).binary(binary).start().await else {
@@ -124,7 +125,7 @@ async fn a_node_that_dies_while_it_starts_is_told_with_its_last_words() {
 }
 
 #[tokio::test]
-async fn what_a_test_starts_ends_with_the_test() {
+async fn dropping_a_cluster_kills_its_processes() {
     let directory = TempDir::new().unwrap();
     let cluster = sleepers(&directory);
     for node in cluster.nodes() {
@@ -141,7 +142,7 @@ async fn what_a_test_starts_ends_with_the_test() {
 #[test]
 fn no_port_is_reserved_twice() {
     let all: Vec<_> = (0..4).flat_map(|_| ports::reserve(6).unwrap()).collect();
-    // Each of these is held while the others are looked for.
+    // All reservations are held at the same time.
     let mut numbers: Vec<_> = all.iter().map(ports::ReservedPort::number).collect();
     numbers.sort_unstable();
     numbers.dedup();
@@ -171,7 +172,7 @@ fn settings_of_a_test_reach_every_nodes_file() {
 }
 
 #[test]
-fn the_lasting_cluster_keeps_its_size() {
+fn the_local_cluster_keeps_its_size() {
     let directory = TempDir::new().unwrap();
     let place = Place { directory: directory.path().join("cluster"), configuration: None };
     assert_eq!(place.size(), 0);
@@ -194,7 +195,7 @@ fn written(directory: &Path, client: u16) -> PathBuf {
 }
 
 #[test]
-fn the_lasting_cluster_is_made_from_the_files_that_were_named() {
+fn the_local_cluster_is_made_from_the_named_files() {
     let directory = TempDir::new().unwrap();
     let place =
         Place { directory: directory.path().join("cluster"), configuration: Some(written(directory.path(), 21_500)) };
@@ -205,7 +206,7 @@ fn the_lasting_cluster_is_made_from_the_files_that_were_named() {
     assert_eq!((place.size(), of(2).client_address.as_str()), (2, "127.0.0.1:21501"));
     assert_eq!(of(1).other.get("snapshot_entries"), Some(&toml::Value::from(500)));
     assert_eq!(of(1).data_dir, place.directory.join("node1/data"));
-    // Settings may change, the addresses by which the members know each other may not.
+    // Settings may change, but the members' addresses may not.
     let file = place.configuration.as_ref().unwrap().join("node1.toml");
     let mut changed = NodeSettings::load(&file).unwrap();
     changed.other.insert("snapshot_entries".to_owned(), 600.into());
@@ -222,7 +223,7 @@ fn the_lasting_cluster_is_made_from_the_files_that_were_named() {
 }
 
 #[test]
-fn free_ports_go_before_those_of_the_files() {
+fn free_ports_override_the_ports_in_the_files() {
     let directory = TempDir::new().unwrap();
     let mine = written(directory.path(), 21_700);
     for (name, configuration, nodes) in [("mine", mine, 2), ("none", "nowhere".into(), 3)] {
@@ -243,7 +244,7 @@ fn as_the_server_reads(file: &Path) -> ringfence_server::config::Settings {
 }
 
 #[test]
-fn the_files_for_people_are_what_would_be_generated() {
+fn the_editable_files_match_the_generated_settings() {
     let written = Path::new(env!("CARGO_MANIFEST_DIR")).join("local");
     let members = members_from(3, crate::builder::CLIENT_PORT_FIRST, crate::builder::PEER_PORT_FIRST);
     let scratch = TempDir::new().unwrap();

@@ -1,16 +1,16 @@
-//! How long things took, for reports.
+//! Formats latencies for reports.
 
 use std::time::Duration;
 
-/// The time within which so many of a thousand were over, by the nearest rank. `sorted`: the
-/// shortest first. Zero of none.
+/// The nearest-rank quantile of `sorted`, given in thousandths. The shortest time must come first.
+/// Zero if there are no times.
 #[must_use]
 pub fn within(sorted: &[Duration], permille: usize) -> Duration {
     let rank = (sorted.len() * permille).div_ceil(1000).saturating_sub(1);
     sorted.get(rank).copied().unwrap_or_default()
 }
 
-/// The least, the middle, the nine tenths and the most of these, in milliseconds, for people.
+/// Formats the minimum, median, 90th percentile and maximum, in milliseconds.
 #[must_use]
 pub fn spread(mut times: Vec<Duration>) -> String {
     times.sort_unstable();
@@ -18,7 +18,7 @@ pub fn spread(mut times: Vec<Duration>) -> String {
     format!("least {least:.1}, p50 {p50:.1}, p90 {p90:.1}, most {most:.1}")
 }
 
-/// In milliseconds, for people.
+/// Converts a time to milliseconds.
 #[must_use]
 pub fn ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1000.0

@@ -1,20 +1,16 @@
-//! What a power cut can leave of the real log on sled and of the real snapshot files, tried image
-//! by image.
+//! Simulates power cuts under the real log on sled and the real snapshot files.
 //!
-//! No test that kills a process finds what a power cut does: the kernel keeps what was written and
-//! not synced. So here every call that changes a file is [recorded](recording) while the server's
-//! own disk code works; then, for many moments, the [images](image) are built that a disk could
-//! hold if the power had gone just then; and each is opened with the same code and held against
-//! what had been [acknowledged](promise) by that moment. What was opened [works on](work), and has
-//! its power cut a second time. All of it, from a seed, is a [trial]. A restore of a backup is
-//! tried [in the same way](restoring), and `ringfenced check` must [say the same](checked) of an
-//! image as a server.
+//! Killing a process can't show what a power cut does, because the kernel keeps unsynced writes. So
+//! this crate [records](recording) every call that changes a file while the server's own disk code
+//! runs. For many moments, it then builds the [images](image) that a disk could hold after a power
+//! cut. It opens each with the same code, and compares it with what was [acknowledged](promise) by
+//! then. Some images [run on](work), and are cut a second time. One such run, from a seed, is a
+//! [trial]. Restores are tested [in the same way](restoring), and `ringfenced check` must [agree
+//! with the server](checked) about each image.
 //!
-//! That such a test can find anything is shown by breaking the rules of the disk one at a time; see
-//! `cuts.rs`, and `docs/testing.md` for what was found.
+//! To show that the test can find a loss, `cuts.rs` breaks the disk code's rules one at a time.
 //!
-//! `interpose` stands in for libc's functions and is the only file with `unsafe` code in the
-//! workspace.
+//! `interpose` replaces libc's functions, and is this crate's only file with `unsafe` code.
 #![cfg(not(madsim))]
 
 pub mod checked;

@@ -1,10 +1,10 @@
-//! Libc's syncs and its wall clock, as a tortured server calls them: preloaded into its process,
-//! and told what to do by a small file, whose name is in a variable. Syncs take longer or fail; the
-//! wall clock is another. Without the file all is as ever.
+//! A library that torture preloads into a server, to replace libc's syncs and wall clock. It can
+//! delay or fail syncs, and shift the clock. An environment variable names its control file.
+//! Without that file, it changes nothing.
 //!
-//! The file holds three numbers of eight bytes, little end first: microseconds that each sync takes
-//! longer; 1 if syncs fail, else 0; milliseconds that the wall clock is ahead. It is read at each
-//! call, so that a change has its effect at once.
+//! The file holds three little-endian 64-bit numbers: the extra microseconds of each sync; 1 if
+//! syncs fail, otherwise 0; and the milliseconds by which the wall clock is ahead. Each call reads
+//! the file, so a change applies at once.
 
 #![allow(unsafe_code, reason = "functions of libc can be stood in for, and the system be called, in no other way")]
 
@@ -15,12 +15,12 @@ use std::{
 
 use libc::{clockid_t, timespec};
 
-/// Names the file.
+/// The variable that names the control file.
 const VARIABLE: &std::ffi::CStr = c"TORTURE_CONTROL";
 const NOT_OPENED: c_int = -2;
 const NANOSECONDS: i64 = 1_000_000_000;
 
-/// What the file says.
+/// The contents of the control file.
 #[derive(Clone, Copy, Default)]
 struct Wanted {
     delay_us: i64,
@@ -28,7 +28,7 @@ struct Wanted {
     ahead_ms: i64,
 }
 
-/// What is wanted now. Nothing is allocated here: who asks may be in the middle of that.
+/// Reads the control file. It must not allocate, because the allocator may be the caller.
 fn wanted() -> Wanted {
     static FILE: AtomicI32 = AtomicI32::new(NOT_OPENED);
     let mut file = FILE.load(Ordering::Relaxed);
@@ -42,7 +42,7 @@ fn wanted() -> Wanted {
         FILE.store(file, Ordering::Relaxed);
     }
     let mut bytes = [0u8; 24];
-    // SAFETY: so many bytes are there to be written to.
+    // SAFETY: the buffer has `bytes.len()` writable bytes.
     let read = unsafe { libc::pread(file, bytes.as_mut_ptr().cast(), bytes.len(), 0) };
     if file < 0 || read != 24 {
         return Wanted::default();
@@ -55,20 +55,20 @@ fn wanted() -> Wanted {
     Wanted { delay_us: number(0), fails: number(8) == 1, ahead_ms: number(16) }
 }
 
-/// Waits, and syncs or fails.
+/// Waits for the delay, and then syncs or fails.
 fn sync(call: c_long, file: c_int) -> c_int {
     let wanted = wanted();
     if wanted.delay_us > 0 {
         let time = timespec { tv_sec: wanted.delay_us / 1_000_000, tv_nsec: wanted.delay_us % 1_000_000 * 1000 };
-        // SAFETY: the time is there, and nobody asks what is left of it.
+        // SAFETY: `time` is valid, and the pointer for the remaining time may be null.
         unsafe { libc::nanosleep(&raw const time, std::ptr::null_mut()) };
     }
     if wanted.fails {
-        // SAFETY: each thread has a place for its error.
+        // SAFETY: every thread has its own valid `errno`.
         unsafe { *libc::__errno_location() = libc::EIO };
         return -1;
     }
-    // SAFETY: the call takes a file's number and nothing else.
+    // SAFETY: the system call takes only a file descriptor.
     unsafe { libc::syscall(call, file) as c_int }
 }
 
@@ -84,17 +84,17 @@ pub extern "C" fn fdatasync(file: c_int) -> c_int {
     sync(libc::SYS_fdatasync, file)
 }
 
-/// As libc's, but that the wall clock is ahead by what is wanted.
+/// Like libc's, but shifts the wall clock as the control file says.
 ///
 /// # Safety
-/// As libc's: `time` points to a time, or to nothing.
+/// As for libc's: `time` must be null or point to a writable `timespec`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_int {
-    // SAFETY: the caller gives what the call takes.
+    // SAFETY: the caller guarantees valid arguments.
     let got = unsafe { libc::syscall(libc::SYS_clock_gettime, clock, time) as c_int };
     if got == 0 && clock == libc::CLOCK_REALTIME && !time.is_null() {
         let ahead = wanted().ahead_ms;
-        // SAFETY: it was just written.
+        // SAFETY: `time` isn't null, and the kernel has just written it.
         let time = unsafe { &mut *time };
         let nanoseconds = time.tv_nsec + ahead % 1000 * 1_000_000;
         time.tv_sec += ahead / 1000 + nanoseconds.div_euclid(NANOSECONDS);

@@ -1,5 +1,5 @@
-//! Takes away what a run has made, however it ended: processes, networks, mounts. Each is known by
-//! the run's name or directory, so that nothing of anybody else is touched.
+//! Removes a run's processes, networks and mounts, however the run ended. It finds them by the
+//! run's name or directory, so it touches nothing else.
 
 use std::{fs, path::Path};
 
@@ -8,7 +8,7 @@ use rustix::process::Signal;
 
 use crate::{disks, net};
 
-/// Ends processes of a run, unmounts its disks, removes its networks; its directory stays.
+/// Kills a run's processes, unmounts its disks, and removes its networks. Its directory stays.
 pub fn clean(name: &str, directory: &Path) {
     for file in pid_files(directory) {
         if let Some(process) = Process::load(&file) {
@@ -19,13 +19,13 @@ pub fn clean(name: &str, directory: &Path) {
     disks::unmount_below(directory);
 }
 
-/// Ends what runs in a run's networks, and removes them.
+/// Kills the processes in a run's networks, and removes the networks.
 pub fn networks(name: &str) {
     if net::why_not().is_some() {
         return;
     }
     for pid in net::processes(name) {
-        // What runs in a network of this run was started by it.
+        // This run has started every process in its networks.
         if let Some(process) = Process::of(pid) {
             drop(process.signal(Signal::KILL));
         }
@@ -33,7 +33,7 @@ pub fn networks(name: &str) {
     net::remove(name);
 }
 
-/// Files that name a process: `ROUND/nodeN/pid`.
+/// The pid files of all rounds: `ROUND/nodeN/pid`.
 fn pid_files(directory: &Path) -> Vec<std::path::PathBuf> {
     let below = |directory: &Path| {
         let entries = fs::read_dir(directory).into_iter().flatten().flatten();

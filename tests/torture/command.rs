@@ -28,55 +28,55 @@ use ringfence_torture::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The simulation's schedules have no more.
+/// The largest cluster that the simulation's schedules draw.
 const SERVERS_MAX: u8 = 5;
 const CLIENTS_MAX: u8 = 16;
-/// What a round takes beside the time with faults, about.
+/// The approximate time that a round takes besides its faults.
 const AROUND: Duration = Duration::from_secs(30);
-/// A round with less time for faults isn't worth it.
+/// The shortest useful time with faults.
 const SECONDS_MIN: u64 = 15;
-/// Ended by Ctrl-C or TERM.
+/// The exit code after Ctrl-C or TERM.
 const INTERRUPTED: u8 = 130;
 
-/// Servers as processes, in networks and on disks of their own, and everything going wrong that can
-/// be made to: kills, pauses, partitions, lost packets, full disks. Clients work meanwhile, and the
-/// simulation's checkers judge what they saw. Exits 0 if nothing is broken.
+/// Runs real servers in their own networks and on their own disks, under kills, pauses, partitions,
+/// lost packets and full disks. Clients work meanwhile, and the simulation's checkers test their
+/// history. Exits with 0 if every guarantee held.
 #[derive(Debug, Parser)]
 #[command(name = "torture")]
 struct Arguments {
-    /// For about so many minutes, round after round.
+    /// Run rounds for about this many minutes.
     #[arg(long, default_value_t = 5)]
     minutes: u64,
-    /// For so many rounds, however long they take.
+    /// Run this many rounds, however long they take.
     #[arg(long, conflicts_with = "minutes")]
     rounds: Option<u64>,
-    /// The first round's seed; each further one has the next. The faults and the work come from it,
-    /// and not what happens then.
+    /// The first round's seed; each later round uses the next. A seed fixes the faults and the
+    /// work, but not their timing.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Always so many servers, 3 or 5; else as the seed says.
+    /// The number of servers, 3 or 5 [default: drawn from the seed].
     #[arg(long, value_parser = clap::value_parser!(u8).range(3..=5))]
     nodes: Option<u8>,
     /// Seconds with faults in a round.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(5..=600))]
     seconds: u32,
-    /// Leave out faults of these kinds, such as `failing-sync`; several with commas.
+    /// Leave out these kinds of faults, such as `failing-sync`; separate several with commas.
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = kind)]
     without: Vec<&'static str>,
-    /// Processes alone, on the loopback address, even where there could be networks and disks.
+    /// Use only process faults, on the loopback address, even as root.
     #[arg(long)]
     loopback: bool,
-    /// Report in lines of JSON: one object a round, and the totals in the last.
+    /// Print one JSON object for each round, and then the totals.
     #[arg(long)]
     json: bool,
-    /// Keep history, time line and logs of each round there; else of those alone in which something
-    /// is broken, in .ringfence/torture.
+    /// Keep each round's history, time line and logs in this directory [default: only failed
+    /// rounds, in .ringfence/torture].
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
-    /// The name of this run, in those of its networks and of its directory.
+    /// The run's name, which is part of the names of its networks and its directory.
     #[arg(long, hide = true)]
     name: Option<String>,
-    /// Only take away what the run of this name has left.
+    /// Only clean up after the run with this name.
     #[arg(long, value_name = "NAME", hide = true)]
     clean: Option<String>,
 }
@@ -105,7 +105,7 @@ pub(crate) fn main() -> ExitCode {
     })
 }
 
-/// Where everything of a run is while it goes on.
+/// The working directory of a run.
 fn directory(name: &str) -> PathBuf {
     std::env::temp_dir().join(format!("rf-{name}"))
 }
@@ -120,7 +120,7 @@ fn take_away(name: &str) {
     }
 }
 
-/// What a run has made, until the value goes.
+/// Cleans up after the named run when it is dropped.
 struct Made(String);
 
 impl Drop for Made {
@@ -129,7 +129,7 @@ impl Drop for Made {
     }
 }
 
-/// All rounds, and what came of them.
+/// The state and the totals of all rounds.
 struct Torture<'a> {
     arguments: &'a Arguments,
     name: String,
@@ -193,7 +193,7 @@ impl Torture<'_> {
         Ok(())
     }
 
-    /// How long the next round has faults; `None` if it is enough.
+    /// The seconds with faults in the next round; `None` if the run is over.
     fn seconds(&self) -> Option<u32> {
         let usual = self.arguments.seconds;
         if let Some(rounds) = self.arguments.rounds {
@@ -283,7 +283,7 @@ impl Torture<'_> {
     }
 }
 
-/// Says where a round is, where somebody watches.
+/// Shows a round's progress, if standard error is a terminal.
 async fn progress(head: String) {
     let begun = Instant::now();
     while std::io::stderr().is_terminal() {
@@ -295,6 +295,6 @@ async fn progress(head: String) {
 fn say(text: &str) {
     let terminal = std::io::stderr().is_terminal();
     let clear = if terminal { "\r\x1b[2K" } else { "" };
-    // Nobody may be there to read it.
+    // Ignore a closed pipe.
     drop(std::io::stderr().write_all(format!("{clear}{text}").as_bytes()));
 }

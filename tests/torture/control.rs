@@ -1,5 +1,5 @@
-//! What a server's process is told of its disk and its wall clock, by way of a preloaded library
-//! (`shim`): syncs that take longer or fail, and a wall clock that steps.
+//! Controls the library that is preloaded into each server (`tests/torture-shim`), to delay or fail
+//! its syncs and to shift its wall clock.
 
 use std::{
     fs,
@@ -14,18 +14,18 @@ pub const VARIABLE: &str = "TORTURE_CONTROL";
 /// The library's file, beside this program.
 const LIBRARY: &str = "libringfence_torture_shim.so";
 
-/// What is wanted of a server.
+/// The faults of one server's disk and clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// Each sync takes so much longer, in microseconds.
+    /// The extra time of each sync, in microseconds.
     pub delay_us: i64,
     /// Syncs fail.
     pub fails: bool,
-    /// The wall clock is ahead by so many milliseconds.
+    /// The milliseconds by which the wall clock is ahead.
     pub ahead_ms: i64,
 }
 
-/// One server's file.
+/// One server's control file.
 #[derive(Debug)]
 pub struct Control {
     file: PathBuf,
@@ -41,7 +41,7 @@ pub fn library() -> Option<PathBuf> {
 }
 
 impl Control {
-    /// A file that wants nothing.
+    /// Creates a control file without faults.
     ///
     /// # Errors
     /// If it can't be written.
@@ -51,20 +51,20 @@ impl Control {
         Ok(control)
     }
 
-    /// Where it is.
+    /// The file's path.
     #[must_use]
     pub fn file(&self) -> &Path {
         &self.file
     }
 
-    /// Changes what is wanted.
+    /// Changes the faults.
     ///
     /// # Errors
     /// If the file can't be written.
     pub fn change(&self, change: impl FnOnce(&mut Wanted)) -> Result<()> {
         let mut wanted = self.wanted.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut wanted);
-        // In place: the library has the file open, and reads all of it at once.
+        // Overwrite in place: the library keeps the file open, and reads all of it in one call.
         let mut bytes = Vec::new();
         for number in [wanted.delay_us, i64::from(wanted.fails), wanted.ahead_ms] {
             bytes.extend_from_slice(&number.to_le_bytes());

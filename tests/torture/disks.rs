@@ -13,21 +13,20 @@ use crate::net::run;
 
 /// More than a server needs in a round, and little enough to be filled at once.
 const SIZE_MIB: u64 = 96;
-/// What servers are to keep back of it. Their own reserve is meant for larger disks: on these it
-/// would never be free again.
+/// The servers' disk reserve. The default is larger than these disks, which would always count as
+/// full.
 pub const RESERVE_BYTES: u64 = 8 << 20;
-/// What takes the room away. It stands beside what is the server's, and the server doesn't look at
-/// it.
+/// The file that fills a disk. It lies beside the server's files, and the server ignores it.
 const BALLAST: &str = "ballast";
 
-/// What a disk is.
+/// The kind of file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A directory of whatever file system there is. It can't be filled.
+    /// A plain directory, which can't be filled.
     Directory,
-    /// In memory, where a sync is nothing.
+    /// tmpfs, where a sync does nothing.
     Memory,
-    /// ext4 on an image, where a sync is one.
+    /// ext4 on an image file, with real syncs.
     Image,
 }
 
@@ -39,7 +38,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Makes one at this directory, which is created.
+    /// Creates the directory, and mounts the disk there.
     ///
     /// # Errors
     /// If it can't be made, or mounted.
@@ -64,23 +63,23 @@ impl Disk {
         Ok(Self { at: at.to_owned(), kind })
     }
 
-    /// It can be filled.
+    /// Whether it can be filled.
     #[must_use]
     pub fn is_small(&self) -> bool {
         self.kind != Kind::Directory
     }
 
-    /// Takes all room that is left. Gives how many bytes that was.
+    /// Fills all free space, and returns the number of bytes written.
     ///
     /// # Errors
-    /// If it fails for another reason than that there is no room.
+    /// If a write fails for another reason than a full disk.
     pub fn fill(&self) -> Result<u64> {
         if !self.is_small() {
             return Ok(0);
         }
         let mut file = File::options().create(true).append(true).open(self.at.join(BALLAST))?;
         let mut taken = allocate(&file)?;
-        // Ever smaller pieces, until not a byte is left.
+        // Write ever smaller pieces, until not a byte is left.
         for piece in [1 << 20, 1 << 14, 1 << 9, 1] {
             let piece = vec![0; piece];
             loop {
@@ -95,10 +94,10 @@ impl Disk {
         Ok(taken)
     }
 
-    /// Gives the room back.
+    /// Frees the space again.
     ///
     /// # Errors
-    /// If the ballast can't be taken away.
+    /// If the ballast file can't be deleted.
     pub fn empty(&self) -> Result<()> {
         match fs::remove_file(self.at.join(BALLAST)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error).context("empty a disk"),
@@ -107,13 +106,13 @@ impl Disk {
     }
 }
 
-/// Takes what the file system says is free, at once.
+/// Allocates all the space that the file system reports as free, in one call.
 fn allocate(file: &File) -> Result<u64> {
     let room = rustix::fs::fstatvfs(file)?;
     let free = room.f_bavail * room.f_frsize;
     match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, free.max(1)) {
         Ok(()) => Ok(free),
-        // Some of it was taken meanwhile, or is needed for more than what stands in files.
+        // The server took some space meanwhile, or the file system needs some for metadata.
         Err(Errno::NOSPC) => Ok(0),
         Err(error) => Err(error).context("fill a disk"),
     }

@@ -1,33 +1,33 @@
-//! Which faults of the simulated world can be done to real processes.
+//! Decides which of the simulation's faults can be injected into real processes.
 
 use ringfence_simulation::{
     history::Machine,
     schedule::{Fault, Happening, Timed, When},
 };
 
-/// Kinds that can be done to processes alone.
+/// Faults that need only processes.
 const PROCESSES: &[&str] = &["kill", "stop", "pause", "frozen", "storm", "blackout", "rolling", "transfer"];
-/// Kinds that need the library that stands between a server and its disk and clock.
+/// Faults that need the preloaded library.
 const CONTROLLED: &[&str] = &["slow-sync", "failing-sync", "clock"];
-/// Kinds that need networks and disks of their own, and so root.
+/// Faults that need private networks and disks, and therefore root.
 const ROOT: &[&str] =
     &["alone", "deaf", "mute", "split", "bridge", "flap", "slow", "swizzle", "stranded", "lost", "full-disk"];
 
-/// What can be done here.
+/// The facilities that this run has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Means {
-    /// Networks and disks of their own.
+    /// Private networks and disks.
     pub root: bool,
-    /// The library that stands between a server and its disk and clock.
+    /// The preloaded library that controls syncs and the clock.
     pub library: bool,
 }
 
-/// A fault can be done by these means, at its moment.
+/// Whether this fault can be injected with these means, at its scheduled moment.
 #[must_use]
 pub fn can(timed: &Timed, means: Means) -> bool {
     let kind = timed.fault.kind();
     let of_client = matches!(timed.fault, Fault::Clock { node: Machine::Client(_), .. });
-    // From outside nothing else is seen in time.
+    // An election is the only internal event that we see quickly enough from outside.
     let in_time = !matches!(timed.when, When::On { happening, .. } if happening != Happening::Led);
     let possible = PROCESSES.contains(&kind)
         || (means.root && ROOT.contains(&kind))

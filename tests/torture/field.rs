@@ -1,5 +1,5 @@
-//! The ground on which the workload works: servers as processes, clients on machines of their own,
-//! and what a watcher sees of the servers.
+//! The environment of the workload: server processes, client machines, and what the watcher has
+//! seen of the servers.
 
 use std::{
     collections::BTreeMap,
@@ -29,10 +29,10 @@ pub struct Field {
     pub recorder: Recorder,
     /// Where clients' tasks run.
     pub clients: BTreeMap<ClientId, machines::Machine>,
-    /// Where whoever watches runs its tasks. Nothing cuts it off.
+    /// The machine for the watcher's tasks. No fault cuts it off.
     pub watcher: machines::Machine,
     endpoints: BTreeMap<u64, String>,
-    /// The newest leadership that was seen, and whose.
+    /// The newest term that was seen, and its leader.
     led: Mutex<(u64, Option<Server>)>,
     told_up_to: AtomicU64,
     listeners: Mutex<Vec<Listener>>,
@@ -59,14 +59,14 @@ impl Field {
         })
     }
 
-    /// All machines that faults know.
+    /// All machines that a fault can strike.
     #[must_use]
     pub fn machines(&self) -> Vec<Machine> {
         let servers = self.servers.ids().into_iter().map(Machine::Server);
         servers.chain(self.clients.keys().copied().map(Machine::Client)).collect()
     }
 
-    /// Ends all machines, and with them all that works or watches.
+    /// Stops all client machines and the watcher's, with their tasks.
     pub fn end(&self) {
         self.clients.values().chain([&self.watcher]).for_each(machines::Machine::end);
     }
@@ -88,7 +88,7 @@ impl Field {
         }
     }
 
-    /// Something was seen to happen to a server.
+    /// Tells the listeners about an event at a server.
     pub fn happened(&self, server: Server, happening: Happening) {
         let now = self.recorder.now();
         let mut listeners = self.listeners.lock().unwrap_or_else(PoisonError::into_inner);

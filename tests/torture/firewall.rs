@@ -1,5 +1,5 @@
-//! What servers' machines let through: links that are cut in one direction, and packets that are
-//! lost at random. The kernel counts what it drops, so that a cut is known to have had an effect.
+//! The servers' firewalls, which cut links in one direction and drop random packets. The kernel
+//! counts the dropped packets, which shows that a cut had an effect.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,21 +15,22 @@ use tokio::sync::Mutex;
 
 use crate::net::{self, Host, Net};
 
-/// What is to be dropped.
+/// The packets to drop.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Wanted {
     /// Links that are cut.
     pub cut: BTreeSet<Link>,
-    /// Whose packets get lost, and how many of a thousand; one on top of the other.
+    /// The senders whose packets get lost, and how many in a thousand. Several entries apply
+    /// together.
     pub lost: Vec<(Of, u32)>,
 }
 
 /// Packets that were dropped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Dropped {
-    /// By the link that was cut.
+    /// The count for each cut link.
     pub cut: BTreeMap<Link, u64>,
-    /// By chance.
+    /// The count of random losses.
     pub lost: u64,
 }
 
@@ -48,7 +49,7 @@ impl Dropped {
     }
 }
 
-/// The servers' walls.
+/// The firewalls of all servers.
 #[derive(Debug)]
 pub struct Firewall {
     net: Net,
@@ -60,18 +61,18 @@ pub struct Firewall {
 struct Inner {
     /// The rules that are in force.
     rules: BTreeMap<u64, String>,
-    /// What rules that are gone had dropped.
+    /// The counts of rules that have been replaced.
     before: Dropped,
 }
 
 impl Firewall {
-    /// Walls that let everything through.
+    /// Makes firewalls that let everything through.
     #[must_use]
     pub fn new(net: Net, servers: Vec<u64>) -> Self {
         Self { net, servers, inner: Mutex::default() }
     }
 
-    /// From now on this is dropped, and nothing else.
+    /// Replaces all rules with these.
     ///
     /// # Errors
     /// If the rules can't be set.
@@ -82,7 +83,7 @@ impl Firewall {
             if inner.rules.get(id) == Some(&rules) {
                 continue;
             }
-            // The counters go with the rules. The first rules replace those of nobody.
+            // Replacing the rules resets their counters, so save those first.
             if inner.rules.contains_key(id) {
                 let counted = self.counted(*id).await?;
                 add(&mut inner.before, counted);
@@ -110,7 +111,7 @@ impl Firewall {
         Ok(read(id, &self.there(id, "iptables-save", "").await?))
     }
 
-    /// Runs a program of the walls on a server's machine.
+    /// Runs an iptables program in a server's namespace.
     async fn there(&self, id: u64, program: &str, input: &str) -> Result<String> {
         let mut words = self.net.there(Host::Machine(Machine::Server(id)));
         words.push(program.to_owned());
@@ -121,8 +122,8 @@ impl Firewall {
     }
 }
 
-/// The rules of one server's wall: each link is cut at the server that receives, or at the server
-/// that sends to a client.
+/// The rules for one server. A link is cut at the receiving server, or at the sender if the
+/// receiver is a client.
 fn rules(id: u64, wanted: &Wanted) -> String {
     let own = Machine::Server(id);
     let mut rules = String::new();
@@ -196,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_dropped_is_read_by_link() {
+    fn dropped_packets_are_counted_by_link() {
         let text = "*filter\n:INPUT ACCEPT [7:8]\n[5:145] -A INPUT -s 10.77.0.1/32 -j DROP\n[0:0] -A INPUT -s 10.77.0.3/32 -j DROP\n\
                     [2:90] -A OUTPUT -d 10.77.1.4/32 -j DROP\n\
                     [9:99] -A INPUT -s 10.77.0.0/24 -m statistic --mode random --probability 0.50000000000 -j DROP\nCOMMIT\n";

@@ -1,5 +1,5 @@
-//! What is kept of a round: the history line by line, the faults, the servers' logs and settings,
-//! and a page with the time line.
+//! Saves a round's evidence: the history, the faults, the servers' logs and settings, and a page
+//! with the time line.
 
 use std::{
     fs::{self, File},
@@ -15,7 +15,7 @@ use ringfence_simulation::{
 
 use crate::round::{Outcome, Plan};
 
-/// Keeps a round below this directory.
+/// Saves a round in this directory.
 ///
 /// # Errors
 /// If something can't be written.
@@ -42,7 +42,7 @@ pub fn keep(outcome: &Outcome, plan: &Plan, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Everything in order of time, a line each.
+/// Writes all events in the order of time, one on each line.
 fn history(history: &History, path: &Path) -> Result<()> {
     let mut lines: Vec<(Time, String)> = Vec::new();
     lines.extend(history.calls.iter().map(|call| (call.end, format!("{call:?}"))));

@@ -1,27 +1,25 @@
-//! Real processes, in networks and on disks of their own, with everything going wrong that can be
-//! made to.
+//! Runs real servers in private networks and on private disks, and injects faults.
 //!
-//! What the simulated world can't show is shown here: threads, sockets, HTTP/2, sled, signals, full
-//! file systems. The clients' work, the schedules of faults, the checkers and the report are the
-//! [simulation's](ringfence_simulation); what is of this crate is what does faults to processes,
-//! and what reads the log from outside, where no replica tells what it applies.
+//! It covers what the simulation can't: threads, sockets, HTTP/2, sled, signals and full file
+//! systems. The workload, fault schedules, checkers and reports are the
+//! [simulation's](ringfence_simulation). This crate injects the faults into processes, and
+//! reconstructs the log from outside, since a real replica doesn't report each entry.
 //!
-//! In the order in which to read:
+//! Read in this order:
 //!
-//! - [`plan`]: what a seed is: faults that the simulated world would have, as far as they can be
-//!   done here.
+//! - [`plan`]: a seed's schedule, reduced to the faults that are possible here.
 //! - [`round`]: a cluster from its first start to the verdict.
 //! - [`servers`], [`machines`]: processes, and the machines on which clients work.
 //! - [`net`], [`firewall`], [`disks`], [`control`]: networks, cuts and losses, small file systems,
 //!   slow and failing syncs, wall clocks.
-//! - [`faults`], [`target`]: which faults can be done here, and what they do.
-//! - [`watcher`], [`scroll`]: what is seen from outside; the simulation works out what the log must
-//!   have been.
-//! - [`field`]: all of that as the workload wants it.
-//! - [`keep`], [`clean`]: what stays of a run, and what goes.
+//! - [`faults`], [`target`]: which faults are possible, and how they are injected.
+//! - [`watcher`], [`scroll`]: observe the servers from outside, so that the simulation's code can
+//!   reconstruct the log.
+//! - [`field`]: presents all of that to the workload.
+//! - [`keep`], [`clean`]: save the evidence, and remove the rest.
 //!
-//! Nothing here is deterministic: a seed has the same faults and the same work each time, and meets
-//! another course of events.
+//! Nothing here is deterministic. A seed always has the same faults and work, but their timing
+//! differs.
 #![cfg(not(madsim))]
 
 pub mod clean;

@@ -1,5 +1,5 @@
-//! Machines of clients: a thread each, with a network of its own where there are networks, and all
-//! tasks of the client on it.
+//! Client machines. Each is a thread that runs all tasks of one client, in its own network if the
+//! run has networks.
 
 use std::{
     fs::File,
@@ -19,10 +19,10 @@ use tokio::{
 
 /// How long a machine's tasks may take to end.
 const END_MAX: Duration = Duration::from_secs(2);
-/// No machine stands still for longer, whatever becomes of who stopped it.
+/// The longest freeze, in case nothing ever thaws the machine.
 const FROZEN_MAX: Duration = Duration::from_secs(120);
 
-/// A machine, until it is ended, or the value goes.
+/// A machine, which runs until it is ended or dropped.
 #[derive(Debug)]
 pub struct Machine {
     handle: Handle,
@@ -36,7 +36,7 @@ struct Running {
     thread: thread::JoinHandle<()>,
 }
 
-/// Holds a thread that gets onto it.
+/// Blocks the machine's thread while it is frozen.
 #[derive(Debug, Default)]
 struct Ice {
     frozen: Mutex<bool>,
@@ -44,7 +44,7 @@ struct Ice {
 }
 
 impl Machine {
-    /// Starts one, in the network of this file, or in that of the caller.
+    /// Starts a machine in the network namespace of this file, or else in the caller's.
     ///
     /// # Errors
     /// If there is no such network, or no thread.
@@ -78,7 +78,7 @@ impl Machine {
         &self.handle
     }
 
-    /// It stands still from now on, all of it. True if it didn't already.
+    /// Blocks all its tasks. Returns false if it was frozen already.
     pub fn freeze(&self) -> bool {
         let before = std::mem::replace(&mut *self.ice.frozen.lock().unwrap_or_else(PoisonError::into_inner), true);
         if !before {
@@ -88,7 +88,7 @@ impl Machine {
         !before
     }
 
-    /// It goes on, as if nothing had been. True if it stood still.
+    /// Lets its tasks continue. Returns whether it was frozen.
     pub fn thaw(&self) -> bool {
         let before = std::mem::replace(&mut *self.ice.frozen.lock().unwrap_or_else(PoisonError::into_inner), false);
         self.ice.melted.notify_all();
@@ -101,9 +101,9 @@ impl Machine {
         let Some(running) = self.running.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
         // It may have ended already.
         let _ = running.end.send(());
-        // The last who knows a machine may be one of its own tasks.
+        // One of the machine's own tasks may drop it last, and a thread can't join itself.
         if running.thread.thread().id() != thread::current().id() {
-            // It fails only if it panicked, which was told by then.
+            // Joining fails only after a panic, which is already printed.
             drop(running.thread.join());
         }
     }

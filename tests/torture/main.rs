@@ -1,4 +1,4 @@
-//! Tortures servers that run as processes. See the crate's own essay.
+//! Runs the torture test. `lib.rs` explains it.
 
 #[cfg(not(madsim))]
 mod command;

@@ -1,5 +1,5 @@
-//! Networks of their own: a namespace for each machine, all on one bridge, which stands in a
-//! namespace too. The network of whoever runs this is never touched.
+//! Private networks: a namespace for each machine, all on one bridge, which has a namespace too.
+//! The host's network is never touched.
 
 use std::{
     io::Write,
@@ -12,17 +12,17 @@ use anyhow::{Context, Result, bail};
 use ringfence_cluster::settings::MemberSettings;
 use ringfence_simulation::history::Machine;
 
-/// What is needed beside root.
+/// The programs that are needed, each with an argument that prints its version.
 const PROGRAMS: &[(&str, &str)] =
     &[("ip", "-Version"), ("tc", "-Version"), ("iptables-restore", "--version"), ("iptables-save", "--version")];
-/// The link of a machine, in its own namespace.
+/// The name of a machine's network interface.
 pub const LINK: &str = "eth0";
 
-/// Of each server, at its own address.
+/// All servers use the same ports, each at its own address.
 const CLIENT_PORT: u16 = 7601;
 const PEER_PORT: u16 = 7611;
 
-/// Something with a network of its own.
+/// The owner of a network namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Host {
     /// A server or a client, which faults cut off.
@@ -37,7 +37,7 @@ pub struct Net {
     run: String,
 }
 
-/// Why there can't be networks of their own here; `None` if there can.
+/// The reason why private networks are impossible here; `None` if they are possible.
 #[must_use]
 pub fn why_not() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
@@ -53,7 +53,7 @@ pub fn why_not() -> Option<String> {
 /// Runs a program to its end.
 ///
 /// # Errors
-/// If it can't be started or fails, with what it said.
+/// If it can't be started or fails. The error has its output.
 pub fn run(words: &[&str], input: &str) -> Result<String> {
     let [program, arguments @ ..] = words else { bail!("no program") };
     let mut child = Command::new(program)
@@ -81,7 +81,7 @@ impl Net {
     /// Makes networks for these machines and for the watcher.
     ///
     /// # Errors
-    /// If a part of it can't be made; what was made then is for [`remove`].
+    /// If a step fails. The caller must then call [`remove`].
     pub fn make(name: &str, servers: u8, clients: u8) -> Result<Self> {
         let net = Self { run: name.to_owned() };
         let servers = (1..=u64::from(servers)).map(|id| Host::Machine(Machine::Server(id)));
@@ -116,7 +116,7 @@ impl Net {
         PathBuf::from("/run/netns").join(self.namespace(host))
     }
 
-    /// The words that start a command there.
+    /// The command prefix that runs a program in a host's namespace.
     #[must_use]
     pub fn there(&self, host: Host) -> Vec<String> {
         ["ip", "netns", "exec"].iter().map(|word| (*word).to_owned()).chain([self.namespace(host)]).collect()
@@ -166,7 +166,7 @@ pub fn machine_at(address: Ipv4Addr) -> Option<Machine> {
     }
 }
 
-/// Processes that run in networks of this run: all of them are of its making.
+/// The processes in this run's networks, all of which the run has started.
 #[must_use]
 pub fn processes(name: &str) -> Vec<u32> {
     let pids = |namespace: &String| run(&["ip", "netns", "pids", namespace], "").unwrap_or_default();
@@ -180,7 +180,7 @@ fn namespaces(name: &str) -> Vec<String> {
     names.filter(|found| found.starts_with(&prefix(name))).map(ToOwned::to_owned).collect()
 }
 
-/// Takes away all networks of a run. What is in them goes with them.
+/// Removes all networks of a run, with their interfaces.
 pub fn remove(name: &str) {
     for namespace in namespaces(name) {
         if let Err(error) = run(&["ip", "netns", "del", &namespace], "") {
@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_tells_its_machine() {
+    fn an_address_identifies_its_machine() {
         for machine in [Machine::Server(5), Machine::Client(16)] {
             assert_eq!(machine_at(address(Host::Machine(machine))), Some(machine));
         }

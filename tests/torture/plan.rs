@@ -1,18 +1,18 @@
-//! What a seed is here: the schedule that it has in the simulated world, with those faults that can
-//! be done to real processes.
+//! Turns a seed into the simulation's schedule, reduced to the faults that work on real processes.
 
 use ringfence_simulation::schedule::{Profile, Schedule};
 
 use crate::faults::{Means, can};
 
-/// What rounds look at most, one after the other.
+/// The profiles that the seeds use in turn.
 const PROFILES: [Profile; 5] = [Profile::Storm, Profile::Network, Profile::Default, Profile::Disk, Profile::Five];
-/// The servers take no less.
+/// The lowest value that the servers accept.
 const SNAPSHOT_ENTRIES_MIN: u64 = 100;
-/// On a machine that other programs use, a leader is silent for longer than in a simulated world.
+/// The factor for Raft's timeouts. A real leader on a shared machine is silent for longer than a
+/// simulated one.
 const SLOWER: u64 = 2;
 
-/// The schedule of a seed. As far as it can be done by these means.
+/// Draws a seed's schedule, and keeps the faults that are possible with these means.
 #[must_use]
 pub fn schedule(seed: u64, seconds: u32, servers: Option<u8>, means: Means) -> Schedule {
     let place = usize::try_from(seed % PROFILES.len() as u64).unwrap_or_default();
@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_can_be_done_is_done_in_some_seeds() {
+    fn every_possible_fault_occurs_in_some_seed() {
         let drawn = kinds(ALL);
         for kind in [
             "alone",
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_servers_can_be_said() {
+    fn the_number_of_servers_can_be_fixed() {
         assert!((1..=20).all(|seed| schedule(seed, 60, Some(5), ALL).servers == 5));
         let drawn: BTreeSet<u8> = (1..=20).map(|seed| schedule(seed, 60, None, ALL).servers).collect();
         assert_eq!(drawn, [3, 5].into());

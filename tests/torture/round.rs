@@ -1,6 +1,6 @@
-//! One round: a cluster, its clients, the faults of a seed; then a majority is mended, in which
-//! everything has to work, and then all the rest, which has to come to the same state. The same
-//! story as that of a simulated world.
+//! One round, in the same phases as a simulated run. Clients work under a seed's faults. Then a
+//! majority is healed, and must serve every operation. Then the rest is healed, and must reach the
+//! same state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,48 +36,48 @@ use crate::{
     watcher,
 };
 
-/// How long a new cluster may take until somebody leads.
+/// The timeout for a new cluster's first election.
 const LEADS_WITHIN: Duration = Duration::from_secs(60);
-/// How long one of each operation may take once a majority is mended. Twice what a simulated world
-/// is given: other programs use this machine, too.
+/// The timeout for one of each operation after a majority is healed. It is twice the simulation's,
+/// because other programs share this machine.
 const WORKS_WITHIN: Duration = Duration::from_secs(120);
-/// How long all servers may take to come to the same state once everything is mended.
+/// The timeout for all servers to reach the same state after everything is healed.
 const SAME_WITHIN: Duration = Duration::from_secs(120);
-/// How long followers may take to be told all.
+/// The timeout for the log's watchers to receive the last revision.
 const TOLD_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(100);
 
-/// What a round is made of.
+/// The configuration of a round.
 #[derive(Debug)]
 pub struct Plan {
     /// Faults, servers, clients, times.
     pub schedule: Schedule,
     /// The networks, if there are any.
     pub net: Option<Net>,
-    /// Everything of this round goes there.
+    /// The round's working directory.
     pub directory: PathBuf,
     /// The server's program.
     pub program: PathBuf,
-    /// The library that stands between a server and its disk and clock, if there is one.
+    /// The preloaded library that controls syncs and the clock, if it is built.
     pub library: Option<PathBuf>,
 }
 
-/// What came of a round.
+/// The result of a round.
 #[derive(Debug)]
 pub struct Outcome {
     /// All that happened, as far as it is seen from outside.
     pub history: History,
-    /// What the checkers said of it, and what else was wrong.
+    /// The checkers' verdict, plus failures that the history doesn't show.
     pub verdict: Verdict,
-    /// In figures.
+    /// The round's statistics.
     pub run: Run,
     /// Packets that were dropped by faults.
     pub packets: u64,
-    /// What is worth to be told, and isn't wrong.
+    /// Observations that aren't failures.
     pub notes: Vec<String>,
 }
 
-/// A round under way. What runs in it ends with the value, but for mounts and networks.
+/// A running round. Dropping it stops its processes and tasks, but leaves mounts and networks.
 struct Round {
     target: Arc<ProcessTarget>,
     field: Arc<Field>,
@@ -86,10 +86,10 @@ struct Round {
     watching: Vec<JoinHandle<()>>,
 }
 
-/// Plays a round.
+/// Runs a round.
 ///
 /// # Errors
-/// If it couldn't be set up; what goes wrong in it is in the outcome.
+/// If the setup fails. Failures during the round are in the outcome.
 pub async fn play(plan: &Plan) -> Result<Outcome> {
     let begun = Instant::now();
     let recorder = Recorder::new(move || u64::try_from(begun.elapsed().as_nanos()).unwrap_or(u64::MAX));
@@ -102,8 +102,8 @@ pub async fn play(plan: &Plan) -> Result<Outcome> {
     verdict.broken.extend(wrong);
     verdict.broken.sort_by_key(|broken| broken.at);
     let mut figures = Figures::of(&history, &BTreeMap::new());
-    // A server's account of what it has applied is no snapshot that it got, and nobody outside sees
-    // sessions being opened.
+    // Correct two figures. Status reports were recorded as installed snapshots, and only the
+    // clients' calls show opened sessions.
     figures.snapshots_installed = 0;
     figures.sessions_opened = figures.operations.get("open session").map_or(0, |endings| endings.ok);
     figures.lives = round.field.servers.lives();
@@ -114,7 +114,7 @@ pub async fn play(plan: &Plan) -> Result<Outcome> {
     Ok(Outcome { history, verdict, run, packets, notes })
 }
 
-/// The servers, none of which runs, with their settings.
+/// Writes the servers' files, without starting them.
 fn cluster(plan: &Plan, directory: &Path) -> Result<Cluster> {
     let schedule = &plan.schedule;
     let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
@@ -129,7 +129,7 @@ fn cluster(plan: &Plan, directory: &Path) -> Result<Cluster> {
         .setting("election_timeout_ms_max", number(schedule.election_ms * 2))
         .setting("snapshot_entries", number(schedule.snapshot_entries))
         .setting("keep_entries", number(schedule.keep_entries))
-        // What is compacted its own clients ask for, so that it is known what a watch may miss.
+        // Only the clients compact history, so the checkers know what a watch may miss.
         .setting("history_bytes", number(1 << 40))
         .setting("disk_reserve_bytes", number(crate::disks::RESERVE_BYTES));
     for id in 1..=u64::from(schedule.servers) {
@@ -147,13 +147,14 @@ fn control_file(plan: &Plan, id: u64) -> PathBuf {
     plan.directory.join(format!("control-{id}"))
 }
 
-/// What servers are told of disks and clocks.
+/// Creates each server's control file.
 fn controls(plan: &Plan) -> Result<BTreeMap<u64, Control>> {
     let ids = (1..=u64::from(plan.schedule.servers)).filter(|_| plan.library.is_some());
     ids.map(|id| Ok((id, Control::make(control_file(plan, id))?))).collect()
 }
 
-/// Disks of all three kinds in turn, where there is root; each seed begins with another.
+/// Gives the servers the three kinds of disk in turn, if we are root. Each seed starts with another
+/// kind.
 fn disks(plan: &Plan, cluster: &Cluster) -> Result<BTreeMap<u64, Disk>> {
     let mut disks = BTreeMap::new();
     for node in cluster.nodes() {
@@ -197,10 +198,10 @@ impl Round {
         Ok(Self { target, field, testbed, scroll, watching })
     }
 
-    /// The whole story, and what can't be seen in its history.
+    /// Runs all phases. Returns the history, and the failures that it doesn't show.
     async fn tell(&self, schedule: &Schedule) -> (History, Vec<Broken>) {
         let servers = &self.field.servers;
-        // What a round before this one cut is mended.
+        // Heal the links that the previous round cut.
         self.target.mend_network().await;
         for id in servers.ids() {
             servers.boot(id, || true).await;
@@ -210,7 +211,7 @@ impl Round {
             None => Err("nobody leads".to_owned()),
         })
         .await;
-        // Before that the first change would make the revision that none makes later.
+        // Raising the level makes the first revision. A client's write must not come before it.
         self.in_time("a new cluster has its feature level", LEADS_WITHIN, || {
             let newest = |history: &History| history.applied.iter().map(|applied| applied.revision).max();
             match self.testbed.recorder().read(newest) {
@@ -244,13 +245,13 @@ impl Round {
         (self.history(last), wrong)
     }
 
-    /// The history, with the log as far as it was told.
+    /// Finishes the history, and adds the log that the watchers received.
     fn history(&self, last: u64) -> History {
         let recorder = self.testbed.recorder();
         let told = self.scroll.told();
         let entries = recorder.read(|history| watched_log::entries(&told, &history.calls));
         let known = recorder.read(|history| watched_log::known(history, &self.scroll.heard()));
-        // A log with an end missing would accuse everybody.
+        // With the end of the log missing, the checkers would report false failures.
         if self.scroll.whole() >= last {
             for (index, entry) in entries {
                 recorder.entry(index, entry);
@@ -260,7 +261,7 @@ impl Round {
         recorder.finish()
     }
 
-    /// All servers have applied as much as each other, and came to the same state.
+    /// Checks that all servers have applied the same index, and have the same hash.
     fn same_state(&self) -> Result<(), String> {
         let last = |id: u64| {
             let last = |history: &History| {
@@ -277,7 +278,7 @@ impl Round {
         }
     }
 
-    /// Waits until `look` says nothing more, and records whether it came so far in time.
+    /// Polls `look` until it succeeds, and records whether it did so within `limit`.
     async fn in_time(&self, what: &str, limit: Duration, look: impl Fn() -> Result<(), String>) {
         let recorder = self.testbed.recorder();
         let (from, begun) = (recorder.now(), Instant::now());

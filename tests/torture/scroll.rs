@@ -1,5 +1,5 @@
-//! The log, as it is told to those who follow all keys from the first revision on: one follower at
-//! each server. What one is told all must be told.
+//! Reconstructs the log from watches. A *follower* here is a watch of all keys from the first
+//! revision, one at each server. All followers must receive the same changes.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -16,14 +16,14 @@ use ringfence_simulation::{
 
 use crate::field::Field;
 
-/// Between two attempts to follow.
+/// The pause before a follower reconnects.
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// How often a follower is told that nothing happened.
+/// The interval of a follower's progress notices.
 const PROGRESS: Duration = Duration::from_millis(500);
-/// What differs is told so often.
+/// The most differences that are reported.
 const DIFFERENT_MAX: usize = 10;
 
-/// What followers were told; a clone is the same.
+/// The changes that the followers have received. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Scroll {
     book: Arc<Mutex<Book>>,
@@ -32,33 +32,33 @@ pub struct Scroll {
 #[derive(Debug)]
 struct Book {
     told: ByRevision,
-    /// All up to this one was told to somebody.
+    /// Every revision up to this one has reached some follower.
     whole: u64,
-    /// Moments at which somebody was told that there is this revision.
+    /// The times at which followers learned of revisions.
     heard: Vec<(Time, u64)>,
     different: Vec<Broken>,
 }
 
 impl Scroll {
-    /// All that was told.
+    /// All received changes.
     #[must_use]
     pub fn told(&self) -> ByRevision {
         self.book().told.clone()
     }
 
-    /// All up to this revision was told to somebody.
+    /// Every revision up to this one has reached some follower.
     #[must_use]
     pub fn whole(&self) -> u64 {
         self.book().whole
     }
 
-    /// Moments at which somebody was told that there is this revision.
+    /// The times at which followers learned of revisions.
     #[must_use]
     pub fn heard(&self) -> Vec<(Time, u64)> {
         self.book().heard.clone()
     }
 
-    /// Where followers were told different things, or left something out.
+    /// The cases in which followers received different changes, or missed a revision.
     #[must_use]
     pub fn different(&self) -> Vec<Broken> {
         self.book().different.clone()
@@ -82,7 +82,7 @@ impl Book {
         }
     }
 
-    /// A follower who knew all up to `before` is told of one revision.
+    /// Records one revision from a follower that had received all up to `before`.
     fn revision(&mut self, at: Time, who: u64, before: u64, changes: Vec<Change>) {
         let Some(revision) = changes.first().map(|change| change.version.revision) else { return };
         if revision != before + 1 {
@@ -98,7 +98,7 @@ impl Book {
         self.reached(revision);
     }
 
-    /// A follower who knew all up to `before` is told that this is all up to a revision.
+    /// Records a progress notice from a follower that had received all up to `before`.
     fn progress(&mut self, at: Time, who: u64, before: u64, revision: u64) {
         if revision > before {
             let what =
@@ -108,15 +108,15 @@ impl Book {
     }
 
     fn reached(&mut self, revision: u64) {
-        // Followers begin at the first revision, and each goes on where it or another was.
+        // This misses no revision: followers start at the first one, and resume only after one that
+        // some follower has received.
         if revision == self.whole + 1 {
             self.whole = revision;
         }
     }
 }
 
-/// Follows everything, from a server's side on, for as long as it is polled. On the watcher's
-/// machine.
+/// Watches all keys at one server until the future is dropped. Run it on the watcher's machine.
 pub async fn follow(field: Arc<Field>, scroll: Scroll, id: u64) {
     let Ok(client) = Client::builder([field.endpoint(id)]).deadline(Duration::from_secs(3)).build() else { return };
     let mut knows = BLANK;
@@ -152,7 +152,7 @@ async fn read(field: &Field, scroll: &Scroll, who: u64, mut watcher: Watcher, kn
     }
 }
 
-/// What it needed next is forgotten: others were told, and it goes on from there.
+/// If the next revision is compacted, skips to what the other followers have received.
 fn compacted(error: &Error, scroll: &Scroll, knows: &mut u64) {
     if let Error::Compacted { .. } | Error::TooSlow { .. } = error {
         *knows = scroll.whole().max(*knows);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn followers_that_are_told_the_same_agree() {
+    fn followers_with_the_same_changes_agree() {
         let mut book = Book::default();
         book.revision(1, 1, BLANK, put(2, "a"));
         book.revision(2, 1, 2, put(3, "b"));
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn another_change_a_gap_and_hasty_progress_differ() {
+    fn different_changes_gaps_and_early_progress_are_reported() {
         let wrong = |tell: fn(&mut Book)| {
             let mut book = Book::default();
             book.revision(1, 1, BLANK, put(2, "a"));

@@ -1,5 +1,5 @@
-//! The servers: processes that are started, killed, stopped and halted, one thing after the other
-//! at each; and whether one ended by itself.
+//! Starts, kills, stops and pauses the server processes, one action at a time for each. Detects
+//! servers that exit by themselves.
 
 use std::{
     collections::BTreeMap,
@@ -19,10 +19,10 @@ use tokio::sync::Mutex as Turns;
 
 /// How long a process that ended may take to be gone.
 const GONE_WITHIN: Duration = Duration::from_secs(2);
-/// Lines of its log that are shown where a server ended by itself.
+/// The number of log lines shown for a server that exited by itself.
 const LOG_LINES: usize = 12;
 
-/// All servers of a round; a clone is the same ones.
+/// All servers of a round. Clones share them.
 #[derive(Clone, Debug)]
 pub struct Servers {
     inner: Arc<Inner>,
@@ -37,21 +37,21 @@ struct Inner {
     notes: Mutex<Vec<String>>,
 }
 
-/// What is known of one server.
+/// The state of one server.
 #[derive(Debug, Default)]
 struct Life {
     /// Held by the task that acts on the server.
     turn: Turns<()>,
     /// How often it was started.
     number: AtomicU32,
-    /// It is to run.
+    /// It should be running.
     up: AtomicBool,
-    /// Its disk was full or failed in this life: it may end by itself.
+    /// Its disk was full or failed since its last start, so it may exit by itself.
     excused: AtomicBool,
 }
 
 impl Servers {
-    /// Of this cluster, none of which runs.
+    /// Wraps a cluster whose nodes aren't running yet.
     #[must_use]
     pub fn new(cluster: Cluster, recorder: Recorder) -> Self {
         let lives = cluster.nodes().iter().map(|node| (node.id(), Life::default())).collect();
@@ -65,13 +65,13 @@ impl Servers {
         self.inner.lives.keys().copied().collect()
     }
 
-    /// Where clients find each, as an URL.
+    /// The client URL of each server.
     #[must_use]
     pub fn endpoints(&self) -> BTreeMap<u64, String> {
         self.inner.cluster.nodes().iter().map(|node| (node.id(), node.endpoint())).collect()
     }
 
-    /// It is to run, or stands still.
+    /// Whether it should be running, paused or not.
     #[must_use]
     pub fn is_up(&self, id: u64) -> bool {
         self.inner.lives.get(&id).is_some_and(|life| life.up.load(Ordering::Relaxed))
@@ -83,16 +83,16 @@ impl Servers {
         self.inner.lives.get(&id).map_or(0, |life| life.number.load(Ordering::Relaxed))
     }
 
-    /// All lives of all servers.
+    /// The number of starts of all servers together.
     #[must_use]
     pub fn lives(&self) -> u64 {
         self.inner.lives.values().map(|life| u64::from(life.number.load(Ordering::Relaxed))).sum()
     }
 
-    /// Starts it, if it doesn't run and may. True if it was started.
+    /// Starts a server if it isn't running and `may` allows it. Returns whether it was started.
     ///
-    /// Whether it may is asked in its turn, after its former life was judged and that life's excuse
-    /// taken back: what befalls its disk is either seen by that, or excuses the new life.
+    /// `may` is called under the server's lock, after the previous exit was checked and the excuse
+    /// was cleared. So a concurrent disk fault is either seen by `may`, or excuses the new process.
     pub async fn boot(&self, id: u64, may: impl FnOnce() -> bool) -> bool {
         let Some((node, life)) = self.of(id) else { return false };
         let _turn = life.turn.lock().await;
@@ -113,17 +113,18 @@ impl Servers {
         true
     }
 
-    /// Ends it with KILL, halted or not. True if it ran.
+    /// Kills a server, paused or not. Returns whether it was running.
     pub async fn kill(&self, id: u64) -> bool {
         self.end_surely(id, false).await
     }
 
-    /// Asks it to stop, with TERM, and kills it if it doesn't. True if it ran, and wasn't halted.
+    /// Stops a server with TERM, and kills it if that fails. Returns whether it was running and not
+    /// paused.
     pub async fn stop(&self, id: u64) -> bool {
         self.end_surely(id, true).await
     }
 
-    /// The waiting task may be dropped meanwhile.
+    /// Ends a server in a task of its own, because the caller may be cancelled.
     async fn end_surely(&self, id: u64, asks: bool) -> bool {
         let servers = self.clone();
         tokio::spawn(async move { servers.end(id, asks).await }).await.unwrap_or(false)
@@ -145,7 +146,7 @@ impl Servers {
             && node.condition() != Process::Gone
         {
             self.note(format!("server {id}: {error}"));
-            // What remains is force.
+            // It is still there, so kill it.
             if let Err(error) = node.kill().await {
                 self.note(format!("server {id}: {error}"));
             }
@@ -154,7 +155,7 @@ impl Servers {
         true
     }
 
-    /// Halts it, with STOP. True if it ran.
+    /// Pauses a server with STOP. Returns whether it was running.
     pub async fn pause(&self, id: u64) -> bool {
         let Some((node, life)) = self.of(id) else { return false };
         let _turn = life.turn.lock().await;
@@ -165,7 +166,7 @@ impl Servers {
         paused
     }
 
-    /// It goes on, with CONT.
+    /// Resumes a server with CONT.
     pub async fn resume(&self, id: u64) -> bool {
         let Some((node, life)) = self.of(id) else { return false };
         let _turn = life.turn.lock().await;
@@ -176,14 +177,14 @@ impl Servers {
         resumed
     }
 
-    /// Its disk is full or fails, or did: whether it goes on or stops, it may.
+    /// Allows a server to exit by itself, because its disk is full or fails.
     pub fn excuse(&self, id: u64) {
         if let Some(life) = self.inner.lives.get(&id) {
             life.excused.store(true, Ordering::SeqCst);
         }
     }
 
-    /// Looks whether a server has ended by itself, which none may.
+    /// Checks whether a server has exited by itself.
     pub async fn look(&self) {
         for (id, life) in &self.inner.lives {
             let Some((node, _)) = self.of(*id) else { continue };
@@ -192,8 +193,8 @@ impl Servers {
         }
     }
 
-    /// If it ended by itself and that wasn't noticed yet, whether it may have. The caller holds the
-    /// server's turn.
+    /// Records a server's unnoticed exit, as a failure unless it is excused. The caller holds the
+    /// server's lock.
     async fn judge(&self, id: u64, node: &Node, life: &Life) {
         if !life.up.load(Ordering::Relaxed) || node.condition() != Process::Gone {
             return;
@@ -211,7 +212,7 @@ impl Servers {
         }
     }
 
-    /// What is wrong so far, apart from what the history shows; and panics in the servers' logs.
+    /// The failures that the history doesn't show, including panics in the servers' logs.
     #[must_use]
     pub fn wrong(&self) -> Vec<Broken> {
         let mut wrong = self.inner.wrong.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -225,7 +226,7 @@ impl Servers {
         wrong
     }
 
-    /// What is worth to be told, and isn't wrong.
+    /// Observations that aren't failures.
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
         self.inner.notes.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -238,7 +239,7 @@ impl Servers {
         }
     }
 
-    /// Something went wrong that the history doesn't show.
+    /// Records a failure that the history doesn't show.
     pub fn broken(&self, checker: &'static str, what: String) {
         let broken = Broken { checker, at: self.inner.recorder.now(), what };
         self.inner.wrong.lock().unwrap_or_else(PoisonError::into_inner).push(broken);
@@ -261,7 +262,7 @@ impl Servers {
 mod tests {
     use super::*;
 
-    /// One server that ends by itself as soon as it starts.
+    /// One server that exits as soon as it starts.
     fn short_lived() -> Result<(tempfile::TempDir, Servers), Box<dyn std::error::Error>> {
         let directory = tempfile::tempdir()?;
         let cluster = Cluster::builder().nodes(1).directory(directory.path()).binary("/bin/false").build()?;
@@ -274,17 +275,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_end_by_itself_is_judged_by_what_befell_that_life() -> Result<(), Box<dyn std::error::Error>> {
+    async fn an_exit_is_excused_only_by_a_fault_since_the_last_start() -> Result<(), Box<dyn std::error::Error>> {
         let (_directory, servers) = short_lived()?;
         assert!(servers.boot(1, || true).await);
         servers.excuse(1);
         gone(&servers).await?;
-        // Nobody has looked yet when another fault of its disk is over, and this one isn't.
+        // The exit is still unnoticed when a second disk fault ends, while the first continues.
         assert!(!servers.boot(1, || false).await);
         servers.look().await;
         assert_eq!((servers.notes().len(), servers.wrong()), (1, Vec::new()));
 
-        // The next life has no excuse of its own, also if nobody looks before one more begins.
+        // The next process has no excuse, even if its exit is noticed only at the following start.
         assert!(servers.boot(1, || true).await);
         gone(&servers).await?;
         assert!(servers.boot(1, || true).await);

@@ -1,4 +1,4 @@
-//! To what faults are done here: processes, their disks and clocks, and the network between them.
+//! Injects faults into real processes, their disks and clocks, and the network between them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,10 +22,10 @@ use crate::{
     net::{self, Host, LINK, Net},
 };
 
-/// All packets lost is a cut, and those are drawn apart.
+/// Losing all packets would be a cut, which is a separate fault.
 const LOST_PERMILLE_MAX: u32 = 500;
 
-/// See the module; a clone is the same one.
+/// See the module. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct ProcessTarget {
     field: Arc<Field>,
@@ -43,7 +43,7 @@ struct Inner {
 }
 
 impl ProcessTarget {
-    /// With nothing broken. Without a network nothing is cut.
+    /// Makes a target without faults. Without a network, it can't cut links.
     #[must_use]
     pub fn new(
         field: Arc<Field>,
@@ -67,7 +67,7 @@ impl ProcessTarget {
         self.inner.wanted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has the firewall do what is wanted now.
+    /// Applies the wanted rules to the firewall.
     async fn build(&self) {
         let Some((_, firewall)) = &self.inner.net else { return };
         let wanted = self.wanted().clone();
@@ -94,14 +94,14 @@ impl ProcessTarget {
         self.must("disk", disk.empty()).is_some()
     }
 
-    /// Tells a server of its disk or its clock. True if it can be told, and runs.
+    /// Changes a server's control file. Returns true if it has one and is running.
     fn control(&self, server: Server, change: impl FnOnce(&mut Told)) -> bool {
         let Some(control) = self.inner.controls.get(&server) else { return false };
         self.must("control", control.change(change)).is_some() && self.field.servers.is_up(server)
     }
 
-    /// What whoever tortures couldn't do is told as something that is wrong: nothing may pass
-    /// because a fault failed.
+    /// Records a failed injection as a failure, so that no round passes because its fault didn't
+    /// happen.
     fn must<T>(&self, what: &'static str, done: Result<T>) -> Option<T> {
         let error = match done {
             Ok(done) => return Some(done),
@@ -178,7 +178,7 @@ impl Target for ProcessTarget {
             return self.shape(server, &["del", "dev", LINK, "root"]).await;
         };
         self.inner.slow.lock().unwrap_or_else(PoisonError::into_inner).insert(server);
-        // So that a full packet takes about so long.
+        // Choose the rate at which a full packet takes about that long.
         let rate = format!("{}kbit", (12_000 / by.as_millis().max(1)).clamp(64, 4_000));
         let shape = ["replace", "dev", LINK, "root", "tbf", "rate", &rate, "burst", "3000", "latency", "2s"];
         self.shape(server, &shape).await
@@ -252,7 +252,7 @@ impl Target for ProcessTarget {
         up && changed
     }
 
-    /// By whoever answers.
+    /// Transfers leadership through any server that answers.
     async fn transfer(&self, to: Server) -> bool {
         let field = self.field.clone();
         let before = field.leader();
@@ -266,8 +266,8 @@ impl Target for ProcessTarget {
 
     async fn special(injection: &Injection<Self>, fault: &Fault, _: Option<Server>, record: Record) {
         record.effective(match fault {
-            // A rate can't be changed here. What can is what the wall clock says: it steps by as
-            // many seconds, forward or back.
+            // We can't change a clock's rate here. Instead, the wall clock jumps by `ppm` seconds,
+            // forward or back.
             Fault::Clock { node: Machine::Server(server), ppm } => {
                 injection.target.control(*server, |told| told.ahead_ms = ppm * 1000)
             }

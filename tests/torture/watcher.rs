@@ -1,5 +1,4 @@
-//! Watches the servers: asks each what it has applied and whom it follows, again and again; and
-//! looks whether one ended.
+//! Polls each server for its applied index and its leader, and checks whether a server has exited.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
@@ -17,7 +16,7 @@ const ASK_EVERY: Duration = Duration::from_millis(250);
 /// How long it may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1000);
 
-/// Watches one server for as long as it is polled. On the watcher's machine.
+/// Polls one server until the future is dropped. Run it on the watcher's machine.
 pub async fn watch(field: Arc<Field>, id: u64) {
     let new = || Client::builder([field.endpoint(id)]).deadline(ANSWER_WITHIN).build().ok();
     let mut client = new();
@@ -30,7 +29,7 @@ pub async fn watch(field: Arc<Field>, id: u64) {
             None => None,
         };
         if status.is_none() {
-            // A client that has gone elsewhere stays there; a new one knows this server alone.
+            // A client that has moved to another server stays there, so make a new one.
             client = new();
         }
         if let Some(status) = status
@@ -39,8 +38,7 @@ pub async fn watch(field: Arc<Field>, id: u64) {
         {
             heard(&field, id, lives.of_answer(life, asked..field.recorder.now(), status.uptime), &status);
             if life > 1 && answered_in < life {
-                // It may have been brought up to date by a snapshot. Nobody outside knows for
-                // certain.
+                // It may have caught up through a snapshot; we can't tell from outside.
                 field.happened(id, Happening::SnapshotReceived);
             }
             answered_in = life;
@@ -49,8 +47,8 @@ pub async fn watch(field: Arc<Field>, id: u64) {
     }
 }
 
-/// Tells a server's lives apart. A process may have several: once its disk was full, the server in
-/// it begins anew, and then with what is known to be committed.
+/// Numbers a server's lives. One process may have several: after a full disk, the server restarts
+/// inside it, from the entries known to be committed.
 #[derive(Default)]
 struct Lives {
     process: u32,
@@ -59,8 +57,8 @@ struct Lives {
 }
 
 impl Lives {
-    /// The number of the life that answered within this time, and was up for so long. It is the
-    /// last answer's only if it surely is: if it had begun before that was asked for.
+    /// Returns the number of the life that answered `within` this period with this `uptime`. It
+    /// counts as the previous life only if it certainly began before the previous request.
     fn of_answer(&mut self, process: u32, within: Range<Time>, uptime: Duration) -> u32 {
         let began = within.end.saturating_sub(u64::try_from(uptime.as_nanos()).unwrap_or(u64::MAX));
         if process != self.process || began > self.asked {
@@ -81,7 +79,7 @@ async fn ask(client: &Client, id: u64) -> Option<MemberStatus> {
 fn heard(field: &Field, id: u64, life: u32, status: &MemberStatus) {
     let (index, hash, revision) = (status.applied_index, status.state_hash, status.revision);
     let at = field.recorder.now();
-    // What lies between two answers isn't known: it comes to an index at once, as with a snapshot.
+    // We don't see the entries between two answers, so record them as an installed snapshot.
     let applied = Applied { server: id, life, at, index, hash, revision, installed: true };
     let last = field.recorder.read(|history| history.applied.iter().rev().find(|last| last.server == id).copied());
     if index > 0 && last.is_none_or(|last| (last.life, last.index, last.hash) != (life, index, hash)) {
@@ -92,7 +90,7 @@ fn heard(field: &Field, id: u64, life: u32, status: &MemberStatus) {
     }
 }
 
-/// Looks, again and again, whether a server ended by itself.
+/// Keeps checking whether a server has exited by itself.
 pub async fn look(field: Arc<Field>) {
     loop {
         field.servers.look().await;
@@ -105,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_that_begins_anew_in_its_process_has_another_life() {
+    fn a_restart_inside_one_process_starts_a_new_life() {
         const MS: u64 = 1_000_000;
         let mut lives = Lives::default();
         let mut life = |process, asked: u64, answered: u64, uptime| {

@@ -1,4 +1,4 @@
-//! A run: all workers at once, for a while.
+//! Runs all workers at once for a fixed time.
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -12,35 +12,34 @@ use crate::{
     report::{Progress, Report, Unfinished},
 };
 
-/// Between two reports of how far it is.
+/// The time between two progress reports.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Operations that are under way at the end may take so long; then they count as failed.
+/// Operations that still run this long after the end count as failed.
 const GRACE: Duration = Duration::from_secs(10);
-/// Workers beyond so many share histograms: each takes a tenth of a megabyte, and there may be 100
-/// 000 workers.
+/// More workers than this share histograms: each takes 100 kB, and there may be 100 000 workers.
 const HISTOGRAMS_MAX: usize = 64;
 
-/// How long and how hard.
+/// The length and the load of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Workers.
+    /// The number of workers.
     pub clients: usize,
-    /// How long it counts.
+    /// The measured time.
     pub lasts: Duration,
-    /// How long the same is done before, without counting.
+    /// The unmeasured time before it, with the same load.
     pub warmup: Duration,
-    /// Operations a second, of all workers together; a closed loop if `None`. Finite and above
-    /// zero.
+    /// Operations per second of all workers together, finite and above zero. `None` runs a closed
+    /// loop.
     pub rate: Option<f64>,
 }
 
-/// Has workers work, each with its number and a meter, and tells what they measured. The workers
-/// are spawned on this runtime. A client that still runs ten seconds after the end is dropped, and
-/// counts as one failure. So does each operation of a rate that hadn't begun.
+/// Spawns the workers on this runtime, each with its number and a meter, and returns their
+/// measurements. A worker that still runs ten seconds after the end is dropped, and counts as one
+/// failure. At a fixed rate, so does each operation that hadn't begun.
 ///
-/// Tells how far it is when it begins to count, each second from then on, and when it ends.
+/// Calls `progress` when the measurement begins, then every second, and at the end.
 ///
-/// Dropping the future ends them all.
+/// Dropping the future stops the workers.
 pub async fn drive<F>(
     plan: &Plan,
     mut worker: impl FnMut(usize, Meter) -> F,
@@ -73,12 +72,12 @@ where
         ended = ended.max(Instant::now());
     }
     let stuck = working.len() as u64;
-    // If nobody is at work, whoever might have begun more gave up, and the rate isn't to blame.
+    // If no worker is still busy, the workers gave up early, so the rate wasn't too high.
     let unfinished = Unfinished { stuck, left_out: if stuck > 0 { stage.left_out() } else { 0 } };
     working.shutdown().await;
     let mut latencies = histogram();
     for meter in &meters {
-        // All have the same digits, and grow by themselves.
+        // This can't fail: all histograms have the same precision, and resize themselves.
         let _ = latencies.add(&*meter.histogram().lock());
     }
     let failures = stage.failures.lock().clone();
@@ -95,12 +94,12 @@ mod tests {
         Plan { clients, lasts: Duration::from_secs(4), warmup: Duration::from_secs(1), rate }
     }
 
-    /// Equal to three digits.
+    /// Whether two figures agree to three digits.
     fn about(figure: f64, expected: f64) -> bool {
         (figure - expected).abs() <= expected / 1000.0
     }
 
-    /// Does operations that take so many milliseconds.
+    /// Runs operations that take `ms` milliseconds each.
     async fn work(meter: Meter, ms: u64) {
         while let Some(begun) = meter.next().await {
             tokio::time::sleep(Duration::from_millis(ms)).await;
@@ -115,12 +114,12 @@ mod tests {
             drive(&plan(2, None), |_, meter| work(meter, 10), |progress| seconds.push(progress.since_last)).await;
         assert_eq!((report.ops, report.errors), (800, 0));
         assert!(about(report.p50_ms, 10.0) && about(report.max_ms, 10.0), "{report:?}");
-        // What ends at the very moment of a look may be seen at the next.
+        // An operation that ends exactly at a report may count in the next one.
         assert!(seconds.len() == 5 && seconds[1..].iter().all(|done| (198..=202).contains(done)), "{seconds:?}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn at_a_rate_a_stall_is_felt_by_all_that_should_have_begun() {
+    async fn at_a_fixed_rate_a_stall_delays_every_due_operation() {
         let begun_first = Arc::new(AtomicU64::new(0));
         let stalling = |_, meter: Meter| {
             let count = begun_first.clone();
@@ -143,7 +142,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn failures_are_counted_apart_and_the_first_is_told() {
+    async fn failures_are_counted_and_the_first_is_reported() {
         let failing = |number, meter: Meter| async move {
             while let Some(begun) = meter.next().await {
                 tokio::time::sleep(Duration::from_millis(100)).await;
@@ -155,7 +154,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_never_ends_is_dropped_and_counts_as_failed() {
+    async fn a_stuck_worker_is_dropped_and_counts_as_failed() {
         let hanging = |number, meter: Meter| async move {
             if number == 0 {
                 std::future::pending::<()>().await;
@@ -168,22 +167,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_rate_that_is_too_high_is_told_so() {
-        // When all is ended they are still at what was to begin while it was warming up.
+    async fn a_rate_that_is_too_high_is_reported() {
+        // At the end, the workers are still busy with operations from the warm-up.
         let report = drive(&plan(2, Some(2000.0)), |_, meter| work(meter, 110), |_| {}).await;
         assert_eq!((report.ops, report.errors), (0, 4 * 2000 + 2));
         assert!(report.first_error.as_deref().is_some_and(|error| error.contains("rate is too high")), "{report:?}");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_rate_is_not_to_blame_for_those_who_give_up() {
+    async fn workers_that_give_up_do_not_mean_that_the_rate_is_too_high() {
         let giving_up = |_, meter: Meter| async move { assert!(meter.next().await.is_some()) };
         let report = drive(&plan(2, Some(100.0)), giving_up, |_| {}).await;
         assert_eq!((report.ops, report.errors, report.first_error), (0, 0, None));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_another_began_is_measured_where_it_arrives() {
+    async fn an_arrival_counts_from_the_time_of_its_write() {
         let arriving = |_, meter: Meter| async move {
             let begun = meter.next().await.unwrap();
             meter.over().await;

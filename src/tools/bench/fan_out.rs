@@ -1,4 +1,4 @@
-//! A run of watchers, and of others who write what they are told of.
+//! Runs watchers together with the writers whose changes they receive.
 
 use std::{future::Future, iter::StepBy, ops::RangeFrom};
 
@@ -8,14 +8,13 @@ use crate::{
     report::{Progress, Report},
 };
 
-/// Numbers of one writer's writes; no two writers have one in common.
+/// The numbers of one writer's writes. No two writers share a number.
 pub type Numbers = StepBy<RangeFrom<u64>>;
 
-/// As [`drive`], with these watchers, each until it is over, and so many writers more, one at
-/// least. A writer is told which of them it is, from 0 on. The report counts the watchers as
-/// clients.
+/// Like [`drive`], but runs these watchers and at least one writer. Each writer gets its index,
+/// from 0. The report counts only the watchers as clients.
 ///
-/// Dropping the future ends them all.
+/// Dropping the future stops them all.
 pub async fn fan_out<W, A, B>(
     plan: &Plan,
     watchers: Vec<W>,
@@ -67,7 +66,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn each_write_has_a_number_of_its_own_and_watchers_end_when_it_is_over() {
+    async fn writes_have_unique_numbers_and_watchers_stop_at_the_end() {
         let plan = Plan { clients: 3, lasts: Duration::from_secs(1), warmup: Duration::ZERO, rate: Some(10.0) };
         let (seen, written) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(BTreeSet::new())));
         let watch = |watcher: &'static str, _| {

@@ -1,11 +1,11 @@
-//! Clients at work, and how long what they do takes. Knows no system: a worker is any future that
-//! begins and ends operations on its [`Meter`], so that Ringfence and what it is compared with are
-//! measured by the very same code.
+//! A load generator that measures latencies. It knows no particular system: a worker is any future
+//! that begins and ends operations on its [`Meter`]. So the same code measures Ringfence, etcd and
+//! ZooKeeper.
 //!
-//! In a *closed loop* each client begins its next operation when the last has ended, which asks how
-//! much a system can do. At a *rate* operations begin at equal distances whether earlier ones have
-//! ended or not, and count from the moment when they were to begin, which asks how long users wait:
-//! a system that stalls is not asked less meanwhile (Gil Tene's *coordinated omission*).
+//! In a *closed loop*, each client begins its next operation when the last one ends. That measures
+//! throughput. At a fixed *rate*, operations are due at equal intervals, and each latency counts
+//! from the due time. That measures how long users wait, because a stalled system doesn't get fewer
+//! requests (Gil Tene's *coordinated omission*).
 
 mod drive;
 mod fan_out;

@@ -1,4 +1,4 @@
-//! What a worker begins and ends its operations on.
+//! The meter, on which a worker records its operations.
 
 use std::{
     fmt::Display,
@@ -21,18 +21,18 @@ pub(crate) fn histogram() -> Histogram<u64> {
     }
 }
 
-/// What all workers of a run have in common.
+/// The state that all workers of a run share.
 #[derive(Debug)]
 pub(crate) struct Stage {
-    /// What begins from here on counts.
+    /// Operations that begin from this time on are measured.
     pub counts_from: Instant,
-    /// Nothing is begun from here on.
+    /// No operation begins after this time.
     pub ends: Instant,
-    /// Work begins here, so that all is warm when it counts.
+    /// The start of the warm-up.
     pub begins: Instant,
-    /// Between two operations of all workers together.
+    /// At a fixed rate, the interval between two operations of all workers together.
     pub distance: Option<Duration>,
-    /// Operations that were begun at a rate.
+    /// The number of operations handed out at a fixed rate.
     tickets: AtomicU64,
     pub failures: Mutex<Failures>,
 }
@@ -57,7 +57,7 @@ impl Stage {
         }
     }
 
-    /// Operations of a rate that were to begin and to count, and never did.
+    /// The number of operations that were due in the measured time, but never began.
     pub fn left_out(&self) -> u64 {
         let Some(distance) = self.distance else { return 0 };
         let planned_until =
@@ -67,7 +67,7 @@ impl Stage {
     }
 }
 
-/// A worker's view of a run. Clones measure together.
+/// A worker's view of a run. Clones share one histogram.
 #[derive(Clone, Debug)]
 pub struct Meter {
     stage: Arc<Stage>,
@@ -83,12 +83,12 @@ impl Meter {
         &self.histogram
     }
 
-    /// The moment from which the next operation counts, when it may begin; `None` when the run is
-    /// over. Cancel safe, except that an operation of a rate is then left out.
+    /// Waits until the next operation is due, and returns the time from which its latency counts.
+    /// Returns `None` when the run is over. If it is cancelled at a fixed rate, that operation is
+    /// lost.
     ///
-    /// At a rate a worker that is late gets its moment at once, and it lies in the past. The
-    /// runtime's clock wakes workers up to a millisecond late, which is contained in latencies at a
-    /// rate.
+    /// At a fixed rate, a late worker gets a past time at once. Tokio's timer wakes workers up to a
+    /// millisecond late, and the latencies include that.
     pub async fn next(&self) -> Option<Instant> {
         let stage = &self.stage;
         let Some(distance) = stage.distance else {
@@ -104,7 +104,7 @@ impl Meter {
         Some(moment)
     }
 
-    /// An operation has ended that counts from `begun`.
+    /// Records the end of an operation whose latency counts from `begun`.
     pub fn ended<E: Display>(&self, begun: Instant, result: Result<(), E>) {
         if begun < self.stage.counts_from {
             return;
@@ -119,8 +119,8 @@ impl Meter {
         }
     }
 
-    /// Something took so long that isn't an operation, or isn't over: the age of what was heard
-    /// last, for example. Counts if it is told while it is measured.
+    /// Records a duration that isn't an operation's latency, such as the age of a lease's last
+    /// renewal. It is ignored outside the measured time.
     pub fn lasted(&self, time: Duration) {
         let now = Instant::now();
         if now >= self.stage.counts_from && now < self.stage.ends {
@@ -128,7 +128,7 @@ impl Meter {
         }
     }
 
-    /// Something that another worker began has come to its end here: an event, for example.
+    /// Records a success that counts from `begun`, such as the arrival of another worker's write.
     pub fn arrived(&self, begun: Instant) {
         self.ended(begun, Ok::<(), &str>(()));
     }
@@ -140,7 +140,7 @@ impl Meter {
 
     fn took(&self, latency: Duration) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
-        // A histogram that grows by itself takes every number.
+        // This can't fail, because the histogram resizes itself.
         let _ = self.histogram.lock().record(micros.max(1));
     }
 }

@@ -1,4 +1,4 @@
-//! What was measured.
+//! The results of a run.
 
 use std::time::Duration;
 
@@ -7,56 +7,57 @@ use serde::Serialize;
 
 use crate::{drive::Plan, meter::Failures};
 
-/// How far a run is.
+/// The progress of a run.
 #[derive(Clone, Debug)]
 pub struct Progress {
-    /// Since it counts.
+    /// Time since the measurement began.
     pub at: Duration,
     /// Operations so far.
     pub done: u64,
-    /// Operations since the last look, a second ago or less.
+    /// Operations since the last report, at most a second ago.
     pub since_last: u64,
     /// Failures so far.
     pub errors: u64,
 }
 
-/// The figures of a run. Latencies are of operations that succeeded, to three digits.
+/// The results of a run. Latencies cover only successful operations, and have three significant
+/// digits.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
-    /// Workers.
+    /// The number of workers.
     pub clients: usize,
-    /// How long it was measured.
+    /// The measured time.
     pub seconds: f64,
-    /// Operations a second that were asked for; `None`: as many as could be done.
+    /// The requested operations per second; `None` for a closed loop.
     pub rate: Option<f64>,
     /// Operations that succeeded.
     pub ops: u64,
-    /// A second.
+    /// Successful operations per second.
     pub ops_per_s: f64,
-    /// Milliseconds, of all operations on average.
+    /// The mean latency.
     pub mean_ms: f64,
-    /// Half of all took at most so long.
+    /// The median latency.
     pub p50_ms: f64,
-    /// 90 of 100.
+    /// The 90th percentile.
     pub p90_ms: f64,
-    /// 99 of 100.
+    /// The 99th percentile.
     pub p99_ms: f64,
-    /// 999 of 1000.
+    /// The 99.9th percentile.
     pub p999_ms: f64,
-    /// The longest.
+    /// The longest latency.
     pub max_ms: f64,
     /// Operations that failed.
     pub errors: u64,
-    /// Why the first of them did.
+    /// The first failure's message.
     pub first_error: Option<String>,
 }
 
-/// What was under way, or was still to begin, when all was ended.
+/// The work that was left when the run was stopped.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Unfinished {
-    /// Workers that were at an operation.
+    /// Workers that were still in an operation.
     pub stuck: u64,
-    /// Operations of a rate that nobody had come to.
+    /// Operations that were due at a fixed rate, but never began.
     pub left_out: u64,
 }
 
@@ -102,7 +103,7 @@ impl Report {
     }
 }
 
-/// To three places, which is more than any of them means.
+/// Rounds to three decimal places, which is finer than the measurements.
 fn rounded(number: f64) -> f64 {
     (number * 1000.0).round() / 1000.0
 }

@@ -1,5 +1,4 @@
-//! What must be the same on every system that is measured: what clients do, how much there is of
-//! everything, which key is next, and how an event is known to be that of a write.
+//! The workloads, sizes and key order that all measured systems share.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -14,101 +13,98 @@ pub enum Workload {
     Put,
     /// Read one of the keys, linearizably.
     Get,
-    /// Read one of the keys from whatever member is asked.
+    /// Read one of the keys from the contacted member's own state.
     StaleGet,
     /// Four linearizable reads for each write.
     Mixed,
-    /// Take a lock of one's own, and release it.
+    /// Take and release an uncontended lock.
     Lock,
-    /// Take one lock that all want, and release it; what counts is the wait for it.
+    /// Take and release one contended lock; measures the wait.
     Handoff,
     /// The same with half as many permits as clients.
     Semaphore,
-    /// Stand in one election until it is won, and resign; what counts is the wait for it.
+    /// Win one contended election, and resign; measures the wait.
     Elect,
-    /// Watch all keys, which others (--writers) write; what counts is each event, from its write's
-    /// begin until it is seen.
+    /// Watch all keys while other clients (--writers) write; measures the time from each write to
+    /// its event.
     Watch,
-    /// Hold a session, and ask for its renewal; members gather renewals for up to half a second.
+    /// Renew a session in a loop; members batch renewals for up to half a second.
     Renew,
-    /// Hold a session that is renewed by itself, as in applications, every third of ten seconds;
-    /// what counts, each second, is how long ago the last renewal was sent that was acknowledged.
+    /// Hold a session with a TTL of ten seconds, renewed in the background as in applications;
+    /// measures, each second, the age of the last acknowledged renewal.
     Hold,
 }
 
 impl Workload {
-    /// As on the command line.
+    /// The name on the command line.
     #[must_use]
     pub fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// It reads keys, which must be there.
+    /// Whether it reads keys, which must then be written first.
     #[must_use]
     pub fn reads(self) -> bool {
         matches!(self, Self::Get | Self::StaleGet | Self::Mixed)
     }
 
-    /// Whether an operation is a write, where it would be one in the mixed workload or not.
+    /// Whether an operation is a write. `mixed_writes` decides that in the mixed workload.
     #[must_use]
     pub fn writes(self, mixed_writes: bool) -> bool {
         self == Self::Put || (self == Self::Mixed && mixed_writes)
     }
 }
 
-/// Clients, if nobody says how many.
+/// The default number of clients.
 pub const CLIENTS: u32 = 64;
-/// Connections that clients share, at most, if nobody says how many.
+/// The default maximum of connections, which the clients share.
 pub const CONNECTIONS_MAX: u32 = 64;
-/// Clients that write what others watch, if nobody says how many.
+/// The default number of writers in the watch workload.
 pub const WRITERS: u32 = 1;
-/// Keys, if nobody says how many.
+/// The default number of keys.
 pub const KEYS: u32 = 1000;
-/// Bytes of a value, if nobody says how many.
+/// The default size of a value.
 pub const VALUE_BYTES: u32 = 256;
-/// Everything that is written begins with this, if nobody says otherwise.
+/// The default prefix of all written keys.
 pub const PREFIX: &str = "ringfence-bench/";
-/// Calls that are made at the same time before it begins and after it has ended: keys that are
-/// written, sessions that are opened.
+/// Concurrent calls during setup and cleanup, such as writing keys and opening sessions.
 pub const CALLS_AT_ONCE: usize = 256;
-/// Of sessions, and what corresponds to them elsewhere. They are renewed meanwhile, as in an
-/// application.
+/// The TTL of sessions and leases. They are renewed in the background, as in an application.
 pub const TTL: Duration = Duration::from_secs(10);
 
-/// So that clients that go through all keys are never at the same one for long: a prime far from
-/// powers of two.
+/// The step with which clients walk through the keys. A prime far from powers of two keeps them on
+/// different keys.
 const STRIDE: u64 = 7919;
-/// In the mixed workload one of so many operations is a write.
+/// In the mixed workload, one in this many operations is a write.
 const MIXED: u64 = 5;
-/// Writes of which the beginning is known; a watcher that is further behind isn't measured any
-/// more.
+/// The number of writes whose start time is kept. Events of older writes aren't measured.
 const KEPT: u64 = 100_000;
 
-/// One of so many keys.
+/// The key with this number, modulo `keys`.
 #[must_use]
 pub fn key(prefix: &str, number: u64, keys: u64) -> String {
     format!("{prefix}keys/{:08}", number % keys)
 }
 
-/// Prefixes of all keys of which each has a thousand keys at most: more than some thousand can't be
-/// deleted at once everywhere.
+/// Prefixes that together cover all keys, with at most a thousand keys each. Some systems can't
+/// delete many more at once.
 pub fn thousands(prefix: &str, keys: u64) -> impl Iterator<Item = String> {
     (0..keys.div_ceil(1000)).map(move |number| format!("{prefix}keys/{number:05}"))
 }
 
-/// What a client does one after another in the mixed workload, and which keys it takes in this and
-/// all others: whether it writes, and the key's number.
+/// A client's sequence of operations. Each item says whether the mixed workload writes, and gives
+/// the key's number.
 pub fn walk(client: usize) -> impl Iterator<Item = (bool, u64)> {
     (client as u64..).map(|step| (step % MIXED == 0, step.wrapping_mul(STRIDE)))
 }
 
-/// When writes began; each is known by the number that its value begins with. Clones are the same.
+/// The start times of writes, by the number at the start of each value. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Begun(Arc<Mutex<BTreeMap<u64, Instant>>>);
 
 impl Begun {
-    /// Notes that a write begins, and puts its number into its value, which has eight bytes at
-    /// least.
+    /// Records the start of a write, and puts its number into `value`, which needs at least eight
+    /// bytes.
     pub fn note(&self, number: u64, begun: Instant, value: &mut [u8]) {
         if let Some(place) = value.first_chunk_mut() {
             *place = number.to_be_bytes();
@@ -131,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_walk_apart_and_write_one_time_in_five() {
+    fn clients_use_different_keys_and_write_one_time_in_five() {
         let of = |client| walk(client).take(20).map(|(_, key)| key % 1000).collect::<Vec<_>>();
         assert_ne!(of(0)[0], of(1)[0]);
         assert_eq!(walk(3).take(20).filter(|(writes, _)| *writes).count(), 4);

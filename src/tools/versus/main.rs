@@ -11,28 +11,27 @@ use anyhow::Result;
 use clap::{Parser, ValueEnum};
 use ringfence_bench::{Plan, Progress, Workload, workload};
 
-/// Puts clients to work on another system; prints a JSON object each second, and the result as the
-/// last.
+/// Runs a workload on another system; prints a JSON object each second, and then the result.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
-    /// On which system.
+    /// The system to measure.
     system: System,
-    /// As of `ringfence bench`.
+    /// A workload of `ringfence bench`.
     workload: Workload,
     /// `host:port` of its nodes.
     #[arg(long, value_delimiter = ',', required = true)]
     endpoints: Vec<String>,
     #[arg(long, default_value_t = workload::CLIENTS, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     clients: u32,
-    /// Connections that the clients share; one for each of them without it, up to 64.
+    /// The number of connections that the clients share [default: one each, up to 64].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     connections: Option<u32>,
     #[arg(long, default_value = "10s", value_parser = humantime::parse_duration)]
     duration: Duration,
     #[arg(long, default_value = "2s", value_parser = humantime::parse_duration)]
     warmup: Duration,
-    /// Operations a second of all clients together; a closed loop without it.
+    /// Operations per second of all clients together [default: a closed loop].
     #[arg(long)]
     rate: Option<f64>,
     #[arg(long, default_value_t = workload::WRITERS, value_parser = clap::value_parser!(u32).range(1..))]
@@ -41,7 +40,7 @@ struct Arguments {
     keys: u32,
     #[arg(long, default_value_t = workload::VALUE_BYTES, value_parser = clap::value_parser!(u32).range(16..))]
     value_size: u32,
-    /// Leave what was written.
+    /// Don't delete the written keys.
     #[arg(long)]
     keep: bool,
 }
@@ -52,7 +51,7 @@ enum System {
     Zookeeper,
 }
 
-/// How much there is of everything.
+/// The sizes of a workload.
 #[derive(Debug, Clone)]
 pub(crate) struct Load {
     pub keys: u64,
@@ -60,7 +59,7 @@ pub(crate) struct Load {
     pub clients: usize,
     /// The writers of the watched keys.
     pub writers: usize,
-    /// What was written isn't deleted at the end.
+    /// Don't delete the written keys at the end.
     pub keep: bool,
 }
 
@@ -102,7 +101,7 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// As `ringfence bench --json` does.
+/// Prints progress in the format of `ringfence bench --json`.
 fn tell(progress: &Progress) {
     let (at, ops, errors) = (progress.at.as_secs(), progress.since_last, progress.errors);
     println!("{}", serde_json::json!({ "at_s": at, "ops_per_s": ops, "errors": errors }));

@@ -1,10 +1,10 @@
-//! What a put costs the servers' processors: by gRPC, by HTTP, by etcd's API, with operators' pages
-//! open, traced, and with rules enforced.
+//! Measures the servers' CPU time per put: over gRPC, HTTP and etcd's API, with operators' pages
+//! open, with tracing, and with access rules enforced.
 //!
-//! Three members, and clients that each put again as soon as they are answered, on connections of
-//! their own. The ways take turns, so that all of them see the same machine, and each is compared
-//! with another of the same round; what counts is the processor time of all servers together, which
-//! a busy machine changes little. A measurement, not a test: it judges nothing.
+//! It runs three members, and clients in a closed loop with a connection each. The variants take
+//! turns, and each is compared with another from the same round, so that both see the same machine.
+//! The figure is the CPU time of all servers together, which other load changes little. This is a
+//! benchmark; it asserts nothing.
 
 use std::{
     fs,
@@ -33,14 +33,14 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
 
 const CLIENTS: u64 = 64;
-/// Of all clients in one turn.
+/// Puts of all clients together in one turn.
 const PUTS: u64 = 20_000;
-/// Of our own clients, which cost less.
+/// The same for Ringfence's own client, whose puts are cheaper.
 const LINK_PUTS: u64 = 60_000;
-/// Turns of each way when the command line names no number.
+/// The default number of turns for each variant.
 const ROUNDS: usize = 5;
 const PAGES: usize = 100;
-/// As the page does it.
+/// The page's refresh interval.
 const PAGE_PAUSE: Duration = Duration::from_secs(2);
 const VALUE: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
@@ -49,19 +49,19 @@ enum Way {
     Grpc,
     Http,
     Etcd,
-    /// Each put is read again.
+    /// Over etcd's API, with a read after each put.
     EtcdReads,
     /// By gRPC, with pages open.
     Pages,
     /// By gRPC, each put in a trace of its own.
     Traced,
-    /// By our own client.
+    /// Through Ringfence's own client.
     Links,
-    /// The same in a cluster that enforces rules, by a user with a role of ten.
+    /// The same with enforced access rules, for a user whose role has ten rules.
     Rules,
 }
 
-/// Each with what it is compared with.
+/// Each variant with its title and its baseline.
 const WAYS: [(Way, &str, Way); 8] = [
     (Way::Grpc, "gRPC", Way::Grpc),
     (Way::Http, "HTTP", Way::Grpc),
@@ -84,7 +84,8 @@ async fn main() -> Result<()> {
     let endpoint = format!("http://{}", listener.local_addr()?);
     let collector = Server::builder().add_service(TraceServiceServer::new(Taken));
     tokio::spawn(collector.serve_with_incoming(TcpListenerStream::new(listener)));
-    // Earlier versions, which may be compared, don't know the key.
+    // Use the variable, because earlier versions, which may be measured too, don't know the
+    // setting.
     let cluster = Cluster::builder().nodes(3).environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint).start().await?;
     let ruled = Cluster::builder().nodes(3).start().await?;
     enforce_rules(&ruled).await?;
@@ -137,8 +138,8 @@ fn sorted(figures: impl Iterator<Item = f64>) -> Vec<f64> {
     figures
 }
 
-/// Lets whoever says no name write what the clients write, by one rule of ten: with a token they
-/// would use no links.
+/// Gives the anonymous user write access by one of ten rules. Clients with a token wouldn't use
+/// links.
 async fn enforce_rules(cluster: &Cluster) -> Result<()> {
     let access = Client::connect(cluster.endpoints()).await?.access();
     let rule = |keys: String, rights| Rule { keys: Keys::Prefix(keys.into()), rights };
@@ -154,7 +155,7 @@ async fn enforce_rules(cluster: &Cluster) -> Result<()> {
     Ok(root.access().enforce(true).await?)
 }
 
-/// The same by clients of our own.
+/// Runs one turn with Ringfence's own client.
 async fn turn_of_links(cluster: &Cluster) -> Result<u64> {
     let left = Arc::new(AtomicU64::new(LINK_PUTS));
     let mut clients = JoinSet::new();
@@ -173,12 +174,12 @@ async fn turn_of_links(cluster: &Cluster) -> Result<u64> {
     Ok(LINK_PUTS)
 }
 
-/// Whether one is left.
+/// Takes one put from the budget, and returns whether any was left.
 fn take(left: &AtomicU64) -> bool {
     left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
 }
 
-/// All clients put. Gives how often.
+/// Runs one turn, and returns the number of puts.
 async fn turn(way: Way, address: &str) -> Result<u64> {
     let left = Arc::new(AtomicU64::new(PUTS));
     let mut clients = JoinSet::new();
@@ -225,7 +226,7 @@ async fn turn(way: Way, address: &str) -> Result<u64> {
     Ok(PUTS)
 }
 
-/// Asks what an open page asks, as often.
+/// Sends the requests of an open page, at its pace.
 async fn look(address: String, page: usize) -> Result<()> {
     tokio::time::sleep(PAGE_PAUSE * u32::try_from(page)? / u32::try_from(PAGES)?).await;
     let mut connection = Connection::open(&address).await?;
@@ -269,7 +270,7 @@ impl Connection {
     }
 }
 
-/// Of all members since their start. The system counts in ticks of ten milliseconds.
+/// The CPU time of all members since they started. The kernel counts it in ticks of 10 ms.
 fn processor_ms(cluster: &Cluster) -> Result<u64> {
     let mut ticks = 0;
     for node in cluster.nodes() {
@@ -281,7 +282,7 @@ fn processor_ms(cluster: &Cluster) -> Result<u64> {
     Ok(ticks * 10)
 }
 
-/// A collector that does nothing with what it gets.
+/// A trace collector that discards all spans.
 struct Taken;
 
 #[tonic::async_trait]

@@ -1,9 +1,9 @@
 //! One client's latency on a local cluster of three, against the disk's own sync time, measured in
 //! one run.
 //!
-//! Puts, lock and unlock, and `fdatasync`s of a small write take turns, so that all of them see the
-//! same machine. Prints a table, or with `--json` one object a line. A measurement, not a test: it
-//! judges nothing.
+//! Puts, locks and `fdatasync`s of a small write take turns, so that all of them see the same
+//! machine. It prints a table, or with `--json` one object on each line. This is a benchmark; it
+//! asserts nothing.
 
 use std::fs::File;
 use std::io::Write;
@@ -16,7 +16,7 @@ use ringfence_cluster::{
     times::{ms, within},
 };
 
-/// Rounds when the command line names no number: about half a minute.
+/// The default number of rounds, which take about half a minute.
 const ROUNDS: usize = 2000;
 /// As in the comparisons with other systems.
 const VALUE: [u8; 256] = [0x5a; 256];

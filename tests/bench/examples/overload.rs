@@ -1,5 +1,5 @@
-//! Puts far too much of each kind on a cluster of three, and reports what a client beside it sees:
-//! see `scripts/overload`.
+//! Overloads a cluster of three in several ways, and reports what an ordinary client sees
+//! meanwhile. See `scripts/overload`.
 
 use std::process::ExitCode;
 
@@ -47,7 +47,7 @@ async fn main() -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Each connection is a file.
+/// Raises the limit on open files, because each connection needs one.
 fn raise_files() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);

@@ -1,5 +1,5 @@
-//! How much longer writes wait while snapshots of many keys are written: see `scripts/snapshots`. A
-//! measurement, not a test: it judges nothing.
+//! Measures how much longer writes wait while members write large snapshots. See
+//! `scripts/snapshots`. This is a benchmark; it asserts nothing.
 
 use std::process::ExitCode;
 
@@ -8,13 +8,13 @@ use ringfence_cluster::times::{ms, within};
 use ringfence_harness::snapshots::{CLIENTS, Findings, Size, VALUE_BYTES, run};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Everything of it goes below this, on whatever disk that is.
+/// The directory for the cluster's data.
 const HOME: &str = ".ringfence";
-/// Half a minute each, where no other member writes one meanwhile.
+/// Each measured snapshot takes about half a minute.
 const TIMES_MAX: usize = 1000;
-/// A server has all of them in memory.
+/// Each server holds all keys in memory.
 const KEYS_MAX: usize = 10_000_000;
-/// Ended by Ctrl-C or TERM.
+/// The exit code after Ctrl-C or TERM.
 const INTERRUPTED: u8 = 130;
 
 #[tokio::main]
@@ -24,7 +24,7 @@ async fn main() -> Result<ExitCode> {
     std::fs::create_dir_all(HOME).with_context(|| format!("create {HOME}"))?;
     let directory = tempfile::Builder::new().prefix("snapshots-").tempdir_in(std::path::absolute(HOME)?)?;
     let mut terminate = signal(SignalKind::terminate())?;
-    // Whichever comes first: the servers end with what is dropped here, and the directory goes.
+    // In each case, dropping the futures kills the servers and deletes the directory.
     let findings = tokio::select! {
         biased;
         _ = tokio::signal::ctrl_c() => return Ok(ExitCode::from(INTERRUPTED)),
@@ -38,7 +38,7 @@ async fn main() -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether lines of JSON are wanted, and how much is measured.
+/// Parses the arguments: whether to print JSON, and the size of the run.
 fn arguments(mut words: impl Iterator<Item = String>) -> Result<(bool, Size)> {
     let (mut json, mut small, mut times, mut keys) = (false, false, None, None);
     while let Some(word) = words.next() {

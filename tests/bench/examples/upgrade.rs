@@ -13,16 +13,16 @@ use ringfence_client::{Client, Op, SessionOptions, Txn};
 use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, binaries, load::Load};
 
-/// Clients that want the lock.
+/// The number of clients that compete for the lock.
 const CLIENTS: u32 = 4;
-/// Turns that show that the cluster works.
+/// The number of completed turns that shows that the cluster works.
 const TURNS: u64 = 10;
 /// The feature level that added nested transactions.
 const LEVEL_OF_NESTED: u32 = 2;
-/// Longer than anything here takes, so that only a fault could end it.
+/// Longer than the whole run, so that only a fault could end the session.
 const TTL: Duration = Duration::from_secs(600);
 
-/// The program that nodes are started with: a link, so that it can be another for each start.
+/// The program with which nodes start. It is a symlink, so that each start can use another version.
 struct Program {
     link: PathBuf,
     former: PathBuf,
@@ -50,7 +50,7 @@ async fn main() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let program = Program { link: directory.path().join("ringfenced"), former };
     program.becomes(&program.former)?;
-    // So that members come back by snapshots, too.
+    // Make some members catch up through snapshots.
     let builder = Cluster::builder().name("upgraded").nodes(3).setting("snapshot_entries", 200);
     let world = TestCluster::of_program(builder, &program.link).await;
     let load = Load::start(&world, CLIENTS).await;
@@ -142,7 +142,7 @@ fn nested() -> Txn {
     Txn::new().then(Op::txn(Txn::new().then(Op::put("w/nested", "done"))))
 }
 
-/// It isn't done by halves, and the refusal says what to do.
+/// Checks that a mixed cluster refuses a nested transaction with the right reason.
 async fn refused(client: &Client) -> anyhow::Result<()> {
     match client.kv().txn(nested()).await {
         Err(error) if error.kind() == "LEVEL_TOO_LOW" => Ok(()),

@@ -1,8 +1,8 @@
-//! How long clients wait when the leader's disk stalls: three servers as processes, and every so
-//! often all syncs of whoever leads take seconds.
+//! Measures how long clients wait when the leader's disk stalls. It runs three servers, and
+//! repeatedly makes the leader's syncs take seconds.
 //!
-//! Clients put and read all the time. For each stall, and over all of them, it prints the longest
-//! that one call took. A measurement, not a test: it judges nothing.
+//! Clients keep writing and reading. For each stall, and for all together, it prints the slowest
+//! call. This is a benchmark; it asserts nothing.
 //!
 //! ```console
 //! $ cargo build --release -p ringfenced -p ringfence-torture-shim
@@ -27,17 +27,17 @@ use ringfence_cluster::{
 use ringfence_torture::control::{self, Control};
 use tokio::task::JoinHandle;
 
-/// Stalls when the command line names no number.
+/// The default number of stalls.
 const STALLS: usize = 10;
-/// How long each is, in seconds.
+/// The default length of a stall, in seconds.
 const SECONDS: u64 = 5;
 const NODES: u64 = 3;
-/// Clients of each kind. Whom a client reads from is chance: with so many, some read from the
-/// leader.
+/// The number of clients of each kind. They pick members at random, so with this many some read
+/// from the leader.
 const CLIENTS: usize = 8;
-/// Between two calls of one client, so that the machine isn't what they wait for.
+/// The pause between a client's calls, so that the CPU isn't the bottleneck.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Between two stalls, and before the first: all disks are steady again.
+/// The time for the disks to settle before each stall.
 const CALM: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,10 +54,10 @@ struct Call {
     failed: bool,
 }
 
-/// What clients have seen since it was last taken.
+/// The calls since the list was last emptied.
 type Calls = Arc<Mutex<Vec<Call>>>;
 
-/// What one stall did.
+/// The effect of one stall.
 struct Seen {
     led: u64,
     leads: u64,
@@ -111,7 +111,7 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// One client, which does the same call over and over.
+/// Starts a client that repeats one call.
 async fn work(
     cluster: &Cluster,
     kind: Kind,
@@ -137,7 +137,7 @@ async fn work(
     }))
 }
 
-/// All syncs of whoever leads take so long, until the first of them is over.
+/// Delays one of the leader's syncs by `length`, and measures the effect.
 async fn stall(cluster: &Cluster, controls: &[Control], length: Duration, calls: &Calls) -> Result<Seen> {
     let led = cluster.leader().await?;
     let control = usize::try_from(led - 1).ok().and_then(|at| controls.get(at)).context("a leader of these nodes")?;
@@ -145,8 +145,8 @@ async fn stall(cluster: &Cluster, controls: &[Control], length: Duration, calls:
     calls.lock().unwrap_or_else(PoisonError::into_inner).clear();
     let begun = Instant::now();
     control.change(|wanted| wanted.delay_us = us)?;
-    // The sync that meets it has begun within this, since clients write all the time; it takes all
-    // of it, and none after it.
+    // Clients keep writing, so a delayed sync has begun by then. It still takes the whole `length`,
+    // but later syncs aren't delayed.
     tokio::time::sleep(length / 2).await;
     control.change(|wanted| wanted.delay_us = 0)?;
     tokio::time::sleep(length / 2 + CALM).await;

@@ -6,7 +6,8 @@ use tokio::time::Instant;
 
 use super::leases::Lease;
 
-/// Takes a lock and releases it. Of an own lock both count, of one that others want the wait alone.
+/// Takes and releases a lock. For an `own` lock it measures both, for a contended one only the
+/// wait.
 pub async fn locks(client: Client, own: bool, meter: Meter, number: usize) {
     let name = if own { format!("{PREFIX}locks/{number}") } else { format!("{PREFIX}lock") };
     let mut lease = None;
@@ -39,7 +40,7 @@ async fn lock(
     Ok(())
 }
 
-/// Stands until it leads, and resigns; what counts is the wait.
+/// Campaigns until it leads, and resigns. Measures the wait.
 pub async fn elect(client: Client, meter: Meter) {
     let mut lease = None;
     while let Some(begun) = meter.next().await {

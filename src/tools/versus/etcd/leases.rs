@@ -1,4 +1,4 @@
-//! Leases: what corresponds to sessions.
+//! etcd's leases, which correspond to sessions.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use tokio::{task::JoinHandle, time::Instant};
 
 use super::Field;
 
-/// Between two renewals of a lease that isn't renewed on purpose.
+/// The interval of background renewals.
 const RENEWED_EVERY: Duration = Duration::from_millis(TTL.as_millis() as u64 / 3);
-/// Between two looks at one.
+/// The interval at which a held lease is measured.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// A lease that is renewed as long as this value lives.
@@ -25,7 +25,7 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// The one that there is, or a new one.
+    /// Returns the existing lease, or grants a new one.
     pub async fn of(lease: &mut Option<Self>, client: Client) -> Result<&Self, Error> {
         Ok(match lease {
             Some(lease) => lease,
@@ -47,10 +47,10 @@ impl Lease {
         Ok(Self { id, renewing })
     }
 
-    /// Ends it, if there is one.
+    /// Revokes the lease, if there is one.
     pub async fn revoke(lease: Option<Self>, mut client: Client) {
         if let Some(lease) = &lease {
-            // What can't be revoked expires.
+            // If this fails, the lease expires.
             let _ = client.lease_revoke(lease.id).await;
         }
     }
@@ -87,7 +87,7 @@ impl Kept {
     }
 }
 
-/// Grants a lease for each client, has them renewed, and revokes them.
+/// Grants a lease for each client, runs the workload, and revokes the leases.
 pub async fn run(plan: &Plan, workload: Workload, field: &Field, show: impl FnMut(&Progress)) -> Result<Report> {
     let grant = |number| Kept::grant(field.client(number));
     let leases: Vec<Kept> = stream::iter(0..plan.clients).map(grant).buffered(CALLS_AT_ONCE).try_collect().await?;
@@ -120,10 +120,10 @@ async fn renew(mut lease: Kept, meter: &Meter) {
     }
 }
 
-/// Renews it as an application would; what counts, each second, is how long ago the last renewal
-/// was sent that was acknowledged.
+/// Renews the lease as an application would. Measures, each second, the age of the last
+/// acknowledged renewal.
 async fn hold(mut lease: Kept, number: usize, meter: &Meter) {
-    // Not all look at the same time.
+    // Spread the clients over the interval.
     let mut look = Instant::now() + LOOK.mul_f64((number % 1000) as f64 / 1000.0);
     let mut acknowledged = Instant::now();
     loop {

@@ -1,4 +1,4 @@
-//! etcd.
+//! The workloads on etcd.
 
 mod claims;
 mod leases;
@@ -14,14 +14,14 @@ use ringfence_bench::{
 
 use crate::Load;
 
-/// The connections, each made to another node.
+/// The connections, spread over the nodes.
 pub struct Field {
     connections: Vec<Client>,
     load: Load,
 }
 
 impl Field {
-    /// Connects, each connection with another node first.
+    /// Connects to the nodes in turn.
     pub async fn connect(endpoints: &[String], connections: usize, load: Load) -> Result<Self> {
         let mut clients = Vec::new();
         for number in 0..connections {

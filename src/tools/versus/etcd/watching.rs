@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::Field;
 use crate::Load;
 
-/// All clients watch, and so many more write as the load says, each on one of the same connections.
+/// All clients watch, while the load's writers write over the same connections.
 pub async fn run(plan: &Plan, field: &Field, show: impl FnMut(&Progress)) -> Result<Report> {
     let begin = |number| {
         let mut client = field.client(number);

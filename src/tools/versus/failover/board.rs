@@ -1,4 +1,4 @@
-//! What clients have done, and when.
+//! Records when the clients' operations succeed.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -12,7 +12,7 @@ pub enum Kind {
     Event,
 }
 
-/// What was done since it was last cleared. Clones are the same.
+/// The successes since the last `clear`. Clones share them.
 #[derive(Clone)]
 pub struct Board(Arc<Mutex<Since>>);
 
@@ -36,7 +36,7 @@ impl Board {
         *self.since() = Since { cleared: Instant::now(), done: Vec::new() };
     }
 
-    /// The longest times without each kind, in milliseconds.
+    /// The longest gap between two successes of each kind, in milliseconds.
     pub fn told(&self) -> serde_json::Value {
         let since = self.since();
         let longest = |kind| {

@@ -1,4 +1,4 @@
-//! On etcd: each client knows all nodes.
+//! Starts etcd's clients. Each knows all nodes.
 
 use std::{future::Future, time::Duration};
 
@@ -24,7 +24,7 @@ pub async fn begin(endpoints: &[String], board: &Board, clients: &mut JoinSet<()
     Ok(())
 }
 
-/// What came of a call, if anything did in time.
+/// Returns a call's result, or `None` if it failed or timed out.
 async fn done<T>(call: impl Future<Output = Result<T, Error>>) -> Option<T> {
     timeout(CALL, call).await.ok()?.ok()
 }
@@ -53,13 +53,12 @@ async fn take(mut client: Client, number: usize, board: Board) {
             Some(held) => {
                 board.note(Kind::Grant);
                 let _ = done(client.unlock(held.key())).await;
-                // Renewed as it is used, and that is often enough.
+                // Renewing the lease at each use is often enough.
                 if let Some((mut keeper, _)) = done(client.lease_keep_alive(id)).await {
                     let _ = done(keeper.keep_alive()).await;
                 }
             }
-            // What was claimed meanwhile goes with the lease, or it would stand in the way of the
-            // next attempt.
+            // Revoke the lease to drop its claim, which would block the next attempt.
             None => {
                 let _ = done(client.lease_revoke(id)).await;
                 lease = None;
@@ -68,11 +67,11 @@ async fn take(mut client: Client, number: usize, board: Board) {
     }
 }
 
-/// Sees what the writers write; begins again where a stream ends.
+/// Watches the writers' keys, and restarts the watch when its stream ends.
 async fn watch(mut client: Client, board: Board) {
     loop {
         if let Some(mut events) = done(client.watch(KEYS, Some(WatchOptions::new().with_prefix()))).await {
-            // One that is silent for so long is of no use, since there is always something to see.
+            // The writers never pause, so a silent stream is broken.
             while let Ok(Ok(Some(message))) = timeout(Duration::from_secs(1), events.message()).await {
                 if !message.events().is_empty() {
                     board.note(Kind::Event);

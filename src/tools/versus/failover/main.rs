@@ -1,10 +1,10 @@
-//! `ringfence-versus-failover`: clients of another system that write, take locks, and watch, all
-//! the time, as those of the failover example do on Ringfence. For `scripts/failover`, which kills
-//! who leads meanwhile.
+//! `ringfence-versus-failover`: clients of etcd or ZooKeeper that keep writing, locking and
+//! watching, as those of the failover example do on Ringfence. `scripts/failover` kills the leader
+//! meanwhile.
 //!
-//! It is told what to do on standard input, a line each. `clear`: forget what was done. `tell`:
-//! print, as a JSON object, the longest since then that no write was done, no lock was granted, and
-//! no change was seen, by anybody. It ends with its input.
+//! It reads commands from standard input, one on each line, and exits when the input ends. `clear`
+//! resets the measurements. `tell` prints a JSON object with the longest gaps since then between
+//! writes, between grants, and between events.
 
 mod board;
 mod etcd;
@@ -20,16 +20,16 @@ use board::Board;
 use clap::{Parser, ValueEnum};
 use tokio::{sync::oneshot, task::JoinSet};
 
-/// Writers, and as many that take locks of their own.
+/// The number of writers, and also of clients that take their own locks.
 const CLIENTS: usize = 8;
-/// Between two calls of one client, so that the machine isn't what they wait for.
+/// The pause between a client's calls, so that the CPU isn't the bottleneck.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Of sessions and leases; longer than anything that happens here.
+/// The TTL of sessions and leases, which is longer than any failover.
 const TTL: Duration = Duration::from_secs(30);
-/// One call may take so long; then it is made again. It is short, since a call that was lost with a
-/// leader may else be waited for, for seconds.
+/// The timeout after which a call is retried. It is short, because a call to a dead leader could
+/// otherwise wait for seconds.
 const CALL: Duration = Duration::from_millis(300);
-/// What is written, and watched, begins with this.
+/// The prefix of the written and watched keys.
 const KEYS: &str = "failover/";
 
 #[derive(Debug, Parser)]
@@ -65,7 +65,7 @@ async fn main() -> Result<()> {
     obeyed
 }
 
-/// Does what is asked for, until the input ends.
+/// Runs the commands from standard input until it ends.
 fn obey(board: &Board) -> Result<()> {
     for line in std::io::stdin().lock().lines() {
         match line?.trim() {

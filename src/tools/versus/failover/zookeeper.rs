@@ -1,4 +1,4 @@
-//! On ZooKeeper: each client knows all nodes, and finds another by itself.
+//! The clients for ZooKeeper. Each knows all nodes, and fails over by itself.
 
 use anyhow::Result;
 use tokio::task::JoinSet;
@@ -12,7 +12,7 @@ use crate::{
 const STAYS: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls::anyone_all());
 const STANDS: CreateOptions<'static> = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
 
-/// To make a directory.
+/// The most attempts to create a parent node.
 const ATTEMPTS: usize = 40;
 
 pub async fn begin(endpoints: &[String], board: &Board, clients: &mut JoinSet<()>) -> Result<()> {
@@ -31,7 +31,7 @@ pub async fn begin(endpoints: &[String], board: &Board, clients: &mut JoinSet<()
     Ok(())
 }
 
-/// Servers that have only just begun may break a connection once more.
+/// Creates a node. It retries, because servers that have just started may drop a connection.
 async fn make(client: &Client, path: &str) -> Result<(), Error> {
     for _ in 0..ATTEMPTS {
         match client.mkdir(path, &STAYS).await {
@@ -51,7 +51,7 @@ async fn write(client: Client, key: String, board: Board) {
     }
 }
 
-/// Nobody else wants its lock; what an attempt left that broke off it takes away itself.
+/// Takes an uncontended lock in a loop. After a failed attempt, it deletes the nodes that are left.
 async fn take(client: Client, queue: String, board: Board) {
     loop {
         match once(&client, &queue, &board).await {
@@ -70,15 +70,14 @@ async fn once(client: &Client, queue: &str, board: &Board) -> Result<(), Error> 
     let (_, sequence) = client.create(&format!("{queue}/claim-"), b"", &STANDS).await?;
     let mine = format!("claim-{sequence}");
     if client.list_children(queue).await?.iter().min() != Some(&mine) {
-        // An attempt that broke off stands before this one.
+        // A failed attempt has left a node ahead of this one.
         return Err(Error::NodeExists);
     }
     board.note(Kind::Grant);
     client.delete(&format!("{queue}/{mine}"), None).await
 }
 
-/// Sees what the writers write; watches again where it has reconnected, since the watch isn't
-/// always kept then.
+/// Watches the writers' keys. It watches again after a reconnect, which can lose the watch.
 async fn watch(client: Client, directory: String, board: Board) {
     loop {
         if let Ok(mut watcher) = client.watch(&directory, AddWatchMode::PersistentRecursive).await {

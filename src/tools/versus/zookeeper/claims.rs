@@ -1,5 +1,5 @@
-//! Locks, elections and semaphores, by the usual recipes: nodes in a row, of which the first ones
-//! own what they stand for.
+//! Locks, elections and semaphores by ZooKeeper's usual recipes: a queue of sequential nodes, of
+//! which the first ones are the owners.
 
 use ringfence_bench::{Meter, workload::PREFIX};
 use tokio::time::Instant;
@@ -7,12 +7,12 @@ use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error};
 
 use super::path;
 
-/// Of nodes that stand in a row, and go with their session.
+/// Options for a node in the queue, which is deleted with its session.
 const STANDS: CreateOptions<'static> = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
-/// What their names begin with.
+/// The prefix of those nodes' names.
 const NAME: &str = "claim-";
 
-/// Takes a lock that nobody else wants, and releases it; both count.
+/// Takes and releases an uncontended lock. Measures both.
 pub async fn own_lock(client: Client, meter: Meter, number: usize) {
     let queue = path(&format!("locks/{number}"));
     while let Some(begun) = meter.next().await {
@@ -25,7 +25,7 @@ pub async fn own_lock(client: Client, meter: Meter, number: usize) {
     }
 }
 
-/// Takes the lock that all want, and releases it; what counts is the wait. An election is the same.
+/// Takes and releases a contended lock, and measures the wait. An election works the same way.
 pub async fn one_lock(client: Client, queue: String, meter: Meter) {
     while let Some(begun) = meter.next().await {
         let done = async {
@@ -38,7 +38,7 @@ pub async fn one_lock(client: Client, queue: String, meter: Meter) {
     }
 }
 
-/// Takes one of so many permits, and gives it back; what counts is the wait.
+/// Takes and releases one of `permits` permits. Measures the wait.
 pub async fn semaphore(client: Client, permits: usize, meter: Meter) {
     let queue = format!("/{PREFIX}semaphore");
     while let Some(begun) = meter.next().await {
@@ -52,14 +52,14 @@ pub async fn semaphore(client: Client, permits: usize, meter: Meter) {
     }
 }
 
-/// What has succeeded was counted already.
+/// Records a failure. The caller has already recorded a success.
 fn failed(done: Result<(), Error>, begun: Instant, meter: &Meter) {
     if let Err(error) = done {
         meter.ended(begun, Err(error));
     }
 }
 
-/// Stands at the end of the row, and gives its name there.
+/// Joins the queue, and returns the new node's name.
 async fn stand(client: &Client, queue: &str) -> Result<String, Error> {
     let (_, sequence) = client.create(&format!("{queue}/{NAME}"), b"", &STANDS).await?;
     Ok(format!("{NAME}{sequence}"))
@@ -69,7 +69,7 @@ async fn leave(client: &Client, queue: &str, mine: &str) -> Result<(), Error> {
     client.delete(&format!("{queue}/{mine}"), None).await
 }
 
-/// Watches the one that stands before, so that one alone wakes when a place is left.
+/// Waits until `mine` is first. It watches only its predecessor, so a release wakes one client.
 async fn wait_for_first(client: &Client, queue: &str, mine: &str) -> Result<(), Error> {
     loop {
         let row = sorted(client.list_children(queue).await?);
@@ -82,7 +82,7 @@ async fn wait_for_first(client: &Client, queue: &str, mine: &str) -> Result<(), 
     }
 }
 
-/// Watches the row, since any of those before may leave.
+/// Waits until `mine` has a permit. It watches the whole queue, since any earlier node may leave.
 async fn wait_for_one_of(client: &Client, queue: &str, mine: &str, permits: usize) -> Result<(), Error> {
     loop {
         let (row, _, watcher) = client.get_and_watch_children(queue).await?;

@@ -1,4 +1,5 @@
-//! ZooKeeper. Keys are nodes; the connections are sessions, which its client keeps alive by itself.
+//! The workloads on ZooKeeper. Keys are nodes, and each connection is a session that the client
+//! keeps alive.
 
 mod claims;
 mod watching;
@@ -13,16 +14,16 @@ use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error};
 
 use crate::Load;
 
-/// Of nodes that stay until they are deleted.
+/// Options for a persistent node.
 const STAYS: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls::anyone_all());
 
-/// The connections, each made to another node.
+/// The connections, spread over the nodes.
 pub struct Field {
     connections: Vec<Client>,
     load: Load,
 }
 
-/// Where something lies: a path begins with a slash, and doesn't end with one.
+/// A path below the prefix. It begins with a slash, and doesn't end with one.
 fn path(below: &str) -> String {
     format!("/{PREFIX}{below}").trim_end_matches('/').to_owned()
 }
@@ -33,7 +34,7 @@ fn key(load: &Load, number: u64) -> String {
 }
 
 impl Field {
-    /// Connects, each connection with another node.
+    /// Connects to the nodes in turn.
     pub async fn connect(endpoints: &[String], connections: usize, load: Load) -> Result<Self> {
         let mut clients = Vec::new();
         for number in 0..connections {
@@ -48,7 +49,7 @@ impl Field {
         self.connections[number % self.connections.len()].clone()
     }
 
-    /// What is written must be there before, as everything that it lies below.
+    /// Creates the nodes and their parents, because ZooKeeper can write only to an existing node.
     async fn prepare(&self, workload: Workload) -> Result<()> {
         let client = self.client(0);
         for directory in ["keys", "locks", "lock", "semaphore", "election"] {
@@ -76,7 +77,7 @@ impl Field {
         for directory in ["keys", "locks", "lock", "semaphore", "election", ""] {
             let directory = path(directory);
             for child in client.list_children(&directory).await? {
-                // Of own locks only the parents are left.
+                // The uncontended locks have left only their empty parent nodes.
                 absent(client.delete(&format!("{directory}/{child}"), None).await)?;
             }
             absent(client.delete(&directory, None).await)?;
@@ -85,7 +86,7 @@ impl Field {
     }
 }
 
-/// What isn't there any more needn't be deleted.
+/// Treats the deletion of a missing node as a success.
 fn absent(deleted: Result<(), Error>) -> Result<(), Error> {
     match deleted {
         Err(Error::NoNode) => Ok(()),

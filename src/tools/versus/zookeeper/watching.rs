@@ -12,7 +12,7 @@ use zookeeper_client::{AddWatchMode, Client, EventType, PersistentWatcher};
 use super::{Field, key, path};
 use crate::Load;
 
-/// All clients watch, and so many more write as the load says, each on one of the same connections.
+/// All clients watch, while the load's writers write over the same connections.
 pub async fn run(plan: &Plan, field: &Field, show: impl FnMut(&Progress)) -> Result<Report> {
     let begin = |number| {
         let client = field.client(number);
@@ -28,8 +28,8 @@ pub async fn run(plan: &Plan, field: &Field, show: impl FnMut(&Progress)) -> Res
     Ok(fan_out(plan, watchers, load.writers, watching, writing, show).await)
 }
 
-/// An event names a node and no value: that is asked for, as who watches must. Several may be under
-/// way.
+/// An event carries no value, so the watcher reads the node, as an application must. Several reads
+/// may be in flight.
 async fn see(client: Client, mut watcher: PersistentWatcher, begun: Begun, meter: Meter) {
     let mut asked = FuturesUnordered::new();
     loop {

@@ -22,7 +22,7 @@ const TTL: Duration = Duration::from_secs(5);
 struct Fleet {
     name: String,
     shares: u32,
-    /// How often work on a share has begun.
+    /// The number of times that work on a share has begun.
     grants: Arc<AtomicU32>,
 }
 
@@ -41,7 +41,7 @@ impl Fleet {
 
     async fn even(&self, bench: &Bench, owners: usize) {
         until("even shares", async || {
-            // Each look reads all claims, which must not become the load.
+            // Each poll reads all claims, so poll slowly enough not to become the load.
             tokio::time::sleep(Duration::from_millis(80)).await;
             match Shards::describe(&bench.client, &self.name).await {
                 Ok(info) if info.members.len() == owners && info.is_even() => Ok(()),

@@ -1,13 +1,13 @@
-//! What the command line asks for.
+//! Parses the command line.
 
 use anyhow::{Context, Result, bail};
 
-/// Times when the command line names no number.
+/// The default number of failovers.
 const TIMES: usize = 30;
 const TIMES_MAX: usize = 10_000;
 const MINUTES_MAX: u64 = 7 * 24 * 60;
 
-/// How the others lose whoever leads.
+/// How the cluster loses its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum How {
     Killed,
@@ -21,11 +21,11 @@ pub struct Arguments {
     pub times: usize,
     pub tight: bool,
     pub json: bool,
-    /// Nobody is lost: full load for so many minutes.
+    /// Instead of failovers, run a full load for this many minutes.
     pub undisturbed: Option<u64>,
-    /// The name of this run, in those of its networks.
+    /// The run's name, which is part of the names of its networks.
     pub name: String,
-    /// Only take away what the run of this name has left.
+    /// Only clean up after the run with this name.
     pub clean: bool,
 }
 
@@ -67,7 +67,7 @@ impl Arguments {
         Ok(read)
     }
 
-    /// As it is told in lines of JSON.
+    /// The settings' name in the JSON output.
     pub fn settings(&self) -> &'static str {
         match (self.how, self.tight) {
             (How::Killed, false) => "default",

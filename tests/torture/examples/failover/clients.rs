@@ -1,4 +1,4 @@
-//! Clients that write, take locks, and watch, all the time; and what they have done.
+//! Clients that keep writing, locking and watching, and a record of their successes.
 
 use std::{
     sync::{
@@ -27,16 +27,15 @@ impl Kind {
         [(Self::Write, "write"), (Self::Grant, "lock granted"), (Self::Event, "change seen")];
 }
 
-/// A time without anything of a kind done.
+/// A period in which no operation of one kind succeeded.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pause {
-    /// From when it was watched to its beginning.
+    /// The time from the start of the observation to the start of the pause.
     pub after: Duration,
     pub took: Duration,
 }
 
-/// What clients have done since it was last cleared, and whether they are to stop. Clones are the
-/// same.
+/// The clients' successes since the last `clear`, and their stop flag. Clones share both.
 #[derive(Clone, Default)]
 pub struct Board {
     done: Arc<Mutex<Vec<(Kind, Instant)>>>,
@@ -44,13 +43,13 @@ pub struct Board {
 }
 
 impl Board {
-    /// Begins anew; gives how much of each kind was done before.
+    /// Forgets all successes, and returns how many there were of each kind.
     pub fn clear(&self) -> [usize; 3] {
         let done = std::mem::take(&mut *self.all());
         Kind::ALL.map(|(kind, _)| done.iter().filter(|(of, _)| *of == kind).count())
     }
 
-    /// The longest pause between then and now without any of this kind.
+    /// The longest pause without a success of this kind, from `since` until now.
     pub fn longest_without(&self, kind: Kind, since: Instant) -> Pause {
         let done = self.all().iter().filter(|(of, _)| *of == kind).map(|(_, at)| *at).collect::<Vec<_>>();
         let (mut before, mut longest) = (since, Pause::default());
@@ -77,15 +76,15 @@ impl Board {
     }
 }
 
-/// They work until they are ended, or the value goes.
+/// Running clients, which stop when they are ended or dropped.
 pub struct Clients {
     pub board: Board,
     working: JoinSet<()>,
 }
 
 impl Clients {
-    /// Starts so many that write, as many that take locks of their own, and one that watches. Each
-    /// waits for so long between two of its calls.
+    /// Starts `count` writers, `count` clients that take their own locks, and one watcher. Each
+    /// waits for `pause` between its calls.
     pub async fn start(cluster: &Cluster, count: usize, pause: Duration) -> Result<Self> {
         let (board, mut working) = (Board::default(), JoinSet::new());
         for number in 0..count {
@@ -132,7 +131,7 @@ async fn take(client: Client, number: usize, pause: Duration, board: Board) {
     }
 }
 
-/// Sees what the writers write.
+/// Watches the writers' keys.
 async fn watch(client: Client, board: Board) {
     let Ok(mut watcher) = client.watch(WatchOptions::prefix(KEYS)).await else { return };
     while let Some(Ok(item)) = watcher.next().await {

@@ -1,9 +1,8 @@
-//! How long the disk itself takes meanwhile: a file beside the servers' data, of which a page is
-//! written and synced all the time.
+//! Measures the disk's own stalls, by writing and syncing a page beside the servers' data in a
+//! loop.
 //!
-//! A disk that is shared with others stalls now and then, for a tenth of a second or more, and no
-//! server can acknowledge anything then: without this one couldn't tell it from what the loss of a
-//! leader costs.
+//! A shared disk sometimes stalls for 100 ms or more, and no server can acknowledge a write
+//! meanwhile. This measurement separates such stalls from the cost of a failover.
 
 use std::{
     fs::File,
@@ -20,22 +19,22 @@ use std::{
 
 use anyhow::Result;
 
-/// Between two syncs, so that they aren't what the servers wait for.
+/// The pause between two syncs, so that they don't delay the servers.
 const REST: Duration = Duration::from_millis(2);
 const PAGE: [u8; 4096] = [0x5a; 4096];
-/// Shorter ones are what a sync takes.
+/// Shorter syncs are normal, and aren't recorded.
 const NOTED: Duration = Duration::from_millis(5);
 
-/// Until the value goes.
+/// Measures until it is dropped.
 #[derive(Default)]
 pub struct Disk {
-    /// When syncs began, and ended.
+    /// The start and end of each slow sync.
     slow: Arc<Mutex<Vec<(Instant, Instant)>>>,
     over: Arc<AtomicBool>,
 }
 
 impl Disk {
-    /// Writes a file of its own, without a name, in this directory.
+    /// Starts measuring, with an unnamed file in this directory.
     pub fn watch(directory: &Path) -> Result<Self> {
         let file = tempfile::tempfile_in(directory)?;
         file.write_all_at(&PAGE, 0)?;
@@ -45,7 +44,7 @@ impl Disk {
         thread::Builder::new().name("disk".to_owned()).spawn(move || {
             while !over.load(Ordering::Relaxed) {
                 let begun = Instant::now();
-                // What fails here fails at the servers, too, which say so.
+                // If the disk fails, the servers report it.
                 if sync(&file).is_err() {
                     return;
                 }
@@ -59,7 +58,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// How long syncs took of this time, as far as they were slow.
+    /// The total time of slow syncs within this period.
     pub fn slow_within(&self, from: Instant, to: Instant) -> Duration {
         let slow = self.slow.lock().unwrap_or_else(PoisonError::into_inner);
         slow.iter().map(|(begun, ended)| (*ended).min(to).saturating_duration_since((*begun).max(from))).sum()

@@ -1,4 +1,4 @@
-//! What befalls whoever leads, and how it comes back.
+//! Takes the leader away, and brings it back.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +9,11 @@ use ringfence_torture::firewall::{Firewall, Wanted};
 
 use crate::arguments::How;
 
-/// Does it to the nodes of a cluster.
+/// Applies one kind of loss to a cluster's nodes.
 pub struct Loss {
     how: How,
     cluster: Cluster,
-    /// Between the servers, where they have networks of their own.
+    /// The firewall between the servers, if they have their own networks.
     firewall: Option<Firewall>,
 }
 
@@ -26,7 +26,7 @@ impl Loss {
         &self.cluster
     }
 
-    /// The node is gone for the others, or begins to go.
+    /// Kills, stops or cuts off a node.
     pub async fn strike(&self, id: u64) -> Result<()> {
         let node = self.cluster.node(id)?;
         match (self.how, &self.firewall) {
@@ -38,10 +38,10 @@ impl Loss {
         Ok(())
     }
 
-    /// It is back, and all of them follow the same leader.
+    /// Brings the node back, and waits until it follows a leader.
     ///
     /// # Errors
-    /// If it doesn't come back, or what was done to it had no effect.
+    /// If it doesn't come back, or the cut dropped no packet on one of its links.
     pub async fn mend(&self, id: u64) -> Result<()> {
         let Some(firewall) = &self.firewall else {
             return Ok(self.cluster.start_node(id).await?);
@@ -55,7 +55,7 @@ impl Loss {
         Ok(self.cluster.wait_ready().await?)
     }
 
-    /// Between a node and all others, in both directions.
+    /// The links between a node and all others, in both directions.
     fn links(&self, id: u64) -> BTreeSet<Link> {
         let others = self.cluster.nodes().iter().map(|node| node.id()).filter(|other| *other != id);
         let pair =

@@ -1,9 +1,9 @@
-//! How long clients wait when the leader goes: three servers as processes, and again and again
-//! whoever leads is killed, asked to stop, or cut off from the others. See `scripts/failover`.
+//! Measures how long clients wait when the leader is lost. It runs three servers, and repeatedly
+//! kills, stops or cuts off the leader. See `scripts/failover`.
 //!
-//! Clients write, take locks, and watch, all the time. For each time, and over all of them, it
-//! prints the longest that no write was done, no lock was granted, and no change was seen, by
-//! anybody. A measurement, not a test: it judges nothing.
+//! Clients keep writing, locking and watching. For each failover, and for all together, it prints
+//! the longest gap between writes, between grants, and between events. This is a benchmark; it
+//! asserts nothing.
 
 mod arguments;
 mod clients;
@@ -38,20 +38,20 @@ use crate::{
 };
 
 const NODES: u8 = 3;
-/// Writers, and as many that take locks of their own.
+/// The number of writers, and also of clients that take their own locks.
 const CLIENTS: usize = 8;
-/// Between two calls of one client, so that the machine isn't what they wait for.
+/// The pause between a client's calls, so that the CPU isn't the bottleneck.
 const REST: Duration = Duration::from_millis(5);
-/// Before each time: everything goes its way again.
+/// The time for the cluster to settle before each failover.
 const CALM: Duration = Duration::from_secs(2);
-/// How long it is watched.
+/// How long each failover is observed.
 const LOOK: Duration = Duration::from_secs(8);
-/// The machine of all clients, where servers have networks of their own. Nothing cuts it off.
+/// The clients' host when the servers have their own networks. No fault cuts it off.
 const CLIENTS_HOST: Host = Host::Machine(Machine::Client(1));
-/// Ended by Ctrl-C or TERM.
+/// The exit code after Ctrl-C or TERM.
 const INTERRUPTED: u8 = 130;
 
-/// Networks of a run, until the value goes.
+/// Removes the named run's networks when it is dropped.
 struct Made(String);
 
 impl Drop for Made {
@@ -76,7 +76,7 @@ async fn main() -> Result<ExitCode> {
     }
 }
 
-/// The servers end with the future, and their networks go.
+/// Runs the measurement. Dropping the future kills the servers and removes their networks.
 async fn run(arguments: Arguments) -> Result<()> {
     let mut cluster = Cluster::builder().nodes(NODES.into()).name("failover");
     if arguments.tight {
@@ -110,7 +110,7 @@ async fn run(arguments: Arguments) -> Result<()> {
     measuring.await?
 }
 
-/// As many times as are wanted.
+/// Measures the requested number of failovers.
 async fn measure(arguments: &Arguments, loss: Loss) -> Result<()> {
     let clients = Clients::start(loss.cluster(), CLIENTS, REST).await?;
     let board = &clients.board;
@@ -144,7 +144,7 @@ fn tightened(builder: Builder) -> Builder {
     builder.setting("heartbeat_ms", 20).setting("election_timeout_ms_min", 100).setting("election_timeout_ms_max", 200)
 }
 
-/// With the pause that writes made it tells when it began, and how much of it the disk itself took.
+/// Prints one failover. For the pause in writes, it adds the start and the disk's share.
 fn print(number: usize, leader: u64, pauses: [Pause; 3], disk: Duration, arguments: &Arguments) {
     let ([write, grant, event], after, disk) = (pauses.map(|pause| ms(pause.took)), ms(pauses[0].after), ms(disk));
     if arguments.json {

@@ -1,4 +1,4 @@
-//! Nobody is lost: full load for a while, and whether somebody was elected without need.
+//! Runs a full load without faults, and counts needless elections.
 
 use std::time::{Duration, Instant};
 
@@ -7,12 +7,12 @@ use ringfence_cluster::Cluster;
 
 use crate::{arguments::Arguments, clients::Clients};
 
-/// Writers, and as many that take locks, all without a pause.
+/// The number of writers, and also of lockers. None of them pauses.
 const CLIENTS: usize = 64;
-/// How often what they did is counted and forgotten.
+/// The interval at which their successes are counted and cleared.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Prints how many elections there were. Each has a term of its own.
+/// Runs the load, and prints the number of elections, which is the growth of the term.
 pub async fn watch(cluster: &Cluster, minutes: u64, arguments: &Arguments) -> Result<()> {
     let before = term(cluster).await?;
     let clients = Clients::start(cluster, CLIENTS, Duration::ZERO).await?;
