@@ -213,14 +213,11 @@ def compare_watches(run: Run, cluster: Cluster, watches: dict[str, Program]) -> 
 def lose_locks(run: Run, cluster: Cluster) -> None:
     """Programs sleep while their lock is taken away, or the cluster falls silent. Then they stop by themselves."""
 
-    def fall_asleep(title: str) -> dict[str, Program]:
+    def start(title: str) -> dict[str, Program]:
         programs = {}
         for language in run.ready:
             place = run.workshop.place(language)
             programs[language.name] = Program(language.program, ["lock", f"{title}-{language.name}"], place, cluster)
-        with ThreadPoolExecutor() as pool:
-            for name, program in programs.items():
-                pool.submit(doze, name, program)
         return programs
 
     def doze(_: str, program: Program) -> None:
@@ -233,13 +230,18 @@ def lose_locks(run: Run, cluster: Cluster) -> None:
             raise Failed("it went on as if nothing had happened")
 
     def robbed(name: str, program: Program) -> None:
+        # Don't wait for the other programs: a sleeper's lease would run out while they start.
+        doze(name, program)
         cluster.ask("lock", "release", f"robbed-{name}", "--force", "--token", program.until(OURS))
         stops(name, program)
         if not any("lost" in line for line in program.said()):
             raise Failed(program.end())
 
-    run.check("stopped when its lock was taken away", fall_asleep("robbed"), robbed)
-    cut_off = fall_asleep("cut-off")
+    run.check("stopped when its lock was taken away", start("robbed"), robbed)
+    cut_off = start("cut-off")
+    with ThreadPoolExecutor() as pool:
+        for name, program in cut_off.items():
+            pool.submit(doze, name, program)
     for node in cluster.nodes():
         cluster.control("pause", str(node["node"]))
     run.check("stopped when its lease was over, and nobody answered", cut_off, stops)
