@@ -1,11 +1,13 @@
-//! Verifies JSON web tokens with public keys from a file, for the server and the gateway.
+//! Verifies JSON web tokens with public keys from a file or a document, for the server and the
+//! gateway.
 //!
-//! An [`Issuer`] reads its keys again when the file changes. `signatures` checks a token's
-//! signature, and `claims` its issuer, audience, lifetime and subject.
+//! An [`Issuer`] reads its keys again when the file changes. `keys` parses them, `signatures`
+//! checks a token's signature, and `claims` its issuer, audience, lifetime and subject.
 
 #![warn(missing_docs)]
 
 mod claims;
+mod keys;
 mod signatures;
 
 use std::{
@@ -17,14 +19,21 @@ use std::{
     },
 };
 
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Validation, errors::ErrorKind, jwk::JwkSet};
+use jsonwebtoken::{Algorithm, Validation, errors::ErrorKind};
 use parking_lot::Mutex;
+use serde::Deserialize as _;
+use serde_json::Value;
 
 pub use crate::claims::LEEWAY;
 use crate::{
     claims::{Claims, now},
+    keys::Key,
     signatures::PROVIDER,
 };
+
+/// The refusal of a token whose signature fits none of the keys.
+pub const UNKNOWN_KEY: &str = "the token is signed by no key that is known here";
+const NO_OBJECT: &str = "the token's claims are no JSON object";
 
 /// A larger file is the wrong file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -59,7 +68,7 @@ pub enum JwtError {
 
 /// An issuer whose tokens are accepted.
 pub struct Issuer {
-    file: PathBuf,
+    file: Option<PathBuf>,
     name: String,
     audience: String,
     allowed: Vec<Algorithm>,
@@ -70,6 +79,7 @@ pub struct Issuer {
     looked: AtomicU64,
 }
 
+#[derive(Default)]
 struct Keys {
     contents: Vec<u8>,
     keys: Arc<[Key]>,
@@ -77,9 +87,16 @@ struct Keys {
     trouble: Option<String>,
 }
 
-struct Key {
-    id: Option<String>,
-    key: DecodingKey,
+/// A token that has passed all checks.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Verified {
+    /// Its `sub`.
+    pub subject: String,
+    /// Its `exp`, in seconds since 1970.
+    pub expiry: u64,
+    /// All its claims, as a JSON object.
+    pub claims: Value,
 }
 
 impl Issuer {
@@ -89,11 +106,6 @@ impl Issuer {
     /// # Errors
     /// An unusable file, or an unknown algorithm.
     pub fn new(file: &Path, name: &str, audience: &str, algorithms: &[String]) -> Result<Self, JwtError> {
-        static INSTALLED: Once = Once::new();
-        INSTALLED.call_once(|| {
-            // A provider that is installed already works as well.
-            let _ = PROVIDER.install_default();
-        });
         let named = |name: &String| {
             let known = ALGORITHMS.into_iter().find(|known| format!("{known:?}").eq_ignore_ascii_case(name));
             known.ok_or_else(|| JwtError::Algorithm(name.clone()))
@@ -105,18 +117,55 @@ impl Issuer {
         let contents = read(file)?;
         let keys = parse(file, &contents)?;
         if keys.is_empty() {
-            let why = "has no public key that can be used".to_owned();
+            let why = "has no public key that can be used to verify signatures".to_owned();
             return Err(JwtError::Keys { file: file.to_owned(), why });
         }
-        Ok(Self {
-            file: file.to_owned(),
+        let keys = Mutex::new(Keys { contents, keys: keys.into(), trouble: None });
+        Ok(Self { file: Some(file.to_owned()), allowed, keys, ..Self::without_keys(name, audience) })
+    }
+
+    /// Creates an issuer that gets its keys through [`Issuer::set_keys`], and allows all supported
+    /// algorithms.
+    pub fn without_keys(name: &str, audience: &str) -> Self {
+        static INSTALLED: Once = Once::new();
+        INSTALLED.call_once(|| {
+            // A provider that is installed already works as well.
+            let _ = PROVIDER.install_default();
+        });
+        Self {
+            file: None,
             name: name.to_owned(),
             audience: audience.to_owned(),
-            allowed,
-            keys: Mutex::new(Keys { contents, keys: keys.into(), trouble: None }),
+            allowed: ALGORITHMS.to_vec(),
+            keys: Mutex::default(),
             generation: AtomicU64::new(0),
             looked: AtomicU64::new(now()),
-        })
+        }
+    }
+
+    /// Replaces the keys with those of a JWKS document or PEM text.
+    ///
+    /// # Errors
+    /// The fault, as the rest of a sentence about the source. The previous keys stay in use.
+    pub fn set_keys(&self, contents: &[u8]) -> Result<(), String> {
+        let new = keys::parse(contents)?;
+        let mut keys = self.keys.lock();
+        if keys.contents != contents {
+            *keys = Keys { contents: contents.to_vec(), keys: new.into(), trouble: None };
+            self.generation.fetch_add(1, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Whether there is any key that can verify a token.
+    pub fn has_keys(&self) -> bool {
+        !self.keys.lock().keys.is_empty()
+    }
+
+    /// Returns why the key file is unusable now, while the previous keys stay in use.
+    pub fn trouble(&self) -> Option<String> {
+        self.generation();
+        self.keys.lock().trouble.clone()
     }
 
     /// Returns the subject of a token, and its expiry in seconds since 1970.
@@ -124,6 +173,14 @@ impl Issuer {
     /// # Errors
     /// A sentence for the token's holder that says why it is refused.
     pub fn verify(&self, token: &str) -> Result<(String, u64), Cow<'static, str>> {
+        self.verify_claims(token).map(|token| (token.subject, token.expiry))
+    }
+
+    /// Like [`Issuer::verify`], but returns all claims.
+    ///
+    /// # Errors
+    /// As [`Issuer::verify`]. It is [`UNKNOWN_KEY`] if newer keys could help.
+    pub fn verify_claims(&self, token: &str) -> Result<Verified, Cow<'static, str>> {
         self.generation();
         let header = jsonwebtoken::decode_header(token).map_err(|_| "the token is none that is taken here")?;
         if !self.allowed.contains(&header.alg) {
@@ -137,18 +194,22 @@ impl Issuer {
         let mut signature_alone = Validation::new(header.alg);
         (signature_alone.validate_exp, signature_alone.validate_aud) = (false, false);
         signature_alone.required_spec_claims.clear();
-        let fits = |key: &&Key| key.key.family() == header.alg.family() && (!named || is_named(key));
+        let fits = |key: &&Key| key.fits(header.alg) && (!named || is_named(key));
         for Key { key, .. } in keys.iter().filter(fits) {
-            match jsonwebtoken::decode::<Claims>(token, key, &signature_alone) {
-                Ok(token) => return token.claims.check(&self.name, &self.audience),
+            match jsonwebtoken::decode::<Value>(token, key, &signature_alone) {
+                Ok(token) => {
+                    let claims = Claims::deserialize(&token.claims).ok().filter(|_| token.claims.is_object());
+                    let (subject, expiry) = claims.ok_or(NO_OBJECT)?.check(&self.name, &self.audience)?;
+                    return Ok(Verified { subject, expiry, claims: token.claims });
+                }
                 // Its signature is right.
                 Err(error) if matches!(error.kind(), ErrorKind::Json(_) | ErrorKind::Utf8(_)) => {
-                    return Err("the token's claims are no JSON object".into());
+                    return Err(NO_OBJECT.into());
                 }
                 Err(_) => {}
             }
         }
-        Err("the token is signed by no key that is known here".into())
+        Err(UNKNOWN_KEY.into())
     }
 
     /// Returns how often the keys have changed. Reads the file at most once a second.
@@ -162,10 +223,11 @@ impl Issuer {
 
     /// Reads the file now. If it is unreadable, the previous keys stay in use.
     pub fn reload(&self) {
+        let Some(file) = &self.file else { return };
         let mut keys = self.keys.lock();
-        let renewed = read(&self.file).and_then(|contents| {
+        let renewed = read(file).and_then(|contents| {
             let same = contents == keys.contents;
-            Ok((!same).then_some((parse(&self.file, &contents)?, contents)))
+            Ok((!same).then_some((parse(file, &contents)?, contents)))
         });
         match renewed {
             Ok(None) => keys.trouble = None,
@@ -194,26 +256,6 @@ fn read(file: &Path) -> Result<Vec<u8>, JwtError> {
     }
 }
 
-/// Parses a JWKS document or a PEM file. An empty document is valid: it revokes all keys.
 fn parse(file: &Path, contents: &[u8]) -> Result<Vec<Key>, JwtError> {
-    let unusable = |why: String| JwtError::Keys { file: file.to_owned(), why };
-    let text = ringfence_input::text(contents).unwrap_or_else(|_| String::from_utf8_lossy(contents).into_owned());
-    let text = text.trim_start_matches('\u{feff}').trim();
-    if text.starts_with('{') {
-        let set: JwkSet = serde_json::from_str(text)
-            .map_err(|error| unusable(format!("is no JWKS document, {{\"keys\": […]}}: {error}")))?;
-        let usable = set.keys.iter().filter_map(|jwk| {
-            let key = DecodingKey::from_jwk(jwk).ok().filter(|key| key.family() != AlgorithmFamily::Hmac)?;
-            Some(Key { id: jwk.common.key_id.clone(), key })
-        });
-        return Ok(usable.collect());
-    }
-    let pem = text.as_bytes();
-    let key = DecodingKey::from_rsa_pem(pem)
-        .or_else(|_| DecodingKey::from_ec_pem(pem))
-        .or_else(|_| DecodingKey::from_ed_pem(pem))
-        .map_err(|_| {
-            unusable("holds no public key: it must be PEM (-----BEGIN PUBLIC KEY-----), or a JWKS document".to_owned())
-        })?;
-    Ok(vec![Key { id: None, key }])
+    keys::parse(contents).map_err(|why| JwtError::Keys { file: file.to_owned(), why })
 }

@@ -1,0 +1,83 @@
+//! Reads public keys from PEM or JWKS, with the limits that a JWK sets on its own use.
+
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, jwk::Jwk};
+use serde::Deserialize;
+use serde_json::Value;
+
+pub(crate) struct Key {
+    pub id: Option<String>,
+    pub key: DecodingKey,
+    /// The only algorithm that this key verifies (RFC 8725, section 3.1).
+    algorithm: Option<Algorithm>,
+}
+
+impl Key {
+    pub fn fits(&self, algorithm: Algorithm) -> bool {
+        self.key.family() == algorithm.family() && self.algorithm.is_none_or(|own| own == algorithm)
+    }
+
+    /// Returns `None` for a key of an unknown kind, or one that may not verify signatures.
+    fn from_jwk(fields: &Value) -> Option<Self> {
+        let may_verify = |operations: &Value| operations.as_array().is_some_and(|all| all.contains(&"verify".into()));
+        let field = |name: &str| fields.get(name).filter(|value| !value.is_null());
+        if field("use").is_some_and(|purpose| purpose != "sig") || !field("key_ops").is_none_or(may_verify) {
+            return None;
+        }
+        let algorithm = match field("alg") {
+            None => None,
+            // RFC 9864 gives EdDSA on this curve a second name.
+            Some(name) if name == "Ed25519" => Some(Algorithm::EdDSA),
+            Some(name) => Some(name.as_str()?.parse().ok()?),
+        };
+        let jwk = Jwk::deserialize(fields).ok()?;
+        let key = DecodingKey::from_jwk(&jwk).ok().filter(|key| key.family() != AlgorithmFamily::Hmac)?;
+        Some(Self { id: jwk.common.key_id, key, algorithm })
+    }
+}
+
+/// Parses a JWKS document or a PEM file. An empty document is valid: it revokes all keys. The error
+/// is the rest of a sentence about the source.
+pub(crate) fn parse(contents: &[u8]) -> Result<Vec<Key>, String> {
+    #[derive(Deserialize)]
+    struct Document {
+        keys: Vec<Value>,
+    }
+    let text = ringfence_input::text(contents).unwrap_or_else(|_| String::from_utf8_lossy(contents).into_owned());
+    let text = text.trim_start_matches('\u{feff}').trim();
+    if text.starts_with('{') {
+        let unusable = |error: serde_json::Error| format!("is no JWKS document, {{\"keys\": […]}}: {error}");
+        let Document { keys } = serde_json::from_str(text).map_err(unusable)?;
+        // A damaged key makes the document unusable, so that it doesn't revoke the good one.
+        keys.iter().try_for_each(|fields| Jwk::deserialize(fields).map(drop)).map_err(unusable)?;
+        return Ok(keys.iter().filter_map(Key::from_jwk).collect());
+    }
+    let pem = text.as_bytes();
+    let key = DecodingKey::from_rsa_pem(pem)
+        .or_else(|_| DecodingKey::from_ec_pem(pem))
+        .or_else(|_| DecodingKey::from_ed_pem(pem))
+        .map_err(|_| "holds no public key: it must be PEM (-----BEGIN PUBLIC KEY-----), or a JWKS document")?;
+    Ok(vec![Key { id: None, key, algorithm: None }])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The algorithms that an RSA key with these further fields verifies.
+    fn verifies(fields: &str) -> Vec<Algorithm> {
+        let keys = parse(format!(r#"{{"keys":[{{"kty":"RSA","n":"AQAB","e":"AQAB"{fields}}}]}}"#).as_bytes()).unwrap();
+        let tried = [Algorithm::RS256, Algorithm::PS256, Algorithm::ES256];
+        tried.into_iter().filter(|algorithm| keys.iter().any(|key| key.fits(*algorithm))).collect()
+    }
+
+    #[test]
+    fn a_key_verifies_only_what_its_fields_allow() {
+        for fields in ["", r#","use":"sig""#, r#","key_ops":["sign","verify"]"#] {
+            assert_eq!(verifies(fields), [Algorithm::RS256, Algorithm::PS256], "{fields}");
+        }
+        assert_eq!(verifies(r#","alg":"PS256""#), [Algorithm::PS256]);
+        for fields in [r#","use":"enc""#, r#","key_ops":["encrypt"]"#, r#","alg":"RSA-OAEP""#, r#","alg":"ES256""#] {
+            assert_eq!(verifies(fields), [], "{fields}");
+        }
+    }
+}
