@@ -38,6 +38,12 @@ pub enum Error {
         /// The decoder's message.
         message: String,
     },
+    /// A consumer's handler reports that something it needs is down.
+    #[error("the handler reports an outage: {message}")]
+    Outage {
+        /// The handler's error.
+        message: String,
+    },
 }
 
 impl Error {
@@ -51,6 +57,7 @@ impl Error {
                 matches!(reason.as_str(), "OVERLOADED" | "STATE_FULL" | "SEQUENCE_TOO_OLD" | "LEVEL_TOO_LOW")
             }
             Self::Client(error) => error.is_transient(),
+            Self::Outage { .. } => true,
             _ => false,
         }
     }

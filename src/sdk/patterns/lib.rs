@@ -17,6 +17,7 @@
 
 #![warn(missing_docs)]
 
+mod contact;
 mod error;
 mod names;
 mod saga;
@@ -33,8 +34,10 @@ pub use saga::{
     Asked, Outcome, Refusal, Run, RunInfo, RunState, Runs, Saga, Step, StepError, Stuck, Worker, current_traceparent,
 };
 pub use service::{Health, Instance, Registration, Service, check_address};
-pub use shards::{ShardWorker, Shards, ShardsInfo, Share, ShareOwner, share_of};
-pub use streams::{Consumer, Event, Expected, HandlerError, Parked, Position, Reactions, RecordedEvent, Streams};
+pub use shards::{Resting, ShardWorker, Shards, ShardsInfo, Share, ShareOwner, share_of};
+pub use streams::{
+    Consumer, Event, Expected, Follower, HandlerError, Outage, Parked, Position, Reactions, RecordedEvent, Streams,
+};
 pub use upstream::{Address, Breaker, CallError, Force, Permit, Upstream, UpstreamBuilder, UpstreamStatus};
 pub use view::View;
 

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::{OptionFuture, join};
 use parking_lot::RwLock;
 use ringfence_client::{Client, EventKind, GetOptions, KeyValue, Revision, WatchItem, WatchOptions};
 use tokio::{
@@ -21,6 +22,7 @@ use tokio::{
 };
 
 use crate::{
+    contact::Contact,
     error::{Error, Result},
     task::Task,
 };
@@ -45,6 +47,7 @@ struct Shared<T> {
     status: watch::Sender<Status>,
     changes: watch::Sender<()>,
     wants_progress: Notify,
+    contact: Contact,
 }
 
 struct Status {
@@ -86,20 +89,36 @@ impl<T: Send + Sync + 'static> View<T> {
         prefix: impl Into<String>,
         decode: impl Fn(&KeyValue) -> Result<T, E> + Send + Sync + 'static,
     ) -> Self {
+        Self::launch(client, prefix.into(), decode, true)
+    }
+
+    /// Without `keeps_contact`, the view saves a read a second, and [`View::behind`] doesn't notice
+    /// a lost majority.
+    pub(crate) fn launch<E: Display>(
+        client: &Client,
+        prefix: String,
+        decode: impl Fn(&KeyValue) -> Result<T, E> + Send + Sync + 'static,
+        keeps_contact: bool,
+    ) -> Self {
         let (sender, changes) = watch::channel(());
         let shared = Arc::new(Shared {
             contents: RwLock::new(Contents::empty()),
             status: watch::channel(Status { revision: None, heard: Instant::now(), error: None }).0,
             changes: sender,
             wants_progress: Notify::new(),
+            contact: Contact::default(),
         });
         let updater = Updater {
             client: client.clone(),
-            prefix: prefix.into(),
+            prefix,
             decode: Box::new(move |kv| decode(kv).map_err(|error| error.to_string())),
             shared: shared.clone(),
         };
-        Self { shared, changes, _task: Arc::new(Task::spawn(updater.run())) }
+        let task = Task::spawn(async move {
+            let contact = keeps_contact.then(|| updater.shared.contact.keep(&updater.client, &updater.prefix));
+            join(updater.run(), OptionFuture::from(contact)).await;
+        });
+        Self { shared, changes, _task: Arc::new(task) }
     }
 }
 
@@ -123,9 +142,11 @@ impl<T> View<T> {
         self.shared.status.borrow().error.clone()
     }
 
-    /// The time since the view last heard from the cluster, once that exceeds three seconds.
+    /// The time since the view last heard from a cluster with a majority, once that exceeds three
+    /// seconds.
     pub fn behind(&self) -> Option<Duration> {
-        Some(self.shared.status.borrow().heard.elapsed()).filter(|silence| *silence > BEHIND_AFTER)
+        let silence = self.shared.status.borrow().heard.elapsed().max(self.shared.contact.silence());
+        Some(silence).filter(|silence| *silence > BEHIND_AFTER)
     }
 
     /// The value of a key.
@@ -244,7 +265,7 @@ struct Updater<T> {
 }
 
 impl<T> Updater<T> {
-    async fn run(self) {
+    async fn run(&self) {
         loop {
             let Err(error) = self.follow().await;
             if self.shared.status.borrow().error.is_none() {

@@ -96,7 +96,8 @@ impl Member {
         let session = client.open_session(session.clone()).await?;
         self.fix_count().await?;
         let decoder = keys.clone();
-        let view = View::open(client, keys.prefix(), move |kv| decoder.entry_in(kv)).await?;
+        let view = View::launch(client, keys.prefix().to_owned(), move |kv| decoder.entry_in(kv), false);
+        view.loaded().await?;
         let membership = self.enlist(&session).await?;
         self.status.send_replace(Status { joined: true, ..Status::default() });
         let (planner, (end, ended)) = (Planner::new(session.id()), mpsc::unbounded_channel());

@@ -12,7 +12,7 @@ mod share;
 use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
-use ringfence_client::{Client, GetOptions, SessionOptions};
+use ringfence_client::{Client, GetOptions, LockGuard, Session, SessionOptions};
 use tokio::sync::watch;
 
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
 };
 use member::{Member, Settings, Status};
 pub(crate) use roster::Keys;
-pub use roster::{ShardsInfo, ShareOwner};
+pub use roster::{Resting, ShardsInfo, ShareOwner};
 pub use share::{Share, share_of};
 
 /// Every process watches every share's lock, so the cost grows with shares times processes.
@@ -99,7 +99,19 @@ impl Shards {
         let Some(count) = kvs.iter().find(|kv| kv.key == keys.count()) else {
             return Err(Error::NotFound { message: format!("no process has run shards called {name:?}") });
         };
-        Ok(ShardsInfo::of(roster::count_in(count)?, kvs.iter().filter_map(|kv| keys.claim_in(kv))))
+        let info = ShardsInfo::of(roster::count_in(count)?, kvs.iter().filter_map(|kv| keys.claim_in(kv)));
+        Ok(ShardsInfo { resting: kvs.iter().filter_map(|kv| keys.resting_in(kv)).collect(), ..info })
+    }
+
+    /// Tells operators why this process has stopped its worker for a while. [`Shards::describe`]
+    /// lists the reason until the guard is dropped or the session ends.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`]; [`Error::Client`].
+    pub async fn rest(session: &Session, name: &str, reason: &str) -> Result<LockGuard> {
+        check_name(name)?;
+        let lock = session.client().lock(Keys::of(name).resting()).shared().session(session);
+        Ok(lock.value(serde_json::json!({ "reason": reason }).to_string()).try_acquire().await?)
     }
 
     fn check(&self) -> Result<()> {

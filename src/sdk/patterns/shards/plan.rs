@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn nobody_is_passed_over_while_shares_are_being_taken() {
-        let mut info = ShardsInfo { count: 9, members: vec![1, 2, 3], owners: BTreeMap::new() };
+        let mut info = ShardsInfo { count: 9, members: vec![1, 2, 3], owners: BTreeMap::new(), resting: Vec::new() };
         let (mut planner, now) = (Planner::new(1), Instant::now());
         let taken = planner.plan(&info, now).take;
         info.owners.extend(taken.into_iter().map(|share| (share, crate::ShareOwner { session: 1, token: 1 })));
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn a_member_that_takes_nothing_is_passed_over() {
-        let info = ShardsInfo { count: 8, members: vec![1, 2], owners: BTreeMap::new() };
+        let info = ShardsInfo { count: 8, members: vec![1, 2], owners: BTreeMap::new(), resting: Vec::new() };
         let (mut planner, now) = (Planner::new(1), Instant::now());
         let first = planner.plan(&info, now);
         assert_eq!((first.take.len(), first.keep, first.until), (4, None, Some(now + TURN)));

@@ -50,6 +50,16 @@ impl Keys {
         format!("{}members", self.prefix)
     }
 
+    pub(super) fn resting(&self) -> String {
+        format!("{}resting", self.prefix)
+    }
+
+    pub(super) fn resting_in(&self, kv: &KeyValue) -> Option<Resting> {
+        let session = kv.session.filter(|_| kv.claim && kv.key.starts_with(self.resting().as_bytes()))?;
+        let record: serde_json::Value = serde_json::from_slice(&kv.value).unwrap_or_default();
+        Some(Resting { session, reason: record["reason"].as_str().unwrap_or_default().to_owned() })
+    }
+
     pub(crate) fn lock(&self, share: u32) -> String {
         format!("{}own/{share:04}", self.prefix)
     }
@@ -83,6 +93,18 @@ pub struct ShardsInfo {
     pub members: Vec<SessionId>,
     /// The owner of each share that has one.
     pub owners: BTreeMap<u32, ShareOwner>,
+    /// The processes that have left for a while. Only `Shards::describe` lists them.
+    pub resting: Vec<Resting>,
+}
+
+/// A process that takes no shares for a while, because its work keeps failing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Resting {
+    /// The session of the process.
+    pub session: SessionId,
+    /// The reason that it gave.
+    pub reason: String,
 }
 
 /// The holder of a share's lock.
@@ -109,7 +131,7 @@ impl ShardsInfo {
                 Some(_) => {}
             }
         }
-        Self { count, members: members.into_iter().collect(), owners }
+        Self { count, members: members.into_iter().collect(), owners, resting: Vec::new() }
     }
 
     /// The number of shares that each member owns.

@@ -41,7 +41,8 @@ impl Streams {
     /// processes that use the same `consumer` name, one works and the others stand by.
     ///
     /// The handler may run more than once for an event, but its reactions are stored once. An event
-    /// that fails ten times is [parked](Streams::parked).
+    /// that fails ten times is [parked](Streams::parked), but an [outage](super::Outage) doesn't
+    /// count as a failure.
     pub fn react<F, A>(&self, consumer: impl Into<String>, handler: F) -> Consumer
     where
         F: Fn(RecordedEvent, Reactions) -> A + Send + Sync + 'static,

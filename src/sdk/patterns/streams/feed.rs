@@ -4,13 +4,51 @@
 
 use ringfence_client::{Client, Error, GetOptions, KeyValue, Result, SortBy, WatchItem, WatchOptions, Watcher};
 
-use super::records::Position;
+use super::{event::RecordedEvent, records::Position, store::Streams};
 
 /// An event's record, with the positions before and after it.
 pub(super) struct Delivery {
     pub(super) kv: KeyValue,
     pub(super) at: Position,
     pub(super) next: Position,
+}
+
+/// Reads the events of all streams in order, from [`Streams::follow`].
+pub struct Follower {
+    streams: Streams,
+    feed: Feed,
+}
+
+impl Streams {
+    /// Follows all events from a position on. Unlike a consumer, a follower stores nothing in the
+    /// cluster, and doesn't hold up retention.
+    pub fn follow(&self, from: Position) -> Follower {
+        Follower { streams: self.clone(), feed: Feed::new(&self.client, self.keys().events(), from) }
+    }
+}
+
+impl Follower {
+    /// Waits for the next events, and returns each with its position. A malformed record comes as
+    /// an error in its place. Cancel safe.
+    ///
+    /// # Errors
+    /// An invalid name, and the errors of a read or a watch. The next call continues at the same
+    /// position.
+    pub async fn next_events(&mut self) -> crate::Result<Vec<(Position, crate::Result<RecordedEvent>)>> {
+        crate::check_name(&self.streams.keys().name)?;
+        loop {
+            let deliveries = self.feed.next().await.inspect_err(|_| self.feed.source = Source::Pages)?;
+            if !deliveries.is_empty() {
+                return Ok(deliveries.iter().map(|one| (one.at, self.streams.decode(&one.kv))).collect());
+            }
+        }
+    }
+}
+
+impl std::fmt::Debug for Follower {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_tuple("Follower").field(&self.feed.next).finish()
+    }
 }
 
 pub(super) struct Feed {

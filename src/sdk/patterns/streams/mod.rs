@@ -22,6 +22,7 @@ mod upkeep;
 
 pub use consumer::Consumer;
 pub use event::{Event, Expected, RecordedEvent};
-pub use reactions::{HandlerError, Reactions};
+pub use feed::Follower;
+pub use reactions::{HandlerError, Outage, Reactions};
 pub use records::{Parked, Position};
 pub use store::Streams;

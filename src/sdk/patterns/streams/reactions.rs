@@ -17,6 +17,34 @@ const STREAMS_MAX: usize = 64;
 /// Why a handler failed. `?` converts any error, and `.into()` any text.
 pub type HandlerError = Box<dyn std::error::Error + Send + Sync>;
 
+/// A handler's error that says that something it needs is down. The consumer then tries the event
+/// again for as long as that lasts, and doesn't park it.
+///
+/// Failed connections and transient errors of the cluster count as outages without this.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Outage(HandlerError);
+
+impl Outage {
+    /// Marks an error or a text as an outage.
+    pub fn new(cause: impl Into<HandlerError>) -> Self {
+        Self(cause.into())
+    }
+}
+
+/// Whether an error, or one of its causes, is an outage and so no fault of the event.
+pub(super) fn is_outage(error: &(dyn std::error::Error + 'static)) -> bool {
+    use std::io::ErrorKind::{ConnectionRefused, HostUnreachable, NetworkDown, NetworkUnreachable};
+    let is_down = |error: &std::io::Error| {
+        matches!(error.kind(), ConnectionRefused | HostUnreachable | NetworkDown | NetworkUnreachable)
+    };
+    error.is::<Outage>()
+        || error.downcast_ref().is_some_and(is_down)
+        || error.downcast_ref().is_some_and(Error::is_transient)
+        || error.downcast_ref().is_some_and(ringfence_client::Error::is_transient)
+        || error.source().is_some_and(is_outage)
+}
+
 /// The events that follow from one event. They are stored together with the consumer's position.
 #[derive(Debug, Default)]
 pub struct Reactions {
@@ -60,5 +88,21 @@ impl Reactions {
             .iter()
             .try_for_each(|(stream, append)| check_id("stream", stream).and(check_version(append.expected)))?;
         Ok(appends)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Error as IoError, ErrorKind};
+
+    use super::*;
+
+    #[test]
+    fn an_outage_is_found_among_the_causes() {
+        #[derive(Debug, thiserror::Error)]
+        #[error("the call failed")]
+        struct Wrapped(#[source] IoError);
+        assert!(is_outage(&Outage::new("down")) && is_outage(&Wrapped(ErrorKind::ConnectionRefused.into())));
+        assert!(!is_outage(&Wrapped(ErrorKind::InvalidData.into())) && !is_outage(&Error::invalid("no")));
     }
 }

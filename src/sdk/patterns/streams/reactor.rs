@@ -1,16 +1,16 @@
 //! The work of a consumer while it holds its lock.
 
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, pin::pin, time::Duration};
 
 use futures::future::BoxFuture;
-use ringfence_client::{Compare, Error as ClientError, LockGuard, Op, OpResult, Revision, Txn};
-use tokio::time::{Instant, sleep, timeout};
+use ringfence_client::{Compare, Error as ClientError, GetOptions, KeyValue, LockGuard, Op, OpResult, Revision, Txn};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
     event::{EVENT_BYTES_MAX, RecordedEvent},
     feed::{Delivery, Feed},
-    reactions::{Appends, HandlerError, Reactions},
-    records::{Checkpoint, Parked, decode},
+    reactions::{Appends, HandlerError, Reactions, is_outage},
+    records::{Checkpoint, Parked, Position, decode},
     store::Streams,
 };
 use crate::{
@@ -24,9 +24,19 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Events without reactions share one write of the position, up to this number and this time.
 const UNSAVED_MAX: usize = 100;
 const UNSAVED_TIME_MAX: Duration = Duration::from_secs(1);
+const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// A consumer looks for parked events to deliver again this often, and takes so many at a time.
+const AGAIN_PAUSE: Duration = Duration::from_secs(2);
+const AGAIN_AT_ONCE: u32 = 1000;
 const WHY_LETTERS_MAX: usize = 1000;
 
 pub(super) type Handler = dyn Fn(RecordedEvent) -> BoxFuture<'static, Result<Reactions, HandlerError>> + Send + Sync;
+
+/// The reason why a call of the handler has no reactions.
+enum Failure {
+    Outage(String),
+    Fault(String),
+}
 
 pub(super) struct Reactor<'a> {
     pub(super) streams: &'a Streams,
@@ -48,8 +58,18 @@ impl Reactor<'_> {
         let mut feed = Feed::new(client, keys.events(), self.saved.position);
         // One of the first stored events may have killed the previous owner.
         let mut suspects = UNSAVED_MAX;
+        let mut look_at = Instant::now() + AGAIN_PAUSE;
         loop {
-            let deliveries = feed.next().await?;
+            let mut next = pin!(feed.next());
+            let deliveries = loop {
+                tokio::select! {
+                    biased;
+                    () = sleep_until(look_at) => {}
+                    deliveries = &mut next => break deliveries?,
+                }
+                self.handle_requested().await?;
+                look_at = Instant::now() + AGAIN_PAUSE;
+            };
             let mut since = Instant::now();
             for (count, delivery) in (1..).zip(&deliveries) {
                 self.handle(delivery, count <= suspects).await?;
@@ -79,9 +99,9 @@ impl Reactor<'_> {
             if is_suspect || attempts > 0 {
                 self.save(Checkpoint { position: delivery.at, attempts: attempts + 1 }, Txn::new()).await?;
             }
-            why = match self.call(&event).await {
+            why = match self.call_through_outages(&event, attempts).await? {
                 Ok(appends) if appends.is_empty() => return Ok(()),
-                Ok(appends) => match self.store(delivery, &appends).await {
+                Ok(appends) => match self.store(delivery.next, &appends, Txn::new()).await {
                     Err(error @ (Error::Conflict { .. } | Error::Unreadable { .. } | Error::Invalid { .. })) => {
                         // Losing a race is no failure, but repeating an outdated expectation is.
                         let expected: Vec<_> = appends.values().filter_map(|one| one.expected.version()).collect();
@@ -101,23 +121,92 @@ impl Reactor<'_> {
         self.park(delivery, &why).await
     }
 
-    async fn call(&self, event: &RecordedEvent) -> Result<Appends, String> {
+    /// Calls the handler until it gives another result than an outage. `attempts` have failed.
+    async fn call_through_outages(&mut self, event: &RecordedEvent, attempts: u32) -> Result<Result<Appends, String>> {
+        let mut outages = 0;
+        let result = loop {
+            let message = match self.call(event).await {
+                Ok(appends) => break Ok(appends),
+                Err(Failure::Fault(why)) => break Err(why),
+                Err(Failure::Outage(why)) => why,
+            };
+            if self.saved.attempts > attempts {
+                // Restarts during the outage must not add up and park the event.
+                self.save(Checkpoint { attempts, ..self.saved }, Txn::new()).await?;
+            }
+            (self.report)(Some(Error::Outage { message }));
+            outages += 1;
+            sleep(backoff(outages, OUTAGE_PAUSE_MAX, self.guard.session().id())).await;
+        };
+        if outages > 0 {
+            (self.report)(None);
+        }
+        Ok(result)
+    }
+
+    /// Handles the parked events that an operator has asked for.
+    async fn handle_requested(&mut self) -> Result<()> {
+        let (kv, keys) = (self.streams.client.kv(), self.streams.keys());
+        let prefix = keys.all_again(self.name);
+        // After an error the next look tries again. The feed and the session report outages.
+        let Ok(requests) = kv.get_with(GetOptions::prefix(&prefix).limit(AGAIN_AT_ONCE)).await else { return Ok(()) };
+        for request in requests.kvs {
+            // The request goes first, so that an event that kills the process does so only once.
+            self.save(self.saved, Txn::new().then(Op::delete(&request.key))).await?;
+            let key = [keys.all_parked(self.name).as_bytes(), &request.key[prefix.len()..]].concat();
+            if let Some(record) = kv.get(key).await?
+                && let Ok(parked) = decode(&record)
+            {
+                self.handle_again(record, parked).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the reactions and unparks the event in one transaction, or notes the new failure.
+    async fn handle_again(&mut self, mut copy: KeyValue, mut parked: Parked) -> Result<()> {
+        let key = std::mem::replace(&mut copy.key, parked.key.clone().into());
+        (copy.value, copy.create_revision) = (parked.record.clone().into(), parked.position.revision);
+        // An operator may have corrected the original, and retention may have deleted it.
+        let original = self.streams.client.kv().get(&parked.key).await?;
+        let reactions = match self.streams.decode(&original.unwrap_or(copy)) {
+            Ok(event) => self.call_through_outages(&event, self.saved.attempts).await?,
+            Err(error) => Err(error.to_string()),
+        };
+        let why = match reactions {
+            Ok(appends) => match self.store(self.saved.position, &appends, Txn::new().then(Op::delete(&key))).await {
+                Err(error @ (Error::Conflict { .. } | Error::Unreadable { .. } | Error::Invalid { .. })) => {
+                    error.to_string()
+                }
+                stored => return stored,
+            },
+            Err(why) => why,
+        };
+        parked.why = why.chars().take(WHY_LETTERS_MAX).collect();
+        tracing::error!(consumer = self.name, key = parked.key, why = parked.why, "an event stays parked");
+        let put = Op::put(&key, serde_json::to_vec(&parked).map_err(|why| Error::invalid(why.to_string()))?);
+        self.save(self.saved, Txn::new().when(Compare::exists(&key)).then(put)).await.map(drop)
+    }
+
+    async fn call(&self, event: &RecordedEvent) -> Result<Appends, Failure> {
         let within = self.streams.within;
         match timeout(within, catch_panic(async { (self.handler)(event.clone()).await })).await {
-            Ok(Ok(Ok(reactions))) => reactions.encode().map_err(|error| error.to_string()),
-            Ok(Ok(Err(error))) => Err(error.to_string()),
-            Ok(Err(panic)) => Err(format!("the handler panicked: {panic}")),
-            Err(_) => Err(format!("the handler didn't return within {within:?}")),
+            Ok(Ok(Ok(reactions))) => reactions.encode().map_err(|error| Failure::Fault(error.to_string())),
+            Ok(Ok(Err(error))) if is_outage(&*error) => Err(Failure::Outage(error.to_string())),
+            Ok(Ok(Err(error))) => Err(Failure::Fault(error.to_string())),
+            Ok(Err(panic)) => Err(Failure::Fault(format!("the handler panicked: {panic}"))),
+            Err(_) => Err(Failure::Fault(format!("the handler didn't return within {within:?}"))),
         }
     }
 
-    async fn store(&mut self, delivery: &Delivery, appends: &Appends) -> Result<()> {
+    /// Stores the reactions and the position `next`, together with `also`.
+    async fn store(&mut self, next: Position, appends: &Appends, also: Txn) -> Result<()> {
         let streams = self.streams;
-        let checkpoint = Checkpoint::at(delivery.next);
+        let checkpoint = Checkpoint::at(next);
         #[cfg(madsim)]
         let checkpoint = if ringfence_probes::on(ringfence_probes::Bug::PlaceApart) { self.saved } else { checkpoint };
         loop {
-            let (mut txn, mut versions) = (Txn::new(), Vec::new());
+            let (mut txn, mut versions) = (also.clone(), Vec::new());
             for (stream, append) in appends {
                 let last = append.expected.version().unwrap_or_else(|| streams.hint(stream));
                 txn = streams.keys().append(txn, stream, last, &append.values);

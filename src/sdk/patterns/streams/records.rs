@@ -44,6 +44,14 @@ impl Keys {
         format!("{}{:020}-{:04}", self.all_parked(consumer), at.revision, at.index)
     }
 
+    pub(super) fn all_again(&self, consumer: &str) -> String {
+        format!("{}~stream/again/{consumer}/", self.name)
+    }
+
+    pub(super) fn again(&self, consumer: &str, at: Position) -> String {
+        format!("{}{:020}-{:04}", self.all_again(consumer), at.revision, at.index)
+    }
+
     /// Splits an event's key into stream and version.
     pub(super) fn parse<'a>(&self, key: &'a [u8]) -> Result<(&'a str, u64)> {
         let parse = || {

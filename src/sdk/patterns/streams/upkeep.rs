@@ -79,6 +79,15 @@ impl Streams {
         Ok(parked)
     }
 
+    /// Asks a consumer to handle a parked event again, after the events that it has handled since.
+    /// The event stays parked until the handler succeeds. Returns whether it was parked.
+    pub async fn redeliver(&self, consumer: &str, position: Position) -> Result<bool> {
+        self.check("consumer", consumer)?;
+        let keys = self.keys();
+        let txn = Txn::new().when(Compare::exists(keys.parked(consumer, position)));
+        Ok(self.client.kv().txn(txn.then(Op::put(keys.again(consumer, position), ""))).await?.succeeded)
+    }
+
     /// Removes an event from a consumer's parked ones. Returns whether it was among them.
     pub async fn dismiss(&self, consumer: &str, position: Position) -> Result<bool> {
         self.check("consumer", consumer)?;

@@ -96,6 +96,20 @@ impl Permit {
         }
     }
 
+    /// Moves the call to an instance that isn't in `tried`, after this one refused the connection.
+    /// The call keeps its place in the limits, and costs neither a retry nor a failure in the
+    /// breaker. Returns `false`, and changes nothing, if no instance is left.
+    pub fn move_on(&mut self, tried: &[Address]) -> bool {
+        let now = Instant::now();
+        let balancer = &mut self.shared.state.lock().balancer;
+        let Some(choice) = balancer.choose(tried, now) else { return false };
+        let refused = std::mem::replace(&mut self.target, balancer.take(choice));
+        refused.record(false, now);
+        refused.in_flight.fetch_sub(1, Ordering::Relaxed);
+        self.target.begin(now);
+        true
+    }
+
     /// Waits until the call must be dropped, because its `at_once` slot is lost. Cancel safe.
     pub async fn lost(&self) {
         match &self.slot {

@@ -4,7 +4,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use futures::future::{OptionFuture, join3};
+use futures::future::{OptionFuture, join3, join4};
 use ringfence_client::{Error, EventKind, Result, Session, SessionOptions, WatchItem, WatchOptions};
 use tokio::{
     sync::watch,
@@ -29,10 +29,11 @@ const SLOT_SWEEP: Duration = Duration::from_secs(2);
 pub(super) async fn run(shared: Arc<Shared>, mut stop: watch::Receiver<()>) {
     let settings = &shared.settings;
     let instances = || follow(&shared, Source::Instances, format!("{}~service/", settings.name), apply_instances);
-    let mut work = Box::pin(join3(
+    let mut work = Box::pin(join4(
         OptionFuture::from(settings.addresses.is_none().then(instances)),
         follow(&shared, Source::Records, shared.key(""), apply_records),
         OptionFuture::from(settings.needs_session().then(|| keep_session(&shared))),
+        keep_contact(&shared),
     ));
     tokio::select! {
         biased;
@@ -49,6 +50,11 @@ pub(super) async fn run(shared: Arc<Shared>, mut stop: watch::Receiver<()>) {
     if let Some(session) = session {
         let _ = timeout(CLOSE_TIME_MAX, session.close()).await;
     }
+}
+
+async fn keep_contact(shared: &Shared) {
+    shared.wants_contact.notified().await;
+    shared.contact.keep(&shared.client, &shared.key("")).await;
 }
 
 async fn follow(shared: &Shared, source: Source, prefix: String, apply: fn(&Shared, WatchItem)) {

@@ -34,7 +34,7 @@ pub use self::{
 };
 use self::{
     records::Records,
-    state::{Settings, Shared},
+    state::{SILENCE_MAX, Settings, Shared},
 };
 use crate::{
     error::{Error, Result},
@@ -222,8 +222,11 @@ impl Upstream {
     }
 
     /// Returns the time since the cluster last confirmed the lists, once that is more than 3 s.
+    /// From the first call on, the upstream also reads once a second to notice a lost majority.
     pub fn behind(&self) -> Option<Duration> {
-        self.shared.state.lock().behind()
+        self.shared.wants_contact.notify_one();
+        let unconfirmed = Some(self.shared.contact.silence()).filter(|silence| *silence > SILENCE_MAX);
+        self.shared.state.lock().behind().max(unconfirmed)
     }
 
     /// Stops this upstream and its clones, and waits up to 3 s to return its share of the limits.

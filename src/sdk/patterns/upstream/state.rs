@@ -16,6 +16,7 @@ use super::{
     records::{self, Records},
 };
 use crate::{
+    contact::Contact,
     error::{Error, Result},
     names::check_name,
     service::{TTL_DEFAULT, check_address, is_lasting},
@@ -28,7 +29,7 @@ const SLOT_WAITERS_MAX: usize = 256;
 /// Longer waits are mistakes, and could overflow the clock.
 const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Watches confirm their state every second.
-const SILENCE_MAX: Duration = Duration::from_secs(3);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Settings {
@@ -139,6 +140,9 @@ pub(super) struct Shared {
     pub rate_queue: Semaphore,
     /// Bounds this process's claims on `slots`.
     pub slot_claims: Arc<Semaphore>,
+    pub contact: Contact,
+    /// Starts the reads of `contact`, which most programs never need.
+    pub wants_contact: Notify,
 }
 
 impl Shared {
@@ -168,6 +172,8 @@ impl Shared {
             parts_changed: Notify::new(),
             rate_queue: Semaphore::new(1),
             slot_claims: Arc::new(Semaphore::new(settings.slot_claims_max())),
+            contact: Contact::default(),
+            wants_contact: Notify::new(),
             settings,
         }
     }
