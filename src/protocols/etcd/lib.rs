@@ -19,6 +19,8 @@ mod door;
 mod election;
 pub mod errors;
 #[cfg(not(madsim))]
+pub mod fuzzing;
+#[cfg(not(madsim))]
 pub mod gateway;
 mod kv;
 mod lease;

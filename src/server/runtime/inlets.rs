@@ -4,6 +4,7 @@
 use std::path::Path;
 
 pub use ringfence_codec::inlets::{backups, log_entries};
+pub use ringfence_etcd::fuzzing::{etcd_json, etcd_requests};
 pub use ringfence_grpc::inlets::{client_requests, links};
 pub use ringfence_http::inlets::http_requests;
 pub use ringfence_raft::inlets::{log_records, peer_messages, snapshots};
@@ -18,6 +19,8 @@ pub type Inlet = (&'static str, fn(&[u8]));
 pub const ALL: &[Inlet] = &[
     ("client_requests", client_requests),
     ("configuration", configuration),
+    ("etcd_json", etcd_json),
+    ("etcd_requests", etcd_requests),
     ("http_requests", http_requests),
     ("links", links),
     ("log_entries", log_entries),
@@ -60,13 +63,23 @@ mod tests {
 
     #[test]
     fn zookeeper_requests_survive_damage_at_every_byte() {
-        let corpus = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fuzz/corpus/zookeeper_requests");
-        for file in fs::read_dir(corpus).unwrap() {
+        damage_every_byte("zookeeper_requests", zookeeper_requests);
+    }
+
+    #[test]
+    fn etcd_requests_survive_damage_at_every_byte() {
+        damage_every_byte("etcd_requests", etcd_requests);
+        damage_every_byte("etcd_json", etcd_json);
+    }
+
+    fn damage_every_byte(name: &str, target: fn(&[u8])) {
+        let corpora = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fuzz/corpus"));
+        for file in fs::read_dir(corpora.join(name)).unwrap() {
             let sample = fs::read(file.unwrap().path()).unwrap();
             for (place, bits) in (0..sample.len()).flat_map(|place| [(place, 1), (place, 0xff)]) {
                 let mut damaged = sample.clone();
                 damaged[place] ^= bits;
-                zookeeper_requests(&damaged);
+                target(&damaged);
             }
         }
     }
@@ -76,7 +89,9 @@ mod tests {
         let corpora = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fuzz/corpus"));
         for directory in fs::read_dir(corpora).unwrap() {
             let name = directory.unwrap().file_name().into_string().unwrap();
-            assert!(ALL.iter().any(|(inlet, _)| *inlet == name), "nothing takes {name}");
+            // The gateway's own tests replay these two.
+            let is_gateways = ["gateway_paths", "gateway_routes"].contains(&name.as_str());
+            assert!(is_gateways || ALL.iter().any(|(inlet, _)| *inlet == name), "nothing takes {name}");
         }
     }
 }

@@ -1,9 +1,7 @@
-use clap::CommandFactory;
-
 use super::*;
 
 fn parse(line: &str) -> Result<Cli, clap::error::ErrorKind> {
-    Cli::try_parse_from(line.split(' ')).map_err(|error| error.kind())
+    Cli::read(line.split(' ')).map_err(|error| error.kind())
 }
 
 #[test]
@@ -41,6 +39,22 @@ fn options_may_stand_anywhere_before_the_command() {
     let Command::Lock(lock::LockCommand::Run(run)) = cli.command else { panic!("is lock run") };
     assert_eq!((run.hold.ttl.ttl, run.hold.wait), (Duration::from_secs(5), Some(Duration::from_secs(90))));
     assert_eq!(run.run.command, ["sh", "-c", "--json"]);
+}
+
+#[test]
+fn a_negative_number_is_a_value() {
+    let lines = [
+        "kv put offset -1",
+        "kv put offset -1 --json",
+        "kv put offset -0.5",
+        "kv get -1",
+        "elect run x --value -1 -- true",
+        "upstream x open --reason -1",
+    ];
+    for line in lines {
+        let parsed = format!("{:?}", parse(&format!("ringfence {line}")).expect(line).command);
+        assert!(parsed.contains("\"-"), "{parsed}");
+    }
 }
 
 #[test]

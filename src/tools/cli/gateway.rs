@@ -1,16 +1,24 @@
 //! `ringfence gateway`: serves the stored routes, and changes them.
 
-use ringfence_gateway::{Gateway, GatewayOptions, Issuer, Route, Routes};
+use std::fs::File;
+use std::path::Path;
+use std::time::Duration;
+
+use ringfence_gateway::{Gateway, GatewayOptions, Issuer, Route, RouteRecord, Routes};
 use ringfence_tls::{Acceptor, Group, Source};
 use serde_json::{Map, Value};
 use tokio::net::TcpListener;
 
-use crate::args::gateway::{GatewayArgs, GatewayCommand, RouteCommand, RoutePutArgs};
+use crate::args::gateway::{GatewayArgs, GatewayCommand, Keys, RouteCommand, RouteOptions, RoutePutArgs};
 use crate::context::{Context, Done};
 use crate::exit;
 use crate::failure::Failure;
 use crate::output::{Object, Table, escape};
 use crate::signals::{Signals, exit_code};
+
+/// Well above the limit for a record, whose own check says more.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+const DRAIN_DEFAULT: Duration = Duration::from_secs(1);
 
 /// Serves, or runs a verb of `route`.
 pub async fn run(context: &Context, args: GatewayArgs) -> Done {
@@ -29,13 +37,27 @@ pub async fn run(context: &Context, args: GatewayArgs) -> Done {
 
 async fn serve(context: &Context, args: GatewayArgs) -> Done {
     let mut signals = Signals::new()?;
+    crate::log::start(context.output.is_json());
+    ringfence_listen::open_files::raise_limit();
     let (name, options) = (args.name.as_deref().unwrap_or_default(), options(&args)?);
     let scheme = if options.tls.is_some() { "https" } else { "http" };
-    let gateway = tokio::select! {
+    let mut gateway = tokio::select! {
         biased;
         signal = signals.next_end() => return Ok(exit_code(signal as i32)),
         gateway = Gateway::open(&context.client, name, options) => gateway?,
     };
+    if let Some(Keys::Url(url)) = &args.jwt_keys {
+        gateway = gateway.with_key_url(url).map_err(|error| Failure::usage(format!("--jwt-keys: {error}")))?;
+    }
+    gateway = match &args.access_log {
+        None => gateway,
+        Some(file) if file == Path::new("-") => gateway.with_access_log(std::io::stdout()),
+        Some(file) => {
+            let opened = File::options().create(true).append(true).open(file);
+            gateway.with_access_log(opened.map_err(|it| Failure::io(&format!("--access-log {}", file.display()), &it))?)
+        }
+    };
+    let gateway = gateway.with_drain(args.drain.or(args.admin.as_ref().map(|_| DRAIN_DEFAULT)).unwrap_or_default());
     let (listener, address) = bind("--listen", &args.listen).await?;
     let (admin, admin_address) = match &args.admin {
         Some(admin) => Some(bind("--admin", admin).await?).unzip(),
@@ -46,14 +68,17 @@ async fn serve(context: &Context, args: GatewayArgs) -> Done {
         || Object::new().field("name", name).field("listen", address.as_str()).field("admin", admin_address),
         || format!("{name} listens on {scheme}://{address}{}", lists.unwrap_or_default()),
     )?;
-    let warn = |problem: &str| context.output.warn(&escape(problem.as_bytes()));
+    let warn = |problem: &str| tracing::warn!("{}", escape(problem.as_bytes()));
     gateway.serve(listener, admin, warn, async { _ = signals.next_end().await }).await;
     Ok(exit::DONE)
 }
 
 fn options(args: &GatewayArgs) -> Result<GatewayOptions, Failure> {
     let jwt = args.jwt_keys.as_ref().zip(args.jwt_issuer.as_ref().zip(args.jwt_audience.as_ref()));
-    let issuer = jwt.map(|(keys, (issuer, audience))| Issuer::new(keys, issuer, audience, &[]));
+    let issuer = jwt.map(|(keys, (issuer, audience))| match keys {
+        Keys::File(file) => Issuer::new(file, issuer, audience, &[]),
+        Keys::Url(_) => Ok(Issuer::without_keys(issuer, audience)),
+    });
     let identity = args.listen_cert.clone().map(Source::File).zip(args.listen_key.clone().map(Source::File));
     let tls = identity.is_some().then(|| Acceptor::new(Group { identity, ca: None, member: None }));
     Ok(GatewayOptions {
@@ -77,23 +102,53 @@ async fn bind(option: &str, address: &str) -> Result<(TcpListener, String), Fail
     Ok((listener, bound.to_string()))
 }
 
+fn record(options: RouteOptions) -> RouteRecord {
+    let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let mut route = RouteRecord::from(Route {
+        path: options.path.unwrap_or_default(),
+        host: options.host,
+        to: options.to.unwrap_or_default(),
+        at: options.at,
+        strip: options.strip,
+        within_ms: options.within.map(ms),
+        breaker: options.breaker,
+        at_once: options.at_once,
+        per_second: options.per_second,
+        local_per_second: options.local_per_second,
+        jwt: options.jwt,
+        cors: options.cors,
+        cors_credentials: options.cors_credentials,
+    });
+    route.methods = options.method;
+    route.scopes = options.scope;
+    for (name, value) in options.claim {
+        if let Value::Array(allowed) = route.claims.entry(name).or_insert(Value::Array(Vec::new())) {
+            allowed.push(value.into());
+        }
+    }
+    route.consumer_per_minute = options.consumer_per_minute;
+    route.keep_host = options.keep_host;
+    route.set_request_headers = options.set_request_header.into_iter().collect();
+    route.remove_request_headers = options.remove_request_header;
+    route.set_response_headers = options.set_response_header.into_iter().collect();
+    route.remove_response_headers = options.remove_response_header;
+    route.cache = options.cache;
+    route.idle_ms = options.idle.map(ms);
+    route
+}
+
 async fn put(context: &Context, args: RoutePutArgs) -> Result<(), Failure> {
-    let route = Route {
-        path: args.path,
-        host: args.host,
-        to: args.to,
-        at: args.at,
-        strip: args.strip,
-        within_ms: args.within.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX)),
-        breaker: args.breaker,
-        at_once: args.at_once,
-        per_second: args.per_second,
-        local_per_second: args.local_per_second,
-        jwt: args.jwt,
-        cors: args.cors,
-        cors_credentials: args.cors_credentials,
+    let routes = Routes::of(&context.client, &args.name)?;
+    let route = match &args.file {
+        None => record(args.options),
+        Some(file) => {
+            let name = file.display().to_string();
+            let bytes = ringfence_input::read(file, FILE_BYTES_MAX).map_err(|error| Failure::io(&name, &error))?;
+            let refusal = |why| Failure::usage(format!("{name}: {why}")).next("nothing was stored; correct the JSON");
+            routes.read(&bytes).map_err(refusal)?
+        }
     };
-    Routes::of(&context.client, &args.name)?.put(&args.route, &route).await?;
+    routes.put_record(&args.route, &route).await?;
     if route.at.is_empty() && ringfence_patterns::check_address(&route.to).is_ok() {
         context.output.warn("--to names a registered service; to call an address, give it with --at");
     }
@@ -101,12 +156,12 @@ async fn put(context: &Context, args: RoutePutArgs) -> Result<(), Failure> {
 }
 
 async fn list(context: &Context, name: &str) -> Result<(), Failure> {
-    print(context, &Routes::of(&context.client, name)?.list().await?)
+    print(context, &Routes::of(&context.client, name)?.records().await?)
 }
 
-type Row = (String, Result<Route, String>);
+type Row = (String, Result<RouteRecord, String>);
 
-fn fields(route: &Result<Route, String>) -> Map<String, Value> {
+fn fields(route: &Result<RouteRecord, String>) -> Map<String, Value> {
     match route {
         Ok(route) => serde_json::json!(route).as_object().cloned().unwrap_or_default(),
         Err(why) => Map::from_iter([("invalid".to_owned(), why.as_str().into())]),

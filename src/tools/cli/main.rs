@@ -33,6 +33,7 @@ mod import;
 mod kv;
 mod kv_list;
 mod lock;
+mod log;
 mod next_step;
 mod once;
 mod orphans;
@@ -46,6 +47,7 @@ mod session;
 mod shapes;
 mod shards;
 mod signals;
+mod stream;
 mod surroundings;
 mod terminal;
 mod tokens;
@@ -58,8 +60,8 @@ mod watch;
 
 use std::process::ExitCode;
 
+use clap::CommandFactory;
 use clap::error::ErrorKind;
-use clap::{CommandFactory, Parser};
 
 use crate::args::{Cli, Command};
 use crate::context::{Context, Done};
@@ -72,7 +74,7 @@ fn main() -> ExitCode {
         return ExitCode::from(failure.code);
     }
     signals::unblock();
-    let cli = match Cli::try_parse() {
+    let cli = match Cli::read(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => return ExitCode::from(usage(&error)),
     };
@@ -131,6 +133,7 @@ async fn command(context: &Context, command: Command) -> Done {
         Command::Once(args) => once::run(context, args).await,
         Command::Shards(command) => shards::run(context, command).await,
         Command::Saga(command) => saga::run(context, command).await,
+        Command::Stream(command) => stream::run(context, command).await,
         Command::Elect(command) => elect::run(context, command).await,
         Command::Service(command) => service::run(context, command).await,
         Command::Upstream(args) => upstream::run(context, args).await,
@@ -219,7 +222,7 @@ mod tests {
 
     #[test]
     fn a_complaint_about_the_command_line_fits_on_one_line() {
-        let error = Cli::try_parse_from(["ringfence", "elect", "run", "n"]).expect_err("incomplete");
+        let error = Cli::read(["ringfence", "elect", "run", "n"]).expect_err("incomplete");
         let line = one_line(&error.to_string());
         assert_eq!(line, "the following required arguments were not provided: --value <V> <CMD>...");
     }

@@ -21,7 +21,9 @@ pub async fn run(context: &Context, args: UpstreamArgs) -> Done {
     let (status, instances) = tokio::try_join!(Upstream::status(client, name), Service::instances(client, name))?;
     let ready = instances.iter().filter(|instance| instance.health == Health::Ready).count();
     let is_forced = status.forced != Force::Auto;
-    let breaker = if status.forced == Force::Open || (!is_forced && status.is_open) { "open" } else { "closed" };
+    // A single caller can't open the fleet's breaker, but its own one stops all calls as well.
+    let is_open = status.is_open || (status.votes > 0 && status.votes >= status.callers);
+    let breaker = if status.forced == Force::Open || (!is_forced && is_open) { "open" } else { "closed" };
     if instances.is_empty() && status.callers == 0 && status.at_once.or(status.per_second).is_none() {
         context.output.warn(&format!("`{name}` has no registered instance and no known caller; check the name"));
     }

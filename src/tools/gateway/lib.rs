@@ -5,10 +5,13 @@
 mod outgoing;
 mod proxy;
 mod readiness;
+mod socket;
 pub mod steps;
 
 pub use outgoing::{Body, HttpClient, HttpError, full, uri};
-pub use proxy::{Gateway, GatewayOptions, Route, Routes};
+#[doc(hidden)]
+pub use proxy::fuzzing;
+pub use proxy::{Gateway, GatewayOptions, Route, RouteRecord, Routes};
 pub use readiness::ReadinessCheck;
 pub use ringfence_jwt::Issuer;
 

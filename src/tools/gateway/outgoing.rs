@@ -13,13 +13,19 @@ use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
     client::legacy::{Builder, Client, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
+    rt::{TokioExecutor, TokioIo, TokioTimer},
 };
+use tokio::net::TcpStream;
+use tower::util::MapResponse;
+
+use crate::socket::Socket;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Below the 2 s and 5 s after which common servers close idle connections. A request that meets
 /// such a close fails, and may not be safe to repeat.
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_millis(1500);
+/// Headers in one request or response, as in nginx. hyper's own limit is 100.
+pub(crate) const HEADERS_MAX: usize = 1000;
 
 pub(crate) type BoxError = Box<dyn Error + Send + Sync>;
 
@@ -61,13 +67,14 @@ pub enum HttpError {
     TooLarge(usize),
 }
 
-type TlsClient = Client<HttpsConnector<HttpConnector>, Body>;
+type Connector = MapResponse<HttpConnector, fn(TokioIo<TcpStream>) -> TokioIo<Socket>>;
+type TlsClient = Client<HttpsConnector<Connector>, Body>;
 
 /// A client that follows no redirects, and has a timeout only for connecting. It trusts the
 /// system's certificate authorities, or those in `SSL_CERT_FILE`. Clones share their connections.
 #[derive(Clone, Debug)]
 pub struct HttpClient {
-    plain: Client<HttpConnector, Body>,
+    plain: Client<Connector, Body>,
     /// Built at first use: a machine without certificate authorities can still use plain HTTP.
     tls: Arc<OnceLock<Result<TlsClient, HttpError>>>,
 }
@@ -81,7 +88,7 @@ impl Default for HttpClient {
 impl HttpClient {
     /// Creates a client without connections.
     pub fn new() -> Self {
-        Self { plain: builder().build(connector()), tls: Arc::default() }
+        Self { plain: builder().build(connector(false)), tls: Arc::default() }
     }
 
     /// Sends a request, and returns once the head of the response has arrived.
@@ -115,15 +122,16 @@ impl HttpClient {
 
 fn builder() -> Builder {
     let mut builder = Client::builder(TokioExecutor::new());
-    builder.pool_timer(TokioTimer::new()).pool_idle_timeout(POOL_IDLE_TIMEOUT);
+    builder.pool_timer(TokioTimer::new()).pool_idle_timeout(POOL_IDLE_TIMEOUT).http1_max_headers(HEADERS_MAX);
     builder
 }
 
-fn connector() -> HttpConnector {
+fn connector(is_for_tls: bool) -> Connector {
     let mut connector = HttpConnector::new();
     connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
     connector.set_nodelay(true);
-    connector
+    connector.enforce_http(!is_for_tls);
+    MapResponse::new(connector, Socket::wrap)
 }
 
 fn tls_client() -> Result<TlsClient, HttpError> {
@@ -131,9 +139,7 @@ fn tls_client() -> Result<TlsClient, HttpError> {
         HttpsConnectorBuilder::new().with_provider_and_native_roots(rustls::crypto::ring::default_provider()).map_err(
             |error| HttpError::Connect(format!("{error}; install the package ca-certificates, or set SSL_CERT_FILE")),
         )?;
-    let mut tcp = connector();
-    tcp.enforce_http(false);
-    Ok(builder().build(roots.https_only().enable_http1().wrap_connector(tcp)))
+    Ok(builder().build(roots.https_only().enable_http1().wrap_connector(connector(true))))
 }
 
 fn root_cause(mut error: &dyn Error) -> String {

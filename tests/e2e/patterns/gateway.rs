@@ -17,16 +17,16 @@ use tokio::{
     process::Child,
 };
 
-fn words(line: &str) -> Vec<&str> {
+pub fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
 
-fn terminate(child: &Child) {
+pub fn terminate(child: &Child) {
     kill_process(Pid::from_raw(child.id().unwrap() as i32).unwrap(), Signal::TERM).unwrap();
 }
 
 /// Reads up to `end`, or to the end of the stream.
-async fn read_to(stream: &mut TcpStream, end: &str) -> String {
+pub async fn read_to(stream: &mut TcpStream, end: &str) -> String {
     let mut text = String::new();
     while !text.ends_with(end) {
         let Ok(byte) = within(end, stream.read_u8()).await else { break };
@@ -36,21 +36,21 @@ async fn read_to(stream: &mut TcpStream, end: &str) -> String {
 }
 
 /// Writes to one end, and returns what the other end reads up to `end`.
-async fn relay(from: &mut TcpStream, text: &str, to: &mut TcpStream, end: &str) -> String {
+pub async fn relay(from: &mut TcpStream, text: &str, to: &mut TcpStream, end: &str) -> String {
     from.write_all(text.as_bytes()).await.unwrap();
     let read = read_to(to, end).await;
     assert!(read.ends_with(end), "{read:?}");
     read
 }
 
-async fn listen() -> (TcpListener, String) {
+pub async fn listen() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     (listener, address)
 }
 
 /// Starts a service that answers with the head of each request, and with 500 for `/fail`.
-async fn echo() -> String {
+pub async fn echo() -> String {
     let (listener, address) = listen().await;
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
@@ -60,24 +60,26 @@ async fn echo() -> String {
                 let own = "connection: close, x-private\r\nx-private: 1\r\naccess-control-allow-origin: *";
                 let response = format!("HTTP/1.1 {code} X\r\n{own}\r\ncontent-length: {length}\r\n\r\n{head}");
                 let _ = stream.write_all(response.as_bytes()).await;
+                // Closing with an unread body would reset the connection.
+                let _ = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await;
             });
         }
     });
     address
 }
 
-async fn route(cli: &Cli, line: &str) {
+pub async fn route(cli: &Cli, line: &str) {
     cli.text(&words(&format!("gateway route put shop/front {line}"))).await;
 }
 
-struct Gateway {
-    process: Child,
-    address: String,
-    admin: String,
+pub struct Gateway {
+    pub process: Child,
+    pub address: String,
+    pub admin: String,
 }
 
 impl Gateway {
-    async fn start(cli: &Cli, options: &[&str]) -> Self {
+    pub async fn start(cli: &Cli, options: &[&str]) -> Self {
         let command = words("gateway shop/front --listen 127.0.0.1:0 --admin 127.0.0.1:0 --ttl 1m --grace 1m");
         let (process, mut lines) = cli.start(&[&command, options].concat());
         let started = next(&mut lines).await;
@@ -85,13 +87,13 @@ impl Gateway {
         Self { process, address, admin }
     }
 
-    async fn ask(&self, line: &str, headers: &[&str]) -> Answer {
+    pub async fn ask(&self, line: &str, headers: &[&str]) -> Answer {
         let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
         let request = format!("{line} HTTP/1.1\r\nHost: Shop.example:80\r\nConnection: close\r\n{headers}\r\n");
         exchange(&self.address, request.as_bytes()).await.unwrap()
     }
 
-    async fn until(&self, line: &str, code: u16, text: &str) {
+    pub async fn until(&self, line: &str, code: u16, text: &str) {
         let look = async || {
             let answer = self.ask(line, &[]).await;
             if answer.code == code && answer.body.contains(text) { Ok(()) } else { Err(answer) }
@@ -99,12 +101,21 @@ impl Gateway {
         until(&format!("{code} {text} for {line}"), look).await;
     }
 
-    async fn admin(&self, path: &str) -> Value {
+    pub async fn admin(&self, path: &str) -> Value {
         serde_json::from_str(&ask(&self.admin, "GET", path).await.unwrap().body).unwrap()
     }
 
+    /// Waits until `/health` lists a problem with this text.
+    pub async fn reports(&self, text: &str) {
+        until(text, async || {
+            let problems = self.admin("/health").await["problems"].to_string();
+            if problems.contains(text) { Ok(()) } else { Err(problems) }
+        })
+        .await;
+    }
+
     /// Sends the start of a request, and returns the client's end and the service's.
-    async fn connect(&self, request: &str, service: &TcpListener) -> (TcpStream, TcpStream) {
+    pub async fn connect(&self, request: &str, service: &TcpListener) -> (TcpStream, TcpStream) {
         let attempt = async || {
             let mut client = TcpStream::connect(&self.address).await.unwrap();
             client.write_all(request.as_bytes()).await.unwrap();
@@ -173,7 +184,7 @@ async fn headers_are_rewritten_dead_instances_skipped_and_routes_kept_in_an_outa
     edge.until("GET /loop", 508, "LOOP").await;
 
     world.node(1).kill().await.unwrap();
-    until("the outage to show", async || edge.admin("/health").await["problems"].get(0).cloned().ok_or(())).await;
+    edge.reports("the last known routes stay in use").await;
     assert_eq!(edge.ask("GET /", &[]).await.code, 200);
 }
 

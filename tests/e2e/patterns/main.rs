@@ -2,6 +2,8 @@
 //! `cargo test -p ringfence-tests --test patterns sagas::`.
 
 mod gateway;
+mod gateway_failures;
+mod gateway_rules;
 mod sagas;
 mod sagas_bad_days;
 mod sagas_over_http;
@@ -11,5 +13,6 @@ mod shards_command;
 mod shop;
 mod step_service;
 mod streams;
+mod streams_command;
 mod upstreams;
 mod view;

@@ -92,3 +92,23 @@ async fn a_command_restarts_after_a_crash_and_is_killed_when_its_share_is_lost()
     assert!(after(second).await[0] > token);
     assert!(test_kill_process(pid(second)).is_err(), "the command of the lost share still runs");
 }
+
+#[tokio::test]
+async fn a_machine_whose_commands_keep_failing_rests_while_another_one_works() {
+    let (world, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
+    let (cli, place) = (Cli::of(&world), place.path());
+    let options = ["--shares=4", "--ttl=5m"];
+    let broken = machine(&cli, place, &options, "touch failed; exit 7");
+    until("a failure", async || fs::metadata(place.join("failed"))).await;
+    let working = machine(&cli, place, &options, JOB);
+    runs_commands(place, &working, 4).await;
+    let resting = until("the rest to show", async || {
+        cli.objects(&["shards", "show", "reports"]).await[0]["resting"].get(0).cloned().ok_or(())
+    });
+    let resting = resting.await.to_string();
+    assert!(resting.contains("exit code 7") && resting.contains(&format!("[{}]", broken.id().unwrap())), "{resting}");
+
+    kill_process(pid(working.id().unwrap()), Signal::TERM).unwrap();
+    fs::remove_file(place.join("failed")).unwrap();
+    until("the last machine to try again", async || fs::metadata(place.join("failed"))).await;
+}

@@ -5,9 +5,9 @@
 //! Beside the calls there is what people and monitors ask of etcd: its version, its health, its
 //! metrics.
 
-mod codec;
+pub(crate) mod codec;
 mod monitoring;
-mod paths;
+pub(crate) mod paths;
 
 use std::sync::OnceLock;
 
@@ -64,7 +64,7 @@ pub fn routes(door: &Door) -> Router {
 }
 
 /// The descriptors of all messages, which are read when somebody first asks in JSON.
-fn descriptors() -> &'static DescriptorPool {
+pub(crate) fn descriptors() -> &'static DescriptorPool {
     static POOL: OnceLock<DescriptorPool> = OnceLock::new();
     POOL.get_or_init(|| {
         DescriptorPool::decode(crate::proto::DESCRIPTORS).unwrap_or_else(|error| {

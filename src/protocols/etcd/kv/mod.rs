@@ -6,7 +6,7 @@
 mod lists;
 mod once;
 mod reads;
-mod requests;
+pub(crate) mod requests;
 mod responses;
 
 use futures::stream::{self, BoxStream, StreamExt};

@@ -17,7 +17,7 @@ Examples:
   ringfence gateway route put shop/front bank --path /bank --to shop/bank --strip
   ringfence gateway shop/front --listen 127.0.0.1:8080";
 
-fn file() -> impl TypedValueParser<Value = PathBuf> {
+pub(super) fn file() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().try_map(|typed| ringfence_input::typed::file(&typed).map_err(|why| why.to_string()))
 }
 
@@ -29,6 +29,27 @@ fn fraction(text: &str) -> Result<f64, String> {
     let text = crate::values::bare(text);
     let (digits, whole) = text.strip_suffix('%').map_or((text, 1.0), |percent| (percent.trim(), 100.0));
     digits.parse().map(|part: f64| part / whole).map_err(|_| "write a fraction such as 0.5, or 50%".to_owned())
+}
+
+fn pair(separator: char, example: &'static str) -> impl Fn(&str) -> Result<(String, String), String> + Clone {
+    move |text| {
+        let (name, value) = text.split_once(separator).ok_or_else(|| format!("write it as {example}"))?;
+        Ok((name.trim().to_owned(), value.trim().to_owned()))
+    }
+}
+
+/// The source of the keys for tokens.
+#[derive(Clone, Debug)]
+pub enum Keys {
+    File(PathBuf),
+    Url(String),
+}
+
+fn keys() -> impl TypedValueParser<Value = Keys> {
+    OsStringValueParser::new().try_map(|typed| match typed.to_str().filter(|text| text.contains("://")) {
+        Some(url) => Ok(Keys::Url(crate::values::bare(url).to_owned())),
+        None => ringfence_input::typed::file(&typed).map(Keys::File).map_err(|why| why.to_string()),
+    })
 }
 
 /// `gateway`.
@@ -43,7 +64,8 @@ pub struct GatewayArgs {
     /// Address for requests.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8080", value_parser = trimmed)]
     pub listen: String,
-    /// Address for /health, /prometheus and /traefik. Keep it private: it asks for no token.
+    /// Address for /health, /metrics, /prometheus and /traefik. It asks for no token, so keep it
+    /// private.
     #[arg(long, value_name = "HOST:PORT", value_parser = trimmed)]
     pub admin: Option<String>,
     /// Serve HTTPS with this certificate chain, in PEM.
@@ -52,9 +74,10 @@ pub struct GatewayArgs {
     /// The key of that certificate.
     #[arg(long, value_name = "FILE", requires = "listen_cert", value_parser = file())]
     pub listen_key: Option<PathBuf>,
-    /// Public keys for routes with --jwt, as PEM or JWKS. The gateway follows changes of the file.
-    #[arg(long, value_name = "FILE", requires_all = ["jwt_issuer", "jwt_audience"], value_parser = file())]
-    pub jwt_keys: Option<PathBuf>,
+    /// Public keys for routes with --jwt, as a PEM or JWKS file, or a JWKS URL. The gateway follows
+    /// their changes.
+    #[arg(long, value_name = "FILE|URL", requires_all = ["jwt_issuer", "jwt_audience"], value_parser = keys())]
+    pub jwt_keys: Option<Keys>,
     /// The `iss` that tokens must have.
     #[arg(long, value_name = "ISS", requires = "jwt_keys", value_parser = trimmed)]
     pub jwt_issuer: Option<String>,
@@ -67,7 +90,13 @@ pub struct GatewayArgs {
     /// Prefer the instances in this zone.
     #[arg(long, value_parser = trimmed)]
     pub zone: Option<String>,
-    /// Time for requests to finish after TERM.
+    /// Append one line of JSON for each request to this file; - for standard output.
+    #[arg(long, value_name = "FILE", value_parser = file())]
+    pub access_log: Option<PathBuf>,
+    /// Time for which /health fails after TERM, before the port closes; 1s with --admin, else 0s.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub drain: Option<Duration>,
+    /// Time for requests to finish after the port has closed.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub grace: Duration,
     #[command(flatten)]
@@ -93,6 +122,8 @@ upstream: the strictest of its routes applies, to all gateways together.
 Examples:
   ringfence gateway route put shop/front bank --path /bank --to shop/bank --strip --breaker 0.5
   ringfence gateway route put shop/front api --path /api --to shop/api --jwt --cors https://shop.example
+  ringfence gateway route put shop/front users --path /api/users --method GET,POST --to shop/users --jwt --consumer-per-minute 100
+  ringfence gateway route put shop/front users --file users.json
   ringfence gateway route put shop/out post --path / --to shop/post --at https://parcels.example --per-second 100")]
     Put(Box<RoutePutArgs>),
     /// List the routes of a gateway.
@@ -121,15 +152,28 @@ pub struct RoutePutArgs {
     pub name: String,
     /// Name of the route.
     pub route: String,
+    /// Read the whole route from this JSON file, and check it; - for standard input.
+    #[arg(long, value_name = "FILE", conflicts_with = "RouteOptions", value_parser = file())]
+    pub file: Option<PathBuf>,
+    #[command(flatten)]
+    pub options: RouteOptions,
+}
+
+/// The settings of a route.
+#[derive(Debug, Args)]
+pub struct RouteOptions {
     /// Match this path and all below it.
-    #[arg(long, value_parser = trimmed)]
-    pub path: String,
+    #[arg(long, required_unless_present = "file", value_parser = trimmed)]
+    pub path: Option<String>,
+    /// Take only these methods.
+    #[arg(long, alias = "methods", value_delimiter = ',', value_parser = trimmed)]
+    pub method: Vec<String>,
     /// Match only requests for this host.
     #[arg(long, value_parser = trimmed)]
     pub host: Option<String>,
     /// Name of the upstream.
-    #[arg(long, value_name = "SERVICE", value_parser = trimmed)]
-    pub to: String,
+    #[arg(long, value_name = "SERVICE", required_unless_present = "file", value_parser = trimmed)]
+    pub to: Option<String>,
     /// Call these addresses instead of registered instances.
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',', value_parser = trimmed)]
     pub at: Vec<String>,
@@ -154,10 +198,40 @@ pub struct RoutePutArgs {
     /// Require a valid bearer token.
     #[arg(long)]
     pub jwt: bool,
+    /// Require all these scopes in the token.
+    #[arg(long, alias = "scopes", requires = "jwt", value_delimiter = ',', value_parser = trimmed)]
+    pub scope: Vec<String>,
+    /// Require this claim in the token. Repeat a name to allow several values.
+    #[arg(long, value_name = "NAME=VALUE", requires = "jwt", value_parser = pair('=', "role=admin"))]
+    pub claim: Vec<(String, String)>,
+    /// Limit each token's subject, or without --jwt each address, across all gateways.
+    #[arg(long, value_name = "N", value_parser = calls)]
+    pub consumer_per_minute: Option<u32>,
     /// Let pages from these origins call the route; '*' for all.
     #[arg(long, value_name = "ORIGIN", value_delimiter = ',', value_parser = trimmed)]
     pub cors: Vec<String>,
     /// Let those pages send cookies.
     #[arg(long, requires = "cors")]
     pub cors_credentials: bool,
+    /// Send the client's Host header, instead of the instance's address.
+    #[arg(long)]
+    pub keep_host: bool,
+    /// Set this header in requests.
+    #[arg(long, value_name = "NAME: VALUE", value_parser = pair(':', "'X-Tenant: shop'"))]
+    pub set_request_header: Vec<(String, String)>,
+    /// Remove these headers from requests.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = trimmed)]
+    pub remove_request_header: Vec<String>,
+    /// Set this header in responses.
+    #[arg(long, value_name = "NAME: VALUE", value_parser = pair(':', "'X-Frame-Options: DENY'"))]
+    pub set_response_header: Vec<(String, String)>,
+    /// Remove these headers from responses.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = trimmed)]
+    pub remove_response_header: Vec<String>,
+    /// Cache responses as their Cache-Control allows.
+    #[arg(long)]
+    pub cache: bool,
+    /// Close a WebSocket or a response that is silent for this long; 5m by default.
+    #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
+    pub idle: Option<Duration>,
 }

@@ -4,7 +4,7 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use ringfence_client::environment::endpoints::{self, Endpoints};
 
 pub use crate::values::{any_number, duration, holds, name, number, positive_duration, revisions, session_id, sort};
@@ -23,6 +23,7 @@ pub mod saga;
 pub mod service;
 pub mod session;
 pub mod shards;
+pub mod stream;
 pub mod tls;
 pub mod watch;
 
@@ -50,6 +51,22 @@ pub struct Cli {
     pub global: Global,
     #[command(subcommand)]
     pub command: Command,
+}
+
+impl Cli {
+    /// Parses a command line. No option is named by a digit, so `-1` is always a value.
+    pub fn read(words: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<Self, clap::Error> {
+        fn with_negative_numbers(command: clap::Command) -> clap::Command {
+            let allow = |arg: clap::Arg| {
+                let takes_values = arg.get_action().takes_values();
+                arg.allow_negative_numbers(takes_values)
+            };
+            command.mut_args(allow).mut_subcommands(with_negative_numbers)
+        }
+        let mut command = with_negative_numbers(Self::command());
+        let mut matches = command.try_get_matches_from_mut(words)?;
+        Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+    }
 }
 
 /// What every command takes.
@@ -104,6 +121,9 @@ pub enum Command {
     /// Workflows that outlive their workers: work, start, list, show, retry, skip, undo.
     #[command(subcommand)]
     Saga(saga::SagaCommand),
+    /// Events with versions: append, read, follow, parked.
+    #[command(subcommand)]
+    Stream(stream::StreamCommand),
     /// Elections: run a command as the leader, ask for the leader, observe, proclaim, resign.
     #[command(subcommand)]
     Elect(elect::ElectCommand),
@@ -186,6 +206,7 @@ impl Command {
             Self::Lock(LockCommand::Run(_) | LockCommand::Acquire(_) | LockCommand::Try(_))
                 | Self::Shards(shards::ShardsCommand::Run(_))
                 | Self::Saga(saga::SagaCommand::Work(_))
+                | Self::Stream(stream::StreamCommand::Follow(stream::FollowArgs { consumer: Some(_), .. }))
                 | Self::Elect(ElectCommand::Run(_))
                 | Self::Service(service::ServiceCommand::Run(_))
                 | Self::Gateway(_)

@@ -16,6 +16,9 @@ The command gets RINGFENCE_SHARE (0 to N - 1), RINGFENCE_SHARES (N), and the var
 started again after a pause of 1 to 30 s. When its share moves or is lost, it gets TERM, and KILL
 after --grace. Pass RINGFENCE_TOKEN to everything that it writes to.
 
+If the commands of all its shares fail three times in a row, a machine leaves its shares to the
+others for 30 s to 10 min. `shards show` lists it meanwhile.
+
 INT, TERM, HUP and QUIT stop all commands and hand the shares on. USR1 and USR2 are passed on.
 
 Examples:

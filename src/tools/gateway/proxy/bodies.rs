@@ -1,9 +1,9 @@
-//! Streams bodies in both directions, and holds a call's permit until its response has ended.
+//! Streams responses and WebSockets, and holds a call's permit until they have ended.
 
-use std::{sync::Arc, task::Poll, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::stream::poll_fn;
+use futures::{future::try_join, stream::poll_fn};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::{
     body::{Body as _, Frame, Incoming},
@@ -13,51 +13,30 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use ringfence_patterns::{Permit, Upstream};
 use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split},
     sync::mpsc,
     time::{Instant, sleep_until, timeout},
 };
 
 use crate::outgoing::{Body, BoxError};
 
-/// A response that neither side moves for this long is cut off, so that it frees its slot.
-const STALL_MAX: Duration = Duration::from_secs(300);
-
-/// The progress of an upload. A slow or broken client must not count as a failure of the service.
+/// The time at which bytes last moved.
 #[derive(Clone)]
-pub(super) struct Upload(Arc<Mutex<Progress>>);
+pub(super) struct Activity(Arc<Mutex<Instant>>);
 
-struct Progress {
-    moved_at: Instant,
-    awaits_client: bool,
-}
-
-impl Upload {
+impl Activity {
     pub fn new() -> Self {
-        Self(Arc::new(Mutex::new(Progress { moved_at: Instant::now(), awaits_client: false })))
+        Self(Arc::new(Mutex::new(Instant::now())))
     }
 
-    pub fn track(&self, mut body: Incoming) -> Body {
-        let progress = self.0.clone();
-        let frames = poll_fn(move |context| {
-            let frame = std::pin::Pin::new(&mut body).poll_frame(context);
-            let mut progress = progress.lock();
-            progress.awaits_client = matches!(frame, Poll::Pending | Poll::Ready(Some(Err(_))));
-            if frame.is_ready() {
-                progress.moved_at = Instant::now();
-            }
-            frame.map_err(BoxError::from)
-        });
-        StreamBody::new(frames).boxed_unsync()
+    pub fn note(&self) {
+        *self.0.lock() = Instant::now();
     }
 
-    pub fn awaits_client(&self) -> bool {
-        self.0.lock().awaits_client
-    }
-
-    /// Waits until nothing has been sent for `limit`.
+    /// Waits until nothing has moved for `limit`.
     pub async fn stalled(&self, limit: Duration) {
         loop {
-            let deadline = self.0.lock().moved_at + limit;
+            let deadline = *self.0.lock() + limit;
             if deadline <= Instant::now() {
                 return;
             }
@@ -71,6 +50,8 @@ pub(super) struct InFlight {
     pub permit: Permit,
     /// Keeps the permit's session alive when the route is replaced.
     pub _upstream: Upstream,
+    /// The call is cut off after this long without a byte, so that it frees its slot.
+    pub idle: Duration,
 }
 
 impl InFlight {
@@ -82,15 +63,16 @@ impl InFlight {
         }
         // `None` marks the end. Without it the client gets an error, and not a shortened body.
         let (sender, mut frames) = mpsc::channel::<Option<Frame<Bytes>>>(2);
+        let idle = self.idle;
         self.spawn(async move {
             loop {
                 let frame = tokio::select! {
                     biased;
                     () = sender.closed() => return None,
-                    frame = timeout(STALL_MAX, body.frame()) => frame.ok()?.transpose().ok()?,
+                    frame = timeout(idle, body.frame()) => frame.ok()?.transpose().ok()?,
                 };
                 let is_last = frame.is_none();
-                sender.send_timeout(frame, STALL_MAX).await.ok()?;
+                sender.send_timeout(frame, idle).await.ok()?;
                 if is_last {
                     return Some(());
                 }
@@ -105,9 +87,17 @@ impl InFlight {
 
     /// Copies a WebSocket's bytes both ways.
     pub fn tunnel(self, client: OnUpgrade, service: OnUpgrade) {
+        let idle = self.idle;
         self.spawn(async move {
-            let (mut client, mut service) = (TokioIo::new(client.await.ok()?), TokioIo::new(service.await.ok()?));
-            tokio::io::copy_bidirectional(&mut client, &mut service).await.ok().map(drop)
+            let (client, service) = (TokioIo::new(client.await.ok()?), TokioIo::new(service.await.ok()?));
+            let ((from_client, to_client), (from_service, to_service)) = (split(client), split(service));
+            let activity = Activity::new();
+            let both = try_join(copy(from_client, to_service, &activity), copy(from_service, to_client, &activity));
+            tokio::select! {
+                biased;
+                copied = both => copied.ok().map(drop),
+                () = activity.stalled(idle) => None,
+            }
         });
     }
 
@@ -121,4 +111,18 @@ impl InFlight {
             drop(self);
         });
     }
+}
+
+async fn copy(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    activity: &Activity,
+) -> std::io::Result<()> {
+    let mut buffer = vec![0; 8 << 10];
+    while let length @ 1.. = from.read(&mut buffer).await? {
+        activity.note();
+        to.write_all(&buffer[..length]).await?;
+        to.flush().await?;
+    }
+    to.shutdown().await
 }

@@ -2,10 +2,10 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 
-use super::{refusal::Refusal, route::Route};
+use super::{headers, refusal::Refusal, routing::RouteRecord};
 use crate::outgoing::{Body, full};
 
-fn is_allowed(route: &Route, origin: &HeaderValue) -> bool {
+fn is_allowed(route: &RouteRecord, origin: &HeaderValue) -> bool {
     route.cors.iter().any(|allowed| {
         // Browsers send an origin in lower case, without a slash or the scheme's usual port.
         let allowed = allowed.trim_end_matches('/').to_ascii_lowercase();
@@ -14,15 +14,45 @@ fn is_allowed(route: &Route, origin: &HeaderValue) -> bool {
     })
 }
 
-/// Answers a preflight request, which carries no token. Returns `None` for other requests.
-pub(super) fn preflight<B>(route: &Route, request: &Request<B>) -> Option<Result<Response<Body>, Refusal>> {
-    if route.cors.is_empty() || request.method() != Method::OPTIONS {
-        return None;
+fn refusal() -> Refusal {
+    Refusal::new(StatusCode::FORBIDDEN, "ORIGIN_REFUSED", "the route doesn't allow this origin")
+}
+
+/// Returns the method that a preflight request asks for, or `None` for other requests.
+pub(super) fn asked_method<B>(request: &Request<B>) -> Option<&HeaderValue> {
+    let is_preflight = request.method() == Method::OPTIONS && request.headers().contains_key(header::ORIGIN);
+    is_preflight.then(|| request.headers().get(header::ACCESS_CONTROL_REQUEST_METHOD))?
+}
+
+/// Refuses a WebSocket from a page that is neither listed nor the gateway's own. Browsers send no
+/// preflight for it, and ignore the CORS headers of its response (RFC 6455, section 10.2).
+pub(super) fn check_websocket<B>(
+    route: &RouteRecord,
+    request: &Request<B>,
+    caller: &headers::Caller,
+) -> Result<(), Refusal> {
+    if route.cors.is_empty() || !headers::is_websocket(request.headers()) {
+        return Ok(());
     }
+    let host = headers::authority(request)?;
+    let is_own = |origin: &HeaderValue| {
+        let Some((scheme, rest)) = origin.to_str().ok().and_then(|origin| origin.split_once("://")) else {
+            return false;
+        };
+        // A proxy in front may have ended TLS, so only a page with less protection is foreign.
+        (scheme == "https" || (scheme == "http" && !caller.used_https(request.headers())))
+            && host.as_ref().is_some_and(|host| host == rest)
+    };
+    let mut origins = request.headers().get_all(header::ORIGIN).iter();
+    origins.all(|origin| is_allowed(route, origin) || is_own(origin)).then_some(()).ok_or_else(refusal)
+}
+
+/// Answers a preflight request, which carries no token. Returns `None` for other requests.
+pub(super) fn preflight<B>(route: &RouteRecord, request: &Request<B>) -> Option<Result<Response<Body>, Refusal>> {
+    let method = asked_method(request).filter(|_| !route.cors.is_empty())?;
     let asked = request.headers();
-    let method = asked.get(header::ACCESS_CONTROL_REQUEST_METHOD)?;
     if !is_allowed(route, asked.get(header::ORIGIN)?) {
-        return Some(Err(Refusal::new(StatusCode::FORBIDDEN, "ORIGIN_REFUSED", "the route doesn't allow this origin")));
+        return Some(Err(refusal()));
     }
     let mut response = Response::new(full(""));
     *response.status_mut() = StatusCode::NO_CONTENT;
@@ -36,7 +66,7 @@ pub(super) fn preflight<B>(route: &Route, request: &Request<B>) -> Option<Result
 }
 
 /// Replaces the service's decision about an origin with the route's.
-pub(super) fn allow(route: &Route, origin: Option<HeaderValue>, headers: &mut HeaderMap) {
+pub(super) fn allow(route: &RouteRecord, origin: Option<HeaderValue>, headers: &mut HeaderMap) {
     if route.cors.is_empty() {
         return;
     }

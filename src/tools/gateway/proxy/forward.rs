@@ -8,13 +8,15 @@ use hyper::{
     upgrade::OnUpgrade,
 };
 use ringfence_patterns::{CallError, Permit};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::{
-    bodies::{InFlight, Upload},
-    headers::{self, Caller},
+    bodies::{Activity, InFlight},
+    headers,
+    redirects::Redirects,
     refusal::Refusal,
-    table::Active,
+    routing::Active,
+    upload::{ClientBody, Progress, Upload},
 };
 use crate::outgoing::{Body, HttpClient, HttpError, full, uri};
 
@@ -23,8 +25,7 @@ const KEPT_BYTES_MAX: u64 = 64 << 10;
 
 enum Payload {
     Kept(Bytes),
-    /// `None` once it has been sent.
-    Streamed(Option<Incoming>),
+    Streamed(Upload),
 }
 
 /// A request on its way to an upstream.
@@ -43,20 +44,28 @@ enum Fault {
     Timeout,
 }
 
+impl std::fmt::Display for Fault {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Http(error) => error.fmt(formatter),
+            Self::Timeout => formatter.write_str("no response in time"),
+        }
+    }
+}
+
 impl<'a> Call<'a> {
+    /// Prepares a request, to be sent with `headers` instead of its own.
     pub async fn prepare(
         http: &'a HttpClient,
         active: &'a Active,
-        mut request: Request<Incoming>,
-        caller: &Caller,
+        mut request: Request<ClientBody>,
+        mut headers: HeaderMap,
     ) -> Result<Self, Refusal> {
         let route = &active.route;
-        let stripped = if route.strip { route.path.trim_end_matches('/') } else { "" };
-        let mut headers = headers::forwarded(&request, caller, stripped)?;
         let upgrade = headers::is_websocket(&headers).then(|| hyper::upgrade::on(&mut request));
         let (head, body) = request.into_parts();
         // By segments, since the request may percent-encode what the route doesn't.
-        let skipped = stripped.matches('/').count() + 1;
+        let skipped = route.stripped().matches('/').count() + 1;
         let rest = head.uri.path().splitn(skipped + 1, '/').nth(skipped).unwrap_or_default();
         let path_and_query = head.uri.query().map_or_else(|| format!("/{rest}"), |query| format!("/{rest}?{query}"));
         let payload = if body.size_hint().exact().is_some_and(|bytes| bytes <= KEPT_BYTES_MAX) {
@@ -66,46 +75,61 @@ impl<'a> Call<'a> {
             if !headers.contains_key(header::CONTENT_LENGTH) {
                 headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
             }
-            Payload::Streamed(Some(body))
+            Payload::Streamed(Upload::new(body))
         };
         Ok(Self { http, active, method: head.method, path_and_query, headers, payload, upgrade })
     }
 
     pub async fn send(mut self) -> Result<Response<Body>, Refusal> {
-        let upstream = &self.active.upstream;
-        let mut permit = upstream.admit(&[]).await?;
+        let Active { running, route, .. } = self.active;
+        let (upstream, began) = (&running.upstream, Instant::now());
+        let mut permit = upstream.admit(&[]).await.inspect_err(|error| {
+            if matches!(error, CallError::Nobody) {
+                running.failed(error.to_string());
+            }
+        })?;
         let mut tried = Vec::new();
         loop {
             let fault = match self.attempt(&permit).await? {
                 Ok(response) => {
                     // Not 501 and 505, which any client can provoke.
                     permit.record(!matches!(response.status().as_u16(), 500 | 502..=504));
-                    return self.respond(response, InFlight { permit, _upstream: upstream.clone() });
+                    return self
+                        .respond(response, InFlight { permit, _upstream: upstream.clone(), idle: route.idle() });
                 }
                 Err(fault) => fault,
             };
-            permit.record(false);
+            running.failed(format!("{}: {fault}", permit.address()));
             tried.push(permit.address().clone());
+            let can_repeat = self.progress() == Progress::Untouched;
+            let is_unsent = matches!(fault, Fault::Http(HttpError::Connect(_)));
+            if is_unsent && can_repeat && began.elapsed() < route.within() && permit.move_on(&tried) {
+                continue;
+            }
+            permit.record(false);
             drop(permit);
-            let is_safe = match fault {
-                Fault::Http(HttpError::Connect(_)) => true,
-                Fault::Http(_) => self.method.is_safe(),
-                Fault::Timeout => false,
-            };
+            let is_safe = matches!(fault, Fault::Http(HttpError::Broken(_))) && self.method.is_safe();
             let refusal = self.explain(fault);
-            if !is_safe || matches!(self.payload, Payload::Streamed(_)) {
+            if !is_safe || !can_repeat {
                 return Err(refusal);
             }
             permit = upstream.admit(&tried).await.map_err(|_| refusal)?;
         }
     }
 
+    fn progress(&self) -> Progress {
+        match &self.payload {
+            Payload::Kept(_) => Progress::Untouched,
+            Payload::Streamed(upload) => upload.progress(),
+        }
+    }
+
     /// The inner error is the instance's fault, and the outer one is not.
     async fn attempt(&mut self, permit: &Permit) -> Result<Result<Response<Incoming>, Fault>, Refusal> {
-        let upload = Upload::new();
-        let mut request = Request::new(match &mut self.payload {
+        let activity = Activity::new();
+        let mut request = Request::new(match &self.payload {
             Payload::Kept(bytes) => full(bytes.clone()),
-            Payload::Streamed(body) => upload.track(body.take().ok_or_else(incomplete)?),
+            Payload::Streamed(upload) => upload.stream(activity.clone()),
         });
         let url = uri(permit.address(), &self.path_and_query);
         *request.uri_mut() = url.map_err(|_| Refusal::bad_request("the URL is too long"))?;
@@ -115,12 +139,14 @@ impl<'a> Call<'a> {
             biased;
             () = permit.lost() => return Err(CallError::Lost.into()),
             response = self.http.send(request) => response.map_err(Fault::Http),
-            () = upload.stalled(self.active.route.within()) => Err(Fault::Timeout),
+            () = activity.stalled(self.active.route.within()) => Err(Fault::Timeout),
         };
-        if answer.is_err() && upload.awaits_client() {
-            return Err(incomplete());
+        match (answer, self.progress()) {
+            (Err(_), Progress::Broken) | (Err(Fault::Timeout), Progress::AwaitsClient) => Err(incomplete()),
+            // The service may have closed because the client is slow.
+            (Err(fault), Progress::AwaitsClient) => Err(self.explain(fault)),
+            (answer, _) => Ok(answer),
         }
-        Ok(answer)
     }
 
     fn explain(&self, fault: Fault) -> Refusal {
@@ -139,6 +165,10 @@ impl<'a> Call<'a> {
         headers::remove_hop_by_hop(response.headers_mut(), switches);
         // An HTTP/1.0 service must not end the client's keep-alive.
         *response.version_mut() = http::Version::HTTP_11;
+        let (route, path) = (&self.active.route, self.path_and_query.split('?').next().unwrap_or_default());
+        let (instance, host) = (call.permit.address(), self.headers.get(header::HOST));
+        Redirects { instance, host, prefix: route.stripped(), path }.rewrite(response.headers_mut());
+        response.extensions_mut().insert(instance.clone());
         if !switches {
             return Ok(response.map(|body| call.download(body)));
         }

@@ -1,11 +1,11 @@
 //! The headers that a proxy removes and adds (RFC 9110, section 7.6).
 
-use std::net::IpAddr;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header, uri::Authority};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::refusal::Refusal;
+use super::{refusal::Refusal, routing::RouteRecord};
 
 const HOP_BY_HOP: [&str; 8] = [
     "connection",
@@ -18,6 +18,8 @@ const HOP_BY_HOP: [&str; 8] = [
     "upgrade",
 ];
 const SUBJECT: &str = "ringfence-subject";
+/// A service may read the last two instead of the path. Trailers aren't forwarded.
+const NEVER_FORWARDED: [&str; 6] = [SUBJECT, "host", "expect", "trailer", "x-original-url", "x-rewrite-url"];
 const FORWARDED_FOR: &str = "x-forwarded-for";
 const VIA: &str = "1.1 ringfence";
 /// A request that has passed this many gateways is going in a circle.
@@ -32,6 +34,39 @@ pub(super) struct Caller {
     pub uses_tls: bool,
     /// Whether its forwarding headers are trusted.
     pub is_proxy: bool,
+}
+
+impl Caller {
+    /// Returns the client's address: the last one that a trusted proxy names, or the peer's.
+    pub fn address(&self, headers: &HeaderMap) -> IpAddr {
+        let named = self.is_proxy.then(|| str::from_utf8(items(headers, FORWARDED_FOR).last()?).ok()).flatten();
+        let parse = |text: &str| text.parse().ok().or_else(|| Some(text.parse::<std::net::SocketAddr>().ok()?.ip()));
+        named.and_then(parse).unwrap_or(self.peer).to_canonical()
+    }
+
+    pub fn used_https(&self, headers: &HeaderMap) -> bool {
+        self.uses_tls || (self.is_proxy && items(headers, "x-forwarded-proto").any(|scheme| scheme == b"https"))
+    }
+}
+
+/// Whether a service may read a header as `known`. CGI and its heirs read `_` as `-`.
+pub(super) fn is_read_as(name: &HeaderName, known: &str) -> bool {
+    let plain = |byte: u8| if byte == b'_' { b'-' } else { byte.to_ascii_lowercase() };
+    name.as_str().len() == known.len() && name.as_str().bytes().map(plain).eq(known.bytes().map(plain))
+}
+
+/// Whether a route must leave this header alone, because it frames the message or names the user.
+pub(super) fn is_reserved(name: &HeaderName) -> bool {
+    HOP_BY_HOP.iter().chain(&[SUBJECT, "content-length"]).any(|known| is_read_as(name, known))
+}
+
+/// Applies a route's rules. A header that is set replaces all values that were there.
+pub(super) fn edit(headers: &mut HeaderMap, remove: &[String], set: &BTreeMap<String, String>) {
+    let is_named = |name: &&HeaderName| remove.iter().chain(set.keys()).any(|known| is_read_as(name, known));
+    for name in headers.keys().filter(is_named).cloned().collect::<Vec<_>>() {
+        headers.remove(name);
+    }
+    headers.extend(set.iter().filter_map(|(name, value)| name.parse::<HeaderName>().ok().zip(value.parse().ok())));
 }
 
 /// Returns the host and port that a request asks for.
@@ -71,19 +106,18 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap, keep_upgrade: bool) {
     }
 }
 
-/// Returns the headers for the service. `stripped` is the prefix that was removed from the path.
-pub(super) fn forwarded<B>(request: &Request<B>, caller: &Caller, stripped: &str) -> Result<HeaderMap, Refusal> {
+/// Returns the headers for the service.
+pub(super) fn forwarded<B>(request: &Request<B>, caller: &Caller, route: &RouteRecord) -> Result<HeaderMap, Refusal> {
     let mut headers = request.headers().clone();
     if items(&headers, "via").filter(|hop| *hop == VIA.as_bytes()).count() >= HOPS_MAX {
         return Err(Refusal::new(StatusCode::LOOP_DETECTED, "LOOP", "a route leads back to the gateway"));
     }
-    remove_hop_by_hop(&mut headers, is_websocket(request.headers()));
+    remove_hop_by_hop(&mut headers, request.method() == http::Method::GET && is_websocket(request.headers()));
     for name in request.headers().keys() {
-        // CGI and its heirs read `_` as `-`.
         let read_as = name.as_str().replace('_', "-");
         let is_forwarding = read_as.starts_with("x-forwarded-") || read_as == "forwarded" || read_as == "x-real-ip";
         let is_trusted = caller.is_proxy && *name == *read_as;
-        if matches!(&*read_as, SUBJECT | "host" | "expect") || (is_forwarding && !is_trusted) {
+        if NEVER_FORWARDED.contains(&&*read_as) || (is_forwarding && !is_trusted) {
             headers.remove(name);
         }
     }
@@ -91,9 +125,10 @@ pub(super) fn forwarded<B>(request: &Request<B>, caller: &Caller, stripped: &str
     let host = authority(request)?;
     let added = [
         (SUBJECT, subject.as_deref()),
+        ("host", host.as_ref().filter(|_| route.keep_host).map(Authority::as_str)),
         ("x-forwarded-host", host.as_ref().map(Authority::as_str)),
         ("x-forwarded-proto", Some(if caller.uses_tls { "https" } else { "http" })),
-        ("x-forwarded-prefix", Some(stripped).filter(|prefix| !prefix.is_empty())),
+        ("x-forwarded-prefix", Some(route.stripped()).filter(|prefix| !prefix.is_empty())),
     ];
     for (name, value) in added {
         if let Some(Ok(value)) = value.map(str::parse) {
@@ -104,6 +139,7 @@ pub(super) fn forwarded<B>(request: &Request<B>, caller: &Caller, stripped: &str
     join(&mut headers, "via", ", ", Some(VIA));
     // HTTP/2 sends each cookie by itself, and HTTP/1.1 allows one header.
     join(&mut headers, "cookie", "; ", None);
+    edit(&mut headers, &route.remove_request_headers, &route.set_request_headers);
     Ok(headers)
 }
 

@@ -1,6 +1,6 @@
 //! Accepts HTTP/1.1 and HTTP/2 connections, and lets their requests finish at the end.
 
-use std::{convert::Infallible, net::IpAddr, pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, fmt::Display, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
@@ -14,10 +14,10 @@ use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpListener,
     sync::watch,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
-use crate::outgoing::Body;
+use crate::outgoing::{Body, HEADERS_MAX};
 
 /// Further connections are closed at once.
 const CONNECTIONS_MAX: usize = 16_384;
@@ -27,6 +27,7 @@ const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(75);
 /// Pause after a failed `accept`, for example when the process has no file descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const WARNING_PAUSE: Duration = Duration::from_secs(10);
 
 type Answer = futures::future::BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
@@ -40,18 +41,29 @@ pub(super) async fn serve<A: Future<Output = Response<Body>> + Send + 'static>(
     let tls = tls.map(|tls| tls.also(ringfence_tls::HTTP1));
     // Each connection holds a receiver.
     let connections = watch::Sender::new(());
-    let mut stop = pin!(stop);
+    let (mut stop, mut quiet_until) = (pin!(stop), Instant::now());
+    let mut warn = |problem: &dyn Display| {
+        if quiet_until <= Instant::now() {
+            quiet_until = Instant::now() + WARNING_PAUSE;
+            tracing::warn!("{problem}");
+        }
+    };
     loop {
         let accepted = tokio::select! {
             biased;
             () = &mut stop => break,
             accepted = listener.accept() => accepted,
         };
-        let Ok((stream, peer)) = accepted else {
-            sleep(ACCEPT_PAUSE).await;
-            continue;
+        let (stream, peer) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                warn(&format_args!("can't accept a connection: {error}"));
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
         };
         if connections.receiver_count() >= CONNECTIONS_MAX {
+            warn(&format_args!("closed a new connection: the limit is {CONNECTIONS_MAX}; run more gateways"));
             continue;
         }
         let _ = stream.set_nodelay(true);
@@ -78,7 +90,7 @@ async fn serve_connection<A: Future<Output = Response<Body>> + Send + 'static>(
     let mut open_requests = requests.subscribe();
     let service = service_fn(move |request| OpenRequest::new(&requests).until_end_of(answer(request)));
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX as usize);
+    builder.http1().header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX as usize).max_headers(HEADERS_MAX);
     builder.http2().timer(TokioTimer::new()).max_header_list_size(HEAD_BYTES_MAX);
     let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
     let mut is_stopping = false;

@@ -1,25 +1,49 @@
-//! The admin port: the gateway's health, and the instances of its upstreams for other programs.
+//! The admin port: the gateway's health and metrics, and its upstreams' instances for other
+//! programs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::Ordering,
+};
 
 use futures::FutureExt as _;
-use http::{Request, Response, StatusCode, Uri};
+use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
 use serde_json::{Value, json};
 
 use super::{
+    Gateway, metrics,
     refusal::{Refusal, json_response},
-    table::Table,
+    routing::Table,
 };
-use crate::outgoing::{Body, uri};
+use crate::outgoing::{Body, full, uri};
 
-pub(super) fn answer<B>(request: &Request<B>, table: &Table, problems: &BTreeSet<String>) -> Response<Body> {
+pub(super) fn answer<B>(request: &Request<B>, gateway: &Gateway) -> Response<Body> {
     let list = match request.uri().path().trim_end_matches('/') {
-        "/health" => Ok(json!({ "serving": true, "problems": problems })),
-        "/prometheus" => instances(table).map(prometheus),
-        "/traefik" => instances(table).map(traefik),
-        _ => Err(Refusal::new(StatusCode::NOT_FOUND, "NOT_FOUND", "this port has /health, /prometheus and /traefik")),
+        "/health" => return health(gateway),
+        "/metrics" => {
+            let mut response = Response::new(full(metrics::text(gateway)));
+            response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4"));
+            return response;
+        }
+        "/prometheus" => instances(&gateway.table()).map(prometheus),
+        "/traefik" => instances(&gateway.table()).map(traefik),
+        _ => {
+            let message = "this port has /health, /metrics, /prometheus and /traefik";
+            Err(Refusal::new(StatusCode::NOT_FOUND, "NOT_FOUND", message))
+        }
     };
     list.map_or_else(Refusal::into_response, |list| json_response(&list))
+}
+
+/// Problems alone don't fail the check: all gateways share them, and a load balancer would drop all
+/// of them while most routes work.
+fn health(gateway: &Gateway) -> Response<Body> {
+    let is_serving = !gateway.is_stopping.load(Ordering::Relaxed);
+    let mut response = json_response(&json!({ "serving": is_serving, "problems": gateway.problems() }));
+    if !is_serving {
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    }
+    response
 }
 
 /// For each upstream, the scheme and the `host:port` of its instances.
@@ -27,14 +51,15 @@ type Instances<'a> = BTreeMap<&'a str, BTreeSet<(String, String)>>;
 
 fn instances(table: &Table) -> Result<Instances<'_>, Refusal> {
     let mut instances = Instances::new();
-    for (target, upstream) in &table.upstreams {
+    for ((name, _), running) in &table.upstreams {
+        let upstream = &running.upstream;
         // A poller keeps its last list after an error, but would believe an empty one.
         if upstream.ready().now_or_never().is_none() {
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "LOADING", "the instances aren't loaded yet"));
         }
         let parts = |url: Uri| Some((url.scheme()?.to_string(), url.authority()?.to_string()));
         let addresses = upstream.addresses().into_iter().filter_map(|address| parts(uri(&address, "/").ok()?));
-        instances.entry(&target.to).or_default().extend(addresses);
+        instances.entry(name).or_default().extend(addresses);
     }
     Ok(instances)
 }

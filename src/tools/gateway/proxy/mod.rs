@@ -1,39 +1,62 @@
 //! The gateway: forwards HTTP requests to upstreams, by routes that are stored in the cluster.
 //!
-//! `listen` accepts a request, and `table` finds its `route`. `cors` answers preflights and the
-//! issuer checks the token. `forward` has the upstream admit the call, and sends it with new
-//! `headers`; `bodies` streams both ways. `refusal` words the gateway's own answers, and `lists`
-//! serves the second port.
+//! `listen` accepts a request, and `routing` finds its route. `admission` takes it through `cors`,
+//! `tokens`, `consumers` and the `cache`. `forward` has the upstream admit the call, and sends it
+//! with new `headers`; `upload` and `bodies` stream both ways, and `redirects` corrects the answer.
+//! `refusal` words the gateway's own answers. An `exchange` feeds the `metrics` and the
+//! `access_log`, and `lists` serves the second port.
 
+mod access_log;
+mod admission;
 mod bodies;
+mod cache;
+mod consumers;
 mod cors;
+mod exchange;
 mod forward;
 mod headers;
 mod listen;
 mod lists;
+mod metrics;
+mod redirects;
 mod refusal;
-mod route;
-mod table;
+mod routing;
+mod tokens;
+mod upload;
 
-use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    io::Write,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
-use http::{HeaderMap, Request, Response, StatusCode, header::AUTHORIZATION};
+use futures::future::{OptionFuture, join5};
+use http::{Request, Uri};
 use hyper::body::Incoming;
 use parking_lot::RwLock;
 use ringfence_client::Client;
 use ringfence_jwt::Issuer;
-use ringfence_patterns::{Result, View};
+use ringfence_patterns::{Error, Result, View};
 use ringfence_tls::Acceptor;
-use tokio::{net::TcpListener, time::timeout};
-
-pub use self::route::{Route, Routes};
-use self::{
-    forward::Call,
-    headers::Caller,
-    refusal::Refusal,
-    table::{Active, Stored, Table},
+use tokio::{
+    net::TcpListener,
+    time::{sleep, timeout},
 };
-use crate::outgoing::{Body, HttpClient};
+
+pub use self::routing::{Route, RouteRecord, Routes, fuzzing};
+use self::{
+    access_log::AccessLog,
+    cache::Cache,
+    consumers::Consumers,
+    metrics::RouteMetrics,
+    routing::{Stored, Table},
+    tokens::KeyUrl,
+};
+use crate::outgoing::HttpClient;
 
 /// The settings of one gateway process. Everything that gateways share is in the routes.
 pub struct GatewayOptions {
@@ -58,6 +81,14 @@ pub struct Gateway {
     routes: View<Stored>,
     table: RwLock<Arc<Table>>,
     http: HttpClient,
+    consumers: Consumers,
+    cache: Cache,
+    key_url: Option<KeyUrl>,
+    log: Option<AccessLog>,
+    /// Counts the requests that have no route.
+    unrouted: Arc<RouteMetrics>,
+    drain: Duration,
+    is_stopping: AtomicBool,
 }
 
 impl Gateway {
@@ -67,15 +98,56 @@ impl Gateway {
     /// An invalid name, or a cluster that is unreachable or refuses the watch.
     pub async fn open(client: &Client, name: &str, options: GatewayOptions) -> Result<Self> {
         let stored = Routes::of(client, name)?;
-        let routes = View::open(client, stored.prefix().to_owned(), move |kv| Stored::read(&stored, &kv.value)).await?;
-        let gateway =
-            Self { client: client.clone(), options, routes, table: RwLock::default(), http: HttpClient::new() };
+        let prefix = stored.prefix().to_owned();
+        let routes =
+            View::open(client, prefix, move |kv| Ok::<_, Error>(Stored::new(&kv.value, stored.read(&kv.value))));
+        let gateway = Self {
+            client: client.clone(),
+            options,
+            routes: routes.await?,
+            table: RwLock::default(),
+            http: HttpClient::new(),
+            consumers: Consumers::new(client, name),
+            cache: Cache::new(cache::BYTES_MAX),
+            key_url: None,
+            log: None,
+            unrouted: Arc::default(),
+            drain: Duration::ZERO,
+            is_stopping: AtomicBool::new(false),
+        };
         gateway.update();
         Ok(gateway)
     }
 
-    /// Serves requests on `listener`, and health and lists on `admin`, until `stop` is ready. It
-    /// passes each new problem, such as an unreadable route, to `warn`.
+    /// Fetches the issuer's keys from a JWKS URL: each minute, and when a token has an unknown key.
+    /// Create the issuer with [`Issuer::without_keys`].
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if this is no HTTP or HTTPS URL.
+    pub fn with_key_url(mut self, url: &str) -> Result<Self> {
+        let parsed = url.parse::<Uri>().ok().filter(|url| matches!(url.scheme_str(), Some("http" | "https")));
+        let message = format!("{url:?} is not a URL such as https://login.example/.well-known/jwks.json");
+        self.key_url = Some(KeyUrl::new(parsed.ok_or(Error::Invalid { message })?, self.http.clone()));
+        Ok(self)
+    }
+
+    /// Writes one line of JSON for each request to `out`, from a thread of its own.
+    #[must_use]
+    pub fn with_access_log(mut self, out: impl Write + Send + 'static) -> Self {
+        self.log = Some(AccessLog::start(out));
+        self
+    }
+
+    /// Keeps accepting connections for this long after `/health` has begun to fail, so that a load
+    /// balancer can notice. The default is zero.
+    #[must_use]
+    pub fn with_drain(mut self, drain: Duration) -> Self {
+        self.drain = drain;
+        self
+    }
+
+    /// Serves requests on `listener`, and health, metrics and lists on `admin`, until `stop` is
+    /// ready. It passes each new problem, such as an unreadable route, to `warn`.
     pub async fn serve(
         self,
         listener: TcpListener,
@@ -84,24 +156,31 @@ impl Gateway {
         stop: impl Future<Output = ()>,
     ) {
         let gateway = Arc::new(self);
-        let GatewayOptions { tls, grace, .. } = &gateway.options;
+        let GatewayOptions { tls, grace, issuer, .. } = &gateway.options;
         let (proxy, lister) = (gateway.clone(), gateway.clone());
         let answer = move |request, peer| proxy.clone().answer(request, peer);
-        let list = move |request: Request<Incoming>, _| {
-            std::future::ready(lists::answer(&request, &lister.table(), &lister.problems()))
-        };
+        let list = move |request: Request<Incoming>, _| std::future::ready(lists::answer(&request, &lister));
         let lists = admin.map(|admin| listen::serve(admin, None, list, std::future::pending(), *grace));
-        let beside = futures::future::join3(
+        let keys = gateway.key_url.as_ref().zip(issuer.as_ref()).map(|(url, issuer)| url.follow(issuer));
+        let beside = join5(
             gateway.follow_routes(warn),
-            futures::future::OptionFuture::from(lists),
-            futures::future::OptionFuture::from(tls.clone().map(Acceptor::keep)),
+            gateway.consumers.maintain(),
+            OptionFuture::from(keys),
+            OptionFuture::from(lists),
+            OptionFuture::from(tls.clone().map(Acceptor::keep)),
         );
+        let drained = async {
+            stop.await;
+            gateway.is_stopping.store(true, Ordering::Relaxed);
+            sleep(gateway.drain).await;
+        };
         tokio::select! {
             biased;
             _ = beside => {}
-            () = listen::serve(listener, tls.clone(), answer, stop, *grace) => {}
+            () = listen::serve(listener, tls.clone(), answer, drained, *grace) => {}
         }
         gateway.table().close().await;
+        OptionFuture::from(gateway.log.as_ref().map(AccessLog::flush)).await;
     }
 
     fn table(&self) -> Arc<Table> {
@@ -109,12 +188,13 @@ impl Gateway {
     }
 
     fn update(&self) {
-        let table = self.table().renewed(self.routes.entries(), |target| {
-            let upstream = target.builder(&self.client).ttl(self.options.ttl);
-            match &self.options.zone {
-                Some(zone) => upstream.zone(zone).start(),
-                None => upstream.start(),
-            }
+        let mut records = self.routes.entries();
+        records
+            .extend(self.routes.unreadable().into_iter().map(|(name, why)| (name, Stored::new(b"", Err(why)).into())));
+        records.sort_by(|one, other| one.0.cmp(&other.0));
+        let table = self.table().renewed(records, &self.client, |upstream| match &self.options.zone {
+            Some(zone) => upstream.ttl(self.options.ttl).zone(zone).start(),
+            None => upstream.ttl(self.options.ttl).start(),
         });
         *self.table.write() = Arc::new(table);
     }
@@ -127,62 +207,34 @@ impl Gateway {
             }
             let problems = self.problems();
             problems.difference(&reported).for_each(|problem| warn(problem));
+            if problems.is_empty() && !reported.is_empty() {
+                tracing::info!("all problems are over");
+            }
             reported = problems;
         }
     }
 
     fn problems(&self) -> BTreeSet<String> {
-        let mut problems = self.table().problems(self.options.issuer.is_some());
-        let unreadable = self.routes.unreadable().into_iter();
-        problems.extend(unreadable.map(|(name, why)| format!("the route {name:?} is ignored: {why}")));
+        let issuer = self.options.issuer.as_ref();
+        let mut problems = self.table().problems(issuer.is_some());
         if self.routes.behind().is_some() {
             let lasting = self.routes.error().filter(|error| !error.is_transient());
-            let why = lasting.map_or("the cluster is unreachable".to_owned(), |error| error.to_string());
+            let why = lasting.map_or("the cluster is unreachable or has no majority".to_owned(), |it| it.to_string());
             problems.insert(format!("the last known routes stay in use: {why}"));
         }
-        problems
-    }
-
-    async fn answer(self: Arc<Self>, request: Request<Incoming>, peer: IpAddr) -> Response<Body> {
-        let active = match self.table().find(&request) {
-            Ok(active) => active,
-            Err(refusal) => return refusal.into_response(),
-        };
-        let origin = request.headers().get(http::header::ORIGIN).cloned();
-        let response = match cors::preflight(&active.route, &request) {
-            Some(response) => response,
-            None => self.forward(&active, request, peer).await,
-        };
-        let mut response = response.unwrap_or_else(Refusal::into_response);
-        cors::allow(&active.route, origin, response.headers_mut());
-        response
-    }
-
-    async fn forward(
-        &self,
-        active: &Active,
-        request: Request<Incoming>,
-        peer: IpAddr,
-    ) -> Result<Response<Body>, Refusal> {
-        let subject = active.route.jwt.then(|| self.subject(request.headers())).transpose()?;
-        let caller =
-            Caller { peer, subject, uses_tls: self.options.tls.is_some(), is_proxy: self.options.behind_proxy };
-        Call::prepare(&self.http, active, request, &caller).await?.send().await
-    }
-
-    fn subject(&self, headers: &HeaderMap) -> Result<String, Refusal> {
-        let Some(issuer) = &self.options.issuer else {
-            let message = "this route needs a token, and the gateway has no keys to verify it";
-            return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "NO_JWT_KEYS", message));
-        };
-        let unauthorized = |why: &str| Refusal::new(StatusCode::UNAUTHORIZED, "UNAUTHORIZED", why);
-        // With a second header, the service might read a token that wasn't verified.
-        let only = headers.get(AUTHORIZATION).filter(|_| headers.get_all(AUTHORIZATION).iter().count() == 1);
-        match only.and_then(|value| value.to_str().ok()?.split_once(' ')) {
-            Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
-                issuer.verify(token.trim()).map(|(subject, _)| subject).map_err(|why| unauthorized(&why))
-            }
-            _ => Err(unauthorized("this route needs one header `Authorization: Bearer TOKEN`")),
+        if let Some(why) = issuer.and_then(Issuer::trouble).or_else(|| self.key_url.as_ref()?.trouble()) {
+            problems.insert(match issuer.is_some_and(Issuer::has_keys) {
+                true => format!("the last known keys of tokens stay in use: {why}"),
+                false => format!("there are no keys for tokens: {why}"),
+            });
+        } else if issuer.is_some_and(|issuer| issuer.generation() > 0 && !issuer.has_keys()) {
+            problems.insert("there are no keys for tokens: their source lists none for signatures".to_owned());
         }
+        problems.extend(self.consumers.problem());
+        problems.extend(self.log.as_ref().and_then(AccessLog::problem));
+        if self.is_stopping.load(Ordering::Relaxed) {
+            problems.insert("the gateway is stopping".to_owned());
+        }
+        problems
     }
 }

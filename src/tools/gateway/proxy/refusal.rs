@@ -1,7 +1,7 @@
 //! The gateway's own answers. They name the cause, but no address or role behind the gateway.
 
 use http::{
-    HeaderValue, Response, StatusCode,
+    HeaderName, HeaderValue, Response, StatusCode,
     header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE},
 };
 use ringfence_patterns::CallError;
@@ -9,16 +9,27 @@ use serde_json::{Value, json};
 
 use crate::outgoing::{Body, full};
 
+/// Marks a response as the gateway's own.
+#[derive(Clone, Copy)]
+pub(super) struct Reason(pub &'static str);
+
 #[derive(Debug)]
-pub(super) struct Refusal {
+pub(crate) struct Refusal {
     status: StatusCode,
     reason: &'static str,
     message: String,
+    headers: Vec<(HeaderName, HeaderValue)>,
 }
 
 impl Refusal {
     pub fn new(status: StatusCode, reason: &'static str, message: impl Into<String>) -> Self {
-        Self { status, reason, message: message.into() }
+        Self { status, reason, message: message.into(), headers: Vec::new() }
+    }
+
+    /// Adds a header, or replaces the usual one.
+    pub fn with(mut self, name: HeaderName, value: impl ToString) -> Self {
+        self.headers.extend(value.to_string().parse().ok().map(|value| (name, value)));
+        self
     }
 
     pub fn bad_request(message: impl Into<String>) -> Self {
@@ -28,12 +39,16 @@ impl Refusal {
     pub fn into_response(self) -> Response<Body> {
         let mut response = json_response(&json!({ "error": self.reason, "message": self.message }));
         *response.status_mut() = self.status;
+        response.extensions_mut().insert(Reason(self.reason));
         let headers = response.headers_mut();
         headers.insert("ringfence-error", HeaderValue::from_static(self.reason));
         if self.status == StatusCode::UNAUTHORIZED {
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         } else if matches!(self.status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
             headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        for (name, value) in self.headers {
+            headers.insert(name, value);
         }
         response
     }

@@ -1,18 +1,24 @@
 //! Shares of work: `shards run` keeps one command running for each share that this process owns,
 //! and `shards show` lists the owners.
 
+mod failures;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::{FutureExt, StreamExt, stream};
 use nix::sys::signal::Signal;
-use ringfence_patterns::{Shards, Share};
+use ringfence_client::{LockGuard, SessionOptions};
+use ringfence_patterns::{Resting, Shards, Share};
 use tokio::sync::{Mutex, broadcast, oneshot};
+use tokio::time::{sleep, timeout};
 
+use self::failures::Failures;
 use crate::args::RunArgs;
 use crate::args::shards::{ShardsCommand, ShardsRunArgs};
 use crate::context::{Context, Done};
+use crate::failure::Failure;
 use crate::output::{Object, Output, Table, escape, session_or_dash, session_or_null};
 use crate::run::{Ended, run_in_background};
 use crate::signals::{Signals, asks_to_end};
@@ -23,6 +29,11 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A share stays owned this much longer than `--grace`, so that KILL comes before the next owner.
 const KILL_TIME: Duration = Duration::from_secs(5);
+/// A machine whose commands keep failing takes no shares for a time that doubles between these.
+const REST_MIN: Duration = Duration::from_secs(30);
+const REST_MAX: Duration = Duration::from_secs(600);
+/// Such a machine looks for other processes this often.
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs one of the verbs.
 pub async fn run(context: &Context, command: ShardsCommand) -> Done {
@@ -41,7 +52,60 @@ async fn work(context: &Context, args: ShardsRunArgs) -> Done {
         output: context.output,
         signals: broadcast::Sender::new(16),
         running: (0..args.shares).map(|_| Mutex::new(())).collect(),
+        failures: Failures::default(),
     });
+    let mut rest_time = REST_MIN;
+    loop {
+        let joined = Instant::now();
+        let Some(why) = take_shares(context, &args, &commands, &mut signals).await? else { return Ok(exit::DONE) };
+        if joined.elapsed() > REST_MAX {
+            rest_time = REST_MIN;
+        }
+        let reason = format!("it takes no shares for {}s: {why}", rest_time.as_secs());
+        context.output.warn(&format!("the commands of all shares on this machine keep failing, so {reason}"));
+        tokio::select! {
+            _ = signals.next_end() => return Ok(exit::DONE),
+            _ = timeout(rest_time, rest(context, &args, &reason)) => rest_time = (rest_time * 2).min(REST_MAX),
+        }
+    }
+}
+
+/// Shows the reason to operators, and returns once no other process is left to do the work.
+async fn rest(context: &Context, args: &ShardsRunArgs, reason: &str) {
+    let options = SessionOptions::new().ttl(args.ttl.ttl).owner(owner::owner(&owner::program(&args.run.command)));
+    let mut notice: Option<LockGuard> = None;
+    loop {
+        if !notice.as_ref().is_some_and(LockGuard::is_valid)
+            && let Ok(session) = context.client.open_session(options.clone()).await
+        {
+            notice = Shards::rest(&session, &args.name, reason).await.ok();
+        }
+        sleep(LOOK_PAUSE).await;
+        if Shards::describe(&context.client, &args.name).await.is_ok_and(|info| info.members.is_empty()) {
+            return;
+        }
+    }
+}
+
+/// Waits until all commands here keep failing while another process could take their shares.
+async fn broken(context: &Context, name: &str, failures: &Failures) -> String {
+    loop {
+        sleep(LOOK_PAUSE).await;
+        if let Some(why) = failures.of_all_shares(Instant::now())
+            && Shards::describe(&context.client, name).await.is_ok_and(|info| info.members.len() > 1)
+        {
+            return why;
+        }
+    }
+}
+
+/// Runs the commands until a signal ends them, or until they keep failing; then it returns why.
+async fn take_shares(
+    context: &Context,
+    args: &ShardsRunArgs,
+    commands: &Arc<Commands>,
+    signals: &mut Signals,
+) -> Result<Option<String>, Failure> {
     let shared = commands.clone();
     let worker = Shards::of(&context.client, &args.name, args.shares)
         .ttl(args.ttl.ttl)
@@ -59,7 +123,8 @@ async fn work(context: &Context, args: ShardsRunArgs) -> Done {
     };
     let done = tokio::select! {
         error = failed => Err(error.into()),
-        () = commands.pass_on(&mut signals) => Ok(exit::DONE),
+        () = commands.pass_on(signals) => Ok(None),
+        why = broken(context, &args.name, &commands.failures) => Ok(Some(why)),
     };
     worker.stop().await;
     // The commands of lost shares may still be in their grace period.
@@ -77,6 +142,7 @@ struct Commands {
     signals: broadcast::Sender<Signal>,
     /// Locked while a share's command runs: a lost share may be back before its command has ended.
     running: Vec<Mutex<()>>,
+    failures: Failures,
 }
 
 impl Commands {
@@ -112,19 +178,22 @@ impl Commands {
             }
         }
         .shared();
-        let mut pause = PAUSE_MIN;
+        let (mut pause, tally) = (PAUSE_MIN, self.failures.track(number));
         loop {
             let started = Instant::now();
-            let why = match run_in_background(&self.args, &variables, self.signals.subscribe(), over.clone()).await {
+            let ended = run_in_background(&self.args, &variables, self.signals.subscribe(), over.clone()).await;
+            let succeeded = matches!(ended, Ok(Ended::Exited(0)));
+            let why = match ended {
                 Ok(Ended::Lost(())) => return,
                 Ok(Ended::Exited(code)) => format!("the command ended with exit code {code}"),
                 Err(failure) => failure.message,
             };
+            tally.count((!succeeded).then_some(why.as_str()), started, Instant::now());
             if started.elapsed() > PAUSE_MAX {
                 pause = PAUSE_MIN;
             }
             self.output.warn(&format!("share {number}: {why}; it starts again in {}s", pause.as_secs()));
-            if tokio::time::timeout(pause, over.clone()).await.is_ok() {
+            if timeout(pause, over.clone()).await.is_ok() {
                 return;
             }
             pause = (pause * 2).min(PAUSE_MAX);
@@ -145,24 +214,27 @@ async fn show(context: &Context, name: &str) -> Done {
     let info = Shards::describe(&context.client, name).await?;
     // A session may have just ended, or be hidden from this role. Its id is still worth showing.
     let describe = async |id: u64| (id, context.client.sessions().describe(id).await.ok());
-    let sessions: BTreeMap<_, _> = stream::iter(info.members).map(describe).buffer_unordered(16).collect().await;
+    let ids = info.members.iter().copied().chain(info.resting.iter().map(|resting| resting.session));
+    let sessions: BTreeMap<_, _> = stream::iter(ids).map(describe).buffer_unordered(16).collect().await;
+    let owner_of = |id: u64| sessions.get(&id).and_then(Option::as_ref).map(|it| it.session.owner.clone());
     let rows = (0..info.count).map(|share| {
         let owner = info.owners.get(&share);
         let session = owner.map_or(0, |owner| owner.session);
-        let described = sessions.get(&session).and_then(Option::as_ref);
-        Row {
-            share,
-            token: owner.map(|owner| owner.token),
-            session,
-            owner: described.map(|it| it.session.owner.clone()),
-        }
+        Row { share, token: owner.map(|owner| owner.token), session, owner: owner_of(session) }
     });
+    let resting = |resting: &Resting| {
+        Object::new()
+            .field("session", session_or_null(resting.session))
+            .field("session_owner", owner_of(resting.session))
+            .field("reason", resting.reason.as_str())
+    };
     let object = |row: &Row| {
         Object::new()
             .field("share", row.share)
             .field("token", row.token)
             .field("session", session_or_null(row.session))
             .field("session_owner", row.owner.as_deref())
+            .list("resting", info.resting.iter().map(resting))
     };
     let row = |row: &Row| {
         let token = row.token.map_or_else(|| "-".to_owned(), |token| token.to_string());
@@ -171,5 +243,9 @@ async fn show(context: &Context, name: &str) -> Done {
     };
     let table = Table { header: &["SHARE", "TOKEN", "SESSION", "OWNER"], row };
     context.output.rows(&rows.collect::<Vec<_>>(), object, &table, "there are no shares")?;
+    for Resting { session, reason, .. } in info.resting.iter().filter(|_| !context.output.is_json()) {
+        let owner = owner_of(*session).unwrap_or_else(|| session_or_dash(*session));
+        context.output.line(&escape(format!("{owner} keeps failing, and gave up its shares; {reason}").as_bytes()))?;
+    }
     Ok(exit::DONE)
 }

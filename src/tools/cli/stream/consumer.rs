@@ -1,0 +1,94 @@
+//! `ringfence stream follow --consumer`: runs a command for each event.
+
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use nix::sys::signal::Signal;
+use ringfence_patterns::{HandlerError, Outage, RecordedEvent, Streams};
+use tokio::sync::{Mutex, broadcast, oneshot};
+
+use crate::args::RunArgs;
+use crate::args::stream::FollowArgs;
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::output::Object;
+use crate::run::{Ended, run_in_background};
+use crate::signals::{Signals, asks_to_end};
+use crate::{become_command, hold, log};
+
+/// `EX_TEMPFAIL` of `sysexits.h`.
+const OUTAGE: u8 = 75;
+
+struct Handler {
+    args: RunArgs,
+    stream: Option<String>,
+    variables: Vec<(&'static str, String)>,
+    signals: broadcast::Sender<Signal>,
+    /// Locked while a command runs, which may be longer than its time limit.
+    running: Arc<Mutex<()>>,
+}
+
+pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<(), Failure> {
+    become_command::check(&args.command)?;
+    let mut signals = Signals::new()?;
+    log::start(context.output.is_json());
+    let handler = Arc::new(Handler {
+        args: RunArgs { grace: args.grace, command: args.command },
+        stream: args.stream,
+        variables: hold::cluster_variables(context),
+        signals: broadcast::Sender::new(16),
+        running: Arc::default(),
+    });
+    let (streams, shared) =
+        (Streams::at(&context.client, args.name).ttl(args.ttl.ttl).within(args.within), handler.clone());
+    let consumer = streams.react(name, move |event, then| shared.clone().handle(event).map(|done| done.map(|()| then)));
+    let failed = async {
+        match consumer.ready().await {
+            // A cluster that never answers is more likely a wrong address than an outage.
+            Err(error) if !error.is_transient() || !context.is_answered().await => error,
+            _ => std::future::pending().await,
+        }
+    };
+    let ended = async {
+        loop {
+            match signals.next().await {
+                signal if asks_to_end(signal) => return,
+                signal => drop(handler.signals.send(signal)),
+            }
+        }
+    };
+    let done = tokio::select! {
+        error = failed => Err(error.into()),
+        () = ended => Ok(()),
+    };
+    // The consumer keeps its lock until the command has ended.
+    let _no_command = handler.running.lock().await;
+    consumer.stop().await;
+    done
+}
+
+impl Handler {
+    /// The consumer drops this future at its time limit, or when it loses its lock. Stopping a
+    /// process takes time, so a task does that, and learns of it from the dropped sender.
+    async fn handle(self: Arc<Self>, event: RecordedEvent) -> Result<(), HandlerError> {
+        if self.stream.as_ref().is_some_and(|stream| stream != event.stream()) {
+            return Ok(());
+        }
+        let running = self.running.clone().lock_owned().await;
+        let (_wanted, unwanted) = oneshot::channel::<()>();
+        let mut variables = self.variables.clone();
+        variables.push(("RINGFENCE_EVENT", super::json(Object::new(), &event)));
+        let command = tokio::spawn(async move {
+            let _running = running;
+            run_in_background(&self.args, &variables, self.signals.subscribe(), unwanted.map(drop)).await
+        });
+        match command.await? {
+            Ok(Ended::Exited(0)) => Ok(()),
+            Ok(Ended::Exited(OUTAGE)) => Err(Outage::new(format!("the command ended with exit code {OUTAGE}")).into()),
+            Ok(Ended::Exited(code)) => Err(format!("the command ended with exit code {code}").into()),
+            Ok(Ended::Lost(())) => Err("the command was stopped".into()),
+            // A command that can't start says nothing about the event.
+            Err(failure) => Err(Outage::new(failure.message).into()),
+        }
+    }
+}

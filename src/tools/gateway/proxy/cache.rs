@@ -1,0 +1,303 @@
+//! A bounded cache of responses. `http-cache-semantics` has the rules of RFC 9111.
+//!
+//! Invariant: a response goes only to requests with the same headers as the one that caused it,
+//! apart from `NEUTRAL`. So no token, cookie or API key gets the response to another one.
+
+use std::{
+    collections::BTreeMap,
+    pin::Pin,
+    sync::Arc,
+    task::{Poll, ready},
+    time::{Duration, SystemTime},
+};
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, header};
+use http_body_util::{BodyExt as _, StreamBody};
+use http_cache_semantics::{BeforeRequest, CacheOptions, CachePolicy};
+use hyper::body::Body as _;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use super::{consumers::fingerprint, headers};
+use crate::outgoing::{Body, full};
+
+pub(super) const STATUS: HeaderName = HeaderName::from_static("cache-status");
+pub(super) const BYTES_MAX: usize = 64 << 20;
+/// Larger responses pass without being kept.
+const BODY_BYTES_MAX: usize = 1 << 20;
+/// Responses that are being collected at one time. Further ones pass without being kept.
+const FILLS_MAX: usize = 64;
+/// An estimate of the memory that an entry, and each of its headers, takes beside their text.
+const ENTRY_BYTES: usize = 1024;
+const HEADER_BYTES: usize = 160;
+/// Headers that name no user. They still count if a response lists them in `Vary`.
+const NEUTRAL: [&str; 12] = [
+    "cache-control",
+    "if-modified-since",
+    "if-none-match",
+    "pragma",
+    "priority",
+    "referer",
+    "traceparent",
+    "tracestate",
+    "user-agent",
+    "via",
+    "x-forwarded-for",
+    "x-request-id",
+];
+/// The service answers requests with these itself.
+const BYPASSING: [&str; 4] = ["range", "if-match", "if-unmodified-since", "upgrade"];
+
+/// The fingerprints of a URL, and of a route's version with the request's headers.
+type Key = (u128, u128);
+
+struct Entry {
+    policy: CachePolicy,
+    response: Response<Bytes>,
+    bytes: usize,
+    used: u64,
+}
+
+#[derive(Default)]
+struct Store {
+    entries: BTreeMap<Key, Entry>,
+    /// The least recently used first.
+    by_use: BTreeMap<u64, Key>,
+    uses: u64,
+    bytes: usize,
+}
+
+impl Store {
+    fn remove(&mut self, key: &Key) -> Option<Entry> {
+        let entry = self.entries.remove(key)?;
+        self.by_use.remove(&entry.used);
+        self.bytes -= entry.bytes;
+        Some(entry)
+    }
+
+    fn insert(&mut self, key: Key, entry: Entry, bytes_max: usize) {
+        self.remove(&key);
+        self.uses += 1;
+        self.bytes += entry.bytes;
+        self.by_use.insert(self.uses, key);
+        self.entries.insert(key, Entry { used: self.uses, ..entry });
+        while self.bytes > bytes_max
+            && let Some((_, oldest)) = self.by_use.pop_first()
+        {
+            self.remove(&oldest);
+        }
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Cache {
+    store: Arc<Mutex<Store>>,
+    fills: Arc<Semaphore>,
+    bytes_max: usize,
+}
+
+/// A request that the cache may answer.
+pub(super) struct Lookup {
+    key: Key,
+    request: Request<()>,
+}
+
+/// Returns the fingerprint of the URL that a client asks for.
+pub(super) fn url<B>(request: &Request<B>) -> u128 {
+    let host = headers::authority(request).ok().flatten().map(|host| host.as_str().to_ascii_lowercase());
+    fingerprint([host.as_deref().unwrap_or_default(), request.uri().path(), request.uri().query().unwrap_or_default()])
+}
+
+/// Copies headers out of their connection's buffer, which they would keep alive. It also writes
+/// `Cache-Control` in lower case, the only one that the rules' crate reads.
+fn detached(headers: &HeaderMap) -> HeaderMap {
+    let copy = |(name, value): (&HeaderName, &HeaderValue)| {
+        let mut bytes = value.as_bytes().to_vec();
+        if name == header::CACHE_CONTROL {
+            bytes.make_ascii_lowercase();
+        }
+        Some((name.clone(), HeaderValue::from_bytes(&bytes).ok()?))
+    };
+    headers.iter().filter_map(copy).collect()
+}
+
+impl Lookup {
+    /// `headers` are those for the service. `route` and `version` keep routes' responses apart.
+    pub fn new(url: u128, route: &str, version: u64, headers: &HeaderMap) -> Option<Self> {
+        if BYPASSING.iter().any(|name| headers.contains_key(*name)) {
+            return None;
+        }
+        let mut named: Vec<_> = headers.iter().filter(|(name, _)| !NEUTRAL.contains(&name.as_str())).collect();
+        named.sort_by_key(|(name, _)| name.as_str());
+        let (version, named) = (version.to_be_bytes(), named.iter().flat_map(|it| [it.0.as_ref(), it.1.as_bytes()]));
+        let key = (url, fingerprint([route.as_bytes(), &version].into_iter().chain(named)));
+        let mut request = Request::new(());
+        *request.headers_mut() = detached(headers);
+        Some(Self { key, request })
+    }
+}
+
+impl Cache {
+    pub fn new(bytes_max: usize) -> Self {
+        Self { store: Arc::default(), fills: Arc::new(Semaphore::new(FILLS_MAX)), bytes_max }
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.store.lock().bytes
+    }
+
+    pub fn get(&self, lookup: &Lookup, now: SystemTime) -> Option<Response<Body>> {
+        let mut store = self.store.lock();
+        let entry = store.remove(&lookup.key).filter(|entry| !entry.policy.is_stale(now))?;
+        let is_fresh = matches!(entry.policy.before_request(&lookup.request, now), BeforeRequest::Fresh(_));
+        let response = is_fresh.then(|| {
+            let mut response = entry.response.clone().map(full);
+            response.headers_mut().insert(header::AGE, entry.policy.age(now).as_secs().into());
+            response.headers_mut().append(STATUS, HeaderValue::from_static("ringfence; hit"));
+            response
+        });
+        store.insert(lookup.key, entry, self.bytes_max);
+        response
+    }
+
+    /// Forgets all users' responses for a URL that a request may have changed.
+    pub fn invalidate(&self, url: u128) {
+        let mut store = self.store.lock();
+        for key in store.entries.range((url, 0)..=(url, u128::MAX)).map(|(key, _)| *key).collect::<Vec<_>>() {
+            store.remove(&key);
+        }
+    }
+
+    /// Passes a response on, and keeps it once its body is complete, if the rules allow that.
+    pub fn fill(&self, lookup: Lookup, mut response: Response<Body>, now: SystemTime) -> Response<Body> {
+        let entry = Self::entry(&lookup, &response, now).zip(self.fills.clone().try_acquire_owned().ok());
+        response.headers_mut().append(STATUS, HeaderValue::from_static("ringfence; fwd=miss"));
+        let Some((mut entry, permit)) = entry else { return response };
+        let cache = self.clone();
+        let keep = move |body: Vec<u8>| {
+            entry.bytes += body.len();
+            *entry.response.body_mut() = body.into_boxed_slice().into();
+            cache.store.lock().insert(lookup.key, entry, cache.bytes_max);
+            drop(permit);
+        };
+        if response.body().is_end_stream() {
+            keep(Vec::new());
+            return response;
+        }
+        let length = response.headers().get(header::CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
+        let mut filling = Some((keep, Vec::new()));
+        response.map(|mut body| {
+            let frames = futures::stream::poll_fn(move |context| {
+                let frame = ready!(Pin::new(&mut body).poll_frame(context));
+                let data = frame.as_ref().map(|frame| frame.as_ref().ok().and_then(|frame| frame.data_ref()));
+                match (data, &mut filling) {
+                    (Some(Some(data)), Some((_, kept))) if kept.len() + data.len() <= BODY_BYTES_MAX => {
+                        kept.extend_from_slice(data);
+                    }
+                    (Some(_), _) => filling = None,
+                    (None, _) => {}
+                }
+                // With a known length, the server never asks for the end.
+                if let Some((keep, kept)) = filling.take_if(|(_, kept)| frame.is_none() || Some(kept.len()) == length) {
+                    keep(kept);
+                }
+                Poll::Ready(frame)
+            });
+            StreamBody::new(frames).boxed_unsync()
+        })
+    }
+
+    fn entry(lookup: &Lookup, response: &Response<Body>, now: SystemTime) -> Option<Entry> {
+        let headers = response.headers();
+        // The crate's sums overflow with an age of centuries.
+        if headers.contains_key(header::SET_COOKIE) || headers.get(header::AGE).is_some_and(|age| age.len() > 9) {
+            return None;
+        }
+        let mut head = Response::new(Bytes::new());
+        (*head.status_mut(), *head.headers_mut()) = (response.status(), detached(headers));
+        // No guesses: a response without a lifetime is not kept.
+        let options = CacheOptions {
+            cache_heuristic: 0.0,
+            immutable_min_time_to_live: Duration::ZERO,
+            ..CacheOptions::default()
+        };
+        let policy = CachePolicy::new_options(&lookup.request, &head, now, options);
+        let kept = [lookup.request.headers(), headers, headers].into_iter().flatten();
+        let bytes = kept.map(|(name, value)| HEADER_BYTES + name.as_str().len() + value.len()).sum::<usize>();
+        (policy.is_storable() && !policy.is_stale(now)).then(|| Entry {
+            policy,
+            response: head,
+            bytes: ENTRY_BYTES + bytes,
+            used: 0,
+        })
+    }
+}
+
+/// Whether the cache may answer a request.
+pub(super) fn is_plain_get(request: &Request<impl hyper::body::Body>) -> bool {
+    request.method() == Method::GET && request.body().is_end_stream()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    const NOW: SystemTime = SystemTime::UNIX_EPOCH;
+
+    fn headers(lines: &str) -> HeaderMap {
+        let pairs = lines.lines().filter_map(|line| line.split_once(": "));
+        pairs.map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect()
+    }
+
+    fn lookup(url: u128, request: &str) -> Lookup {
+        Lookup::new(url, "route", 1, &headers(request)).unwrap()
+    }
+
+    fn fill(cache: &Cache, url: u128, request: &str, answer: &str, bytes: usize) {
+        let mut response = Response::new(full(vec![0; bytes]));
+        *response.headers_mut() = headers(answer);
+        cache.fill(lookup(url, request), response, NOW).into_body().collect().now_or_never().unwrap().unwrap();
+    }
+
+    #[test]
+    fn a_response_is_reused_only_as_its_headers_allow_and_never_for_another_user() {
+        const PUBLIC: &str = "cache-control: public, max-age=60";
+        for (first, answer, second, is_hit) in [
+            ("user-agent: a", "cache-control: Max-Age=60", "user-agent: b", true),
+            ("authorization: a", PUBLIC, "authorization: a", true),
+            ("authorization: a", PUBLIC, "authorization: b", false),
+            ("cookie: a", PUBLIC, "", false),
+            ("x-api-key: a", PUBLIC, "x-api-key: b", false),
+            ("", PUBLIC, "cache-control: No-Cache", false),
+            ("cache-control: no-store", PUBLIC, "", false),
+            ("", "cache-control: Private, max-age=60", "", false),
+            ("", "cache-control: no-store, max-age=60", "", false),
+            ("", "cache-control: max-age=5", "cache-control: max-stale", false),
+            ("", "cache-control: public, max-age=60\nset-cookie: a", "", false),
+            ("user-agent: a", "cache-control: max-age=60\nvary: User-Agent", "user-agent: b", false),
+            ("", "last-modified: Thu, 01 Jan 1970 00:00:00 GMT\ndate: Sat, 01 Jan 2000 00:00:00 GMT", "", false),
+        ] {
+            let cache = Cache::new(BYTES_MAX);
+            fill(&cache, 1, first, answer, 10);
+            let found = cache.get(&lookup(1, second), NOW + Duration::from_secs(10));
+            assert_eq!(found.is_some(), is_hit, "{first}, {answer}, {second}");
+        }
+    }
+
+    #[test]
+    fn the_least_recently_used_responses_make_way() {
+        let cache = Cache::new(3 * BODY_BYTES_MAX);
+        let has = |url| cache.get(&lookup(url, ""), NOW).is_some();
+        for url in 0..10 {
+            fill(&cache, url, "", "cache-control: max-age=60", BODY_BYTES_MAX);
+            assert!(has(0) && cache.bytes() <= 3 * BODY_BYTES_MAX);
+        }
+        fill(&cache, 10, "", "cache-control: max-age=60", BODY_BYTES_MAX + 1);
+        assert_eq!([has(8), has(9), has(10)], [false, true, false]);
+        [0, 9].into_iter().for_each(|url| cache.invalidate(url));
+        assert_eq!(cache.bytes(), 0);
+    }
+}

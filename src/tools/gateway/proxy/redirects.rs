@@ -1,0 +1,90 @@
+//! Leads a service's redirects back through the gateway.
+
+use http::{HeaderMap, HeaderValue, Uri, header, uri::Authority};
+
+use crate::outgoing::uri;
+
+/// A request as the service saw it.
+pub(super) struct Redirects<'a> {
+    pub instance: &'a str,
+    /// The `Host` header, if it wasn't the instance's address.
+    pub host: Option<&'a HeaderValue>,
+    /// The prefix that the route removed from `path`.
+    pub prefix: &'a str,
+    pub path: &'a str,
+}
+
+impl Redirects<'_> {
+    pub fn rewrite(&self, headers: &mut HeaderMap) {
+        for name in [header::LOCATION, header::CONTENT_LOCATION] {
+            if let Some(location) = headers.get_mut(name)
+                && let Some(Ok(outside)) =
+                    self.outside(&String::from_utf8_lossy(location.as_bytes())).map(|it| it.parse())
+            {
+                *location = outside;
+            }
+        }
+    }
+
+    /// Returns a location without a host, so that the client keeps the one that it used.
+    fn outside(&self, location: &str) -> Option<String> {
+        let rest =
+            if location.starts_with('/') && !location.starts_with("//") { location } else { self.own(location)? };
+        let path = rest.split(['?', '#']).next().unwrap_or_default();
+        // A service that obeys `X-Forwarded-Prefix` has added the prefix itself.
+        let has_prefix = path.strip_prefix(self.prefix).is_some_and(|below| below.is_empty() || below.starts_with('/'));
+        let is_same_path = path.trim_end_matches('/') == self.path.trim_end_matches('/');
+        let prefix = if has_prefix && !is_same_path { "" } else { self.prefix };
+        let outside = format!("{prefix}{}{rest}", if path.is_empty() { "/" } else { "" });
+        // Browsers read the name after two slashes as a host.
+        Some(if outside.starts_with("//") || outside.starts_with("/\\") { format!("/.{outside}") } else { outside })
+    }
+
+    /// Returns what follows the host in a URL of the service itself.
+    fn own<'l>(&self, location: &'l str) -> Option<&'l str> {
+        let (scheme, rest) = location.split_once("//")?;
+        let (authority, rest) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+        let (authority, instance): (Authority, Uri) = (authority.parse().ok()?, uri(self.instance, "/").ok()?);
+        let own_scheme = instance.scheme_str()?;
+        let scheme = if scheme.is_empty() { own_scheme } else { scheme.strip_suffix(':')? };
+        let port =
+            |authority: &Authority, scheme| authority.port_u16().unwrap_or(if scheme == "https" { 443 } else { 80 });
+        let is = |own: &Authority, own_scheme| {
+            own.host().eq_ignore_ascii_case(authority.host()) && port(own, own_scheme) == port(&authority, scheme)
+        };
+        let host = self.host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
+        // With the client's host, another scheme is meant: the service may redirect to HTTPS.
+        let is_own = is(instance.authority()?, scheme)
+            || is(instance.authority()?, own_scheme)
+            || (scheme == own_scheme && host.is_some_and(|host| is(&host, scheme)));
+        (is_own && matches!(scheme, "http" | "https")).then_some(rest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_services_own_locations_change() {
+        let host = HeaderValue::from_static("shop.example");
+        let stripped = Redirects { instance: "10.0.0.7:8000", host: Some(&host), prefix: "/files", path: "/sub" };
+        for (location, outside) in [
+            ("/sub/?a=//b", Some("/files/sub/?a=//b")),
+            ("/files/sub/", Some("/files/sub/")),
+            ("/filesystem", Some("/files/filesystem")),
+            ("https://10.0.0.7:8000/a#b", Some("/files/a#b")),
+            ("http://10.0.0.7:8000?a", Some("/files/?a")),
+            ("http://Shop.example:80/a", Some("/files/a")),
+            ("https://shop.example/a", None),
+            ("http://10.0.0.7:8001/a", None),
+            ("//login.example/a", None),
+            ("next?to=http://10.0.0.7:8000/", None),
+        ] {
+            assert_eq!(stripped.outside(location).as_deref(), outside, "{location}");
+        }
+        assert_eq!(Redirects { path: "/files", ..stripped }.outside("/files/").unwrap(), "/files/files/");
+        let whole = Redirects { prefix: "", ..stripped };
+        assert_eq!(whole.outside("http://10.0.0.7:8000//evil.example").unwrap(), "/.//evil.example");
+    }
+}

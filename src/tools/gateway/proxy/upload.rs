@@ -1,0 +1,122 @@
+//! The body of a request, on its way from the client to a service.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures::stream::poll_fn;
+use http::{Request, Version, header};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::{Body as _, Frame, Incoming, SizeHint};
+use parking_lot::Mutex;
+use tokio::{runtime::Handle, time::timeout};
+
+use super::bodies::Activity;
+use crate::outgoing::{Body, BoxError};
+
+/// After an early answer, the rest of a body is discarded for so long, and with such pauses.
+const LINGER_TIME_MAX: Duration = Duration::from_secs(30);
+const LINGER_PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// A client's body without its trailers, which could carry headers past the gateway's checks.
+///
+/// If it is dropped early, a task reads the rest. A connection that closes with unread bytes is
+/// reset, and the client may then lose the answer.
+pub(super) struct ClientBody {
+    /// `None` after the end.
+    body: Option<Incoming>,
+    /// HTTP/2 can end a single stream.
+    is_http1: bool,
+    /// The client sends nothing before the first read.
+    awaits_continue: bool,
+}
+
+impl ClientBody {
+    pub fn wrap(request: Request<Incoming>) -> Request<Self> {
+        let is_http1 = request.version() < Version::HTTP_2;
+        let awaits_continue = request.headers().contains_key(header::EXPECT);
+        request.map(|body| Self { body: Some(body), is_http1, awaits_continue })
+    }
+}
+
+impl hyper::body::Body for ClientBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        self.awaits_continue = false;
+        let Some(body) = &mut self.body else { return Poll::Ready(None) };
+        let frame =
+            ready!(Pin::new(body).poll_frame(context)).filter(|frame| !frame.as_ref().is_ok_and(Frame::is_trailers));
+        if !matches!(frame, Some(Ok(_))) {
+            self.body = None;
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.as_ref().is_none_or(Incoming::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.as_ref().map_or(SizeHint::with_exact(0), Incoming::size_hint)
+    }
+}
+
+impl Drop for ClientBody {
+    fn drop(&mut self) {
+        let unread = self.body.take().filter(|body| self.is_http1 && !self.awaits_continue && !body.is_end_stream());
+        if let Some(mut body) = unread
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let discard = async move { while let Ok(Some(Ok(_))) = timeout(LINGER_PAUSE_MAX, body.frame()).await {} };
+            runtime.spawn(async { timeout(LINGER_TIME_MAX, discard).await });
+        }
+    }
+}
+
+/// How far a streamed body has come. A slow or broken client is no failure of the service.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// Nothing was read, so the body can still go to another instance.
+    Untouched,
+    AwaitsClient,
+    AwaitsService,
+    Broken,
+}
+
+/// A streamed body that outlives an attempt to send it.
+#[derive(Clone)]
+pub(super) struct Upload(Arc<Mutex<(ClientBody, Progress)>>);
+
+impl Upload {
+    pub fn new(body: ClientBody) -> Self {
+        Self(Arc::new(Mutex::new((body, Progress::Untouched))))
+    }
+
+    pub fn stream(&self, activity: Activity) -> Body {
+        let upload = self.clone();
+        let frames = poll_fn(move |context| {
+            let (body, progress) = &mut *upload.0.lock();
+            let frame = Pin::new(body).poll_frame(context);
+            *progress = match frame {
+                Poll::Pending => Progress::AwaitsClient,
+                Poll::Ready(Some(Err(_))) => Progress::Broken,
+                Poll::Ready(_) => Progress::AwaitsService,
+            };
+            if frame.is_ready() {
+                activity.note();
+            }
+            frame.map_err(BoxError::from)
+        });
+        StreamBody::new(frames).boxed_unsync()
+    }
+
+    pub fn progress(&self) -> Progress {
+        self.0.lock().1
+    }
+}

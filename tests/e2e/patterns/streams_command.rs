@@ -1,0 +1,96 @@
+//! `ringfence stream`, with real commands.
+
+use std::{fs, path::Path};
+
+use ringfence_harness::{
+    TestCluster,
+    cli::Cli,
+    wait::{until, within},
+};
+use ringfence_patterns::Streams;
+
+use super::gateway::{terminate, words};
+
+#[tokio::test]
+async fn the_example_builds_a_state_and_a_read_model() {
+    let (world, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
+    let cli = Cli::of(&world);
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/patterns/stock.sh");
+    // `lock run` tells the script where the cluster is.
+    let mut command = cli.command(&["lock", "run", "example", "--", "sh", script]);
+    let programs = Path::new(command.as_std().get_program()).parent().unwrap().display().to_string();
+    command.env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap())).current_dir(&place);
+    let output = within("the example", command.output()).await.unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && printed.contains("in stock: 8\ntea: only 1 left\nin stock: 4\n"), "{output:?}");
+}
+
+#[tokio::test]
+async fn appends_are_whole_and_reads_name_what_is_missing() {
+    let (world, file) = (TestCluster::start(1).await, tempfile::NamedTempFile::new().unwrap());
+    let cli = Cli::of(&world);
+    let append = ["stream", "append", "shop", "tea", "--expect=0", "--file", file.path().to_str().unwrap()];
+    fs::write(&file, "{\"kind\":\"A\"}\n{\"kind\":\"B\",\"dta\":1}\n").unwrap();
+    assert!(cli.fails(2, &append).await["message"].to_string().contains("line 2"));
+    fs::write(&file, "\u{feff}{\"kind\":\"A\"}\r\n{\"kind\":\"B\",\"data\":[\r\n123456789012345678901234]}").unwrap();
+    assert_eq!(cli.object(&append).await["version"], 2);
+    cli.fails(3, &append).await;
+    cli.fails(2, &words("stream append shop tea C nonsense")).await;
+
+    let first = cli.object(&words("stream follow shop --count 1")).await["position"].as_str().unwrap().to_owned();
+    assert_eq!(cli.object(&words(&format!("stream follow shop --count 1 --after {first}"))).await["kind"], "B");
+    assert_eq!(cli.object(&words("stream read shop tea --to 1")).await["kind"], "A");
+    Streams::at(&world.client().await, "shop").retain(1).await.unwrap();
+    assert!(cli.fails(3, &words("stream read shop tea")).await["next"].to_string().contains("--from 2"));
+    assert!(cli.text(&words("stream read shop tea --from 2")).await.contains("123456789012345678901234]"));
+}
+
+#[tokio::test]
+async fn a_consumer_waits_out_an_outage_and_gets_a_parked_event_again() {
+    const JOB: &str = r#"case $RINGFENCE_EVENT in
+        *Poison*) [ -e cured ] || exit 1 ;;
+        *Down*) echo >>outages; [ $(wc -l <outages) -gt 3 ] || exit 75 ;;
+        *) exit ;;
+    esac
+    echo "$RINGFENCE_EVENT" >>handled"#;
+    let (world, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
+    let (cli, place) = (Cli::of(&world), place.path());
+    for kind in ["Poison", "Down", "Last"] {
+        cli.text(&["stream", "append", "shop", "tea", kind]).await;
+    }
+    cli.fails(3, &words("stream parked shop mail")).await;
+    // One attempt is left for the first event, and an outage that counted would park the second.
+    let streams = Streams::at(&world.client().await, "shop");
+    let revisions: Vec<_> = streams.read("tea", 1).await.unwrap().iter().map(|event| event.revision()).collect();
+    let begin_at = async |revision| {
+        let position = format!(r#"{{"revision":{revision},"index":0,"attempts":9}}"#);
+        cli.text(&["kv", "put", "shop~stream/at/mail", &position]).await;
+        let follow = [&words("stream follow shop --consumer mail --ttl 5m -- sh -c")[..], &[JOB]].concat();
+        cli.command(&follow).current_dir(place).spawn().unwrap()
+    };
+    let parked = async |count| {
+        until("the parked events", async || {
+            let parked = cli.objects(&words("stream parked shop mail")).await;
+            if parked.len() == count { Ok(parked) } else { Err(parked) }
+        })
+        .await
+    };
+    let mut first = begin_at(revisions[0]).await;
+    assert!(parked(1).await[0]["why"].to_string().contains("exit code 1"));
+    terminate(&first);
+    assert!(within("the consumer to end", first.wait()).await.unwrap().success());
+
+    let _ = ["outages", "handled"].map(|name| fs::remove_file(place.join(name)));
+    let _second = begin_at(revisions[1]).await;
+    until("the outage to end", async || fs::metadata(place.join("handled"))).await;
+    // Only the parked copy of the event is left.
+    until("the first event to be deleted", async || {
+        streams.retain(1).await.unwrap();
+        (streams.read("tea", 1).await.unwrap()[0].version() > 1).then_some(()).ok_or(())
+    })
+    .await;
+    fs::write(place.join("cured"), "").unwrap();
+    assert_eq!(cli.objects(&words("stream parked shop mail --retry")).await.len(), 1);
+    parked(0).await;
+    assert_eq!(fs::read_to_string(place.join("handled")).unwrap().matches("Poison").count(), 1);
+}
