@@ -23,6 +23,53 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "No member knows a leader: nothing is written"}
 
+      - alert: RingfenceMemberCutOff
+        expr: |
+          (ringfence_leader == 0 unless ringfence_recovering == 1 unless ringfence_removed == 1)
+            and on (job) max by (job) (ringfence_is_leader) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} is cut off from the leader, and refuses requests"}
+
+      # A member that is down altogether has its own alerts.
+      - alert: RingfenceLinkDown
+        expr: ringfence_peer_reachable == 0 and on (job, member) max by (job, member) (ringfence_peer_reachable) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} can't reach member {{ $labels.member }}, but another member can"}
+
+      - alert: RingfenceMemberRemoved
+        expr: ringfence_removed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} was removed from its cluster, and still runs"}
+
+      - alert: RingfenceQuarantined
+        expr: ringfence_alarm{kind="quarantined"} == 1
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} is quarantined: its state differs from the majority's, and writes may have been lost"}
+
+      - alert: RingfenceStatesDiffer
+        expr: ringfence_alarm{kind="differs"} == 1
+        labels: {severity: critical}
+        annotations: {summary: "The state of {{ $labels.instance }} differs from the leader's, and writes may have been lost"}
+
+      - alert: RingfenceLogReverted
+        expr: ringfence_alarm{kind="log_reverted"} == 1
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} saw a member lose entries that it had acknowledged"}
+
+      - alert: RingfenceOtherInstance
+        expr: ringfence_alarm{kind="other_instance"} == 1
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} met a member of another cluster of the same name"}
+
+      - alert: RingfenceUnsafeFounding
+        expr: ringfence_alarm{kind="unsafe_founding"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} would found a second cluster if it lost its disk"}
+
       - alert: RingfenceLeaderChanges
         expr: max by (job) (changes(ringfence_raft_term[1h])) > 5
         labels: {severity: warning}
@@ -46,7 +93,7 @@ groups:
         annotations: {summary: "The disk of {{ $labels.instance }} will be full within a day"}
 
       - alert: RingfenceRecovering
-        expr: min_over_time(ringfence_recovering[5m]) == 1
+        expr: min_over_time(ringfence_recovering[5m]) == 1 unless ignoring (kind) ringfence_alarm{kind="quarantined"} == 1
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has an empty disk, and doesn't take part yet"}

@@ -96,3 +96,76 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: ringfence, instance: a, port: peer}
             exp_annotations: {summary: "The certificate of a's peer port has expired: new connections are refused"}
+
+  - name: each member raises another alarm
+    interval: 15s
+    input_series:
+      - {series: 'ringfence_alarm{job="ringfence", instance="a", kind="quarantined"}', values: "1x60"}
+      - {series: 'ringfence_alarm{job="ringfence", instance="b", kind="differs"}', values: "1x60"}
+      - {series: 'ringfence_alarm{job="ringfence", instance="c", kind="log_reverted"}', values: "1x60"}
+      - {series: 'ringfence_alarm{job="ringfence", instance="d", kind="other_instance"}', values: "1x60"}
+      - {series: 'ringfence_alarm{job="ringfence", instance="e", kind="unsafe_founding"}', values: "1x60"}
+      - {series: 'ringfence_alarm{job="ringfence", instance="b", kind="quarantined"}', values: "0x60"}
+      - {series: 'ringfence_recovering{job="ringfence", instance="a"}', values: "1x60"}
+      - {series: 'ringfence_recovering{job="ringfence", instance="f"}', values: "1x60"}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: RingfenceQuarantined
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringfence, instance: a, kind: quarantined}
+            exp_annotations: {summary: "a is quarantined: its state differs from the majority's, and writes may have been lost"}
+      - eval_time: 10m
+        alertname: RingfenceStatesDiffer
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringfence, instance: b, kind: differs}
+            exp_annotations: {summary: "The state of b differs from the leader's, and writes may have been lost"}
+      - eval_time: 10m
+        alertname: RingfenceLogReverted
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringfence, instance: c, kind: log_reverted}
+            exp_annotations: {summary: "c saw a member lose entries that it had acknowledged"}
+      - eval_time: 10m
+        alertname: RingfenceOtherInstance
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence, instance: d, kind: other_instance}
+            exp_annotations: {summary: "d met a member of another cluster of the same name"}
+      - eval_time: 10m
+        alertname: RingfenceUnsafeFounding
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence, instance: e, kind: unsafe_founding}
+            exp_annotations: {summary: "e would found a second cluster if it lost its disk"}
+      - eval_time: 10m
+        alertname: RingfenceRecovering
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence, instance: f}
+            exp_annotations: {summary: "f has an empty disk, and doesn't take part yet"}
+
+  - name: one member is cut off, one was removed, and one is down
+    interval: 15s
+    input_series:
+      - {series: 'ringfence_is_leader{job="ringfence", instance="a"}', values: "1x60"}
+      - {series: 'ringfence_leader{job="ringfence", instance="a"}', values: "1x60"}
+      - {series: 'ringfence_leader{job="ringfence", instance="b"}', values: "0x60"}
+      - {series: 'ringfence_leader{job="ringfence", instance="c"}', values: "0x60"}
+      - {series: 'ringfence_removed{job="ringfence", instance="b"}', values: "0x60"}
+      - {series: 'ringfence_removed{job="ringfence", instance="c"}', values: "1x60"}
+      - {series: 'ringfence_peer_reachable{job="ringfence", instance="b", member="5"}', values: "0x60"}
+      - {series: 'ringfence_peer_reachable{job="ringfence", instance="a", member="5"}', values: "1x60"}
+      - {series: 'ringfence_peer_reachable{job="ringfence", instance="a", member="4"}', values: "0x60"}
+      - {series: 'ringfence_peer_reachable{job="ringfence", instance="b", member="4"}', values: "0x60"}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: RingfenceMemberCutOff
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence, instance: b}
+            exp_annotations: {summary: "b is cut off from the leader, and refuses requests"}
+      - eval_time: 10m
+        alertname: RingfenceMemberRemoved
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence, instance: c}
+            exp_annotations: {summary: "c was removed from its cluster, and still runs"}
+      - eval_time: 10m
+        alertname: RingfenceLinkDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringfence, instance: b, member: "5"}
+            exp_annotations: {summary: "b can't reach member 5, but another member can"}

@@ -66,6 +66,11 @@ pub trait Consensus: Send + Sync + 'static {
         Ok(())
     }
 
+    /// This member's state differs from the leader's, so it gets no read index.
+    fn differs(&self) -> bool {
+        false
+    }
+
     /// Waits until this member can't learn what is committed. Cancel safe.
     async fn held_up(&self) {
         std::future::pending().await
@@ -80,6 +85,9 @@ pub trait Membership: Consensus {
 
     /// The members, voters and learners.
     fn members(&self) -> Vec<Member>;
+
+    /// The members that this one's settings list. With an empty disk it knows no others.
+    fn founders(&self) -> Vec<Member>;
 
     /// The newest [feature level](ringfence_core::levels) that this member understands.
     fn level(&self) -> u32;

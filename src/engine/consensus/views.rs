@@ -6,6 +6,9 @@ use ringfence_core::{Refusal, Reply};
 
 use crate::Alarm;
 
+/// What a member says of itself once the cluster has removed it.
+pub const REMOVED: &str = "this member was removed from its cluster: stop it, and take it out of clients' endpoints";
+
 /// A member of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
@@ -24,12 +27,13 @@ pub struct Member {
 pub struct Leadership {
     /// Raft's term.
     pub term: u64,
-    /// The leader's node id, if one is known.
+    /// The leader's node id, if requests can go there. A leader doesn't count once it has been
+    /// silent, or without a majority, for the longest election timeout.
     pub leader: Option<u64>,
     /// This node leads, and a quorum has confirmed that by electing it.
     pub is_me: bool,
-    /// This node was elected, and no majority answers it any more: others may know who leads, and
-    /// it won't.
+    /// This node has no leader, and no election is about to give it one. Requests should fail at
+    /// once, so that clients try another member.
     pub cut_off: bool,
 }
 
@@ -40,9 +44,7 @@ pub struct NodeStatus {
     pub id: u64,
     /// Raft's term.
     pub term: u64,
-    /// The leader's node id, if one is known. A leader that no majority answers doesn't take itself
-    /// for one here, and one that was not heard for as long as the longest election time-out isn't
-    /// named.
+    /// As [`Leadership::leader`].
     pub leader: Option<u64>,
     /// Index of the last log entry on disk.
     pub last_log: u64,
@@ -70,6 +72,10 @@ pub struct NodeStatus {
     pub lags: BTreeMap<u64, u64>,
     /// The conditions that need an operator, the gravest first.
     pub alarms: Vec<Alarm>,
+    /// The cluster has removed this node.
+    pub removed: bool,
+    /// The members to which this node's calls keep failing.
+    pub unreached: Vec<u64>,
 }
 
 /// An entry that was applied on this node after a quorum had it.

@@ -85,6 +85,15 @@ impl Eligibility {
         self.raft().runtime_config().elect(self.may_stand());
     }
 
+    /// Waits until a full or stalled disk keeps this node from applying entries. Cancel safe.
+    pub async fn held_up(&self) {
+        tokio::select! {
+            biased;
+            () = self.inner.stall.holds_raft_up() => {}
+            () = self.until(|| self.inner.free_space.is_full().then_some(())) => {}
+        }
+    }
+
     /// Calls `look` now and whenever eligibility may have changed, until it returns a value. Cancel
     /// safe.
     pub async fn until<T>(&self, look: impl Fn() -> Option<T>) -> T {

@@ -204,7 +204,7 @@ async fn is_followed(raft: &Raft, pool: &Pool, term: u64, deadline: Duration) ->
 }
 
 /// Whether more than half of each set of voters are among these.
-fn has_majorities(these: &BTreeSet<u64>, sets: &[BTreeSet<u64>]) -> bool {
+pub fn has_majorities(these: &BTreeSet<u64>, sets: &[BTreeSet<u64>]) -> bool {
     sets.iter().all(|voters| voters.intersection(these).count() > voters.len() / 2)
 }
 

@@ -13,8 +13,11 @@
 //! barrier. And a candidate that still holds a forgotten vote of a later term needs another one of
 //! a member that has the barrier, and is refused there, since its own log lacks that.
 //! docs/decisions/lost-disks.md has the whole proof.
+//!
+//! The proof needs only a barrier that this leader proposed after the member's start. So after a
+//! failure the leader keeps its barrier and snapshot, and tries again after a growing pause.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
 use openraft::{ServerState, type_config::alias::SnapshotOf};
@@ -31,11 +34,25 @@ use super::{
     types::{Addresses, LogId, Proposal, TypeConfig, Vote},
 };
 
+type Snapshot = SnapshotOf<TypeConfig, Box<SnapshotFile>>;
+
 /// How often the leader looks for members that don't acknowledge anything.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// How long a snapshot is waited for until it is asked for again: one that was under way may have
 /// begun before the barrier.
 const SNAPSHOT_PATIENCE: Duration = Duration::from_millis(500);
+/// The longest pause between two attempts for one start of a member. Each may send the whole state.
+const PAUSE_MAX: Duration = Duration::from_secs(8);
+
+/// The failed attempts to readmit a member.
+#[derive(Clone, Copy)]
+struct Attempts {
+    /// The leader's vote and the member's start. Attempts under others don't count.
+    of: (Vote, u64),
+    barrier: Option<LogId>,
+    pause: Duration,
+    not_before: Instant,
+}
 
 /// Readmits members.
 pub struct Readmission {
@@ -52,6 +69,7 @@ pub struct Readmission {
 impl Readmission {
     /// Runs until the member stops.
     pub async fn run(self) {
+        let mut failed: BTreeMap<u64, Attempts> = BTreeMap::new();
         loop {
             tokio::select! {
                 biased;
@@ -59,12 +77,17 @@ impl Readmission {
                 () = Runtime::sleep(LOOK_EVERY) => {}
             }
             let Some(vote) = self.leading_vote() else { continue };
-            let look = join_all(self.silent().into_iter().map(|(id, addresses)| self.look_at(vote, id, addresses)));
-            tokio::select! {
+            let look_at = |(id, addresses)| {
+                let look = self.look_at(vote, id, addresses, failed.get(&id).copied());
+                async move { Some((id, look.await?)) }
+            };
+            let look = join_all(self.silent().into_iter().map(look_at));
+            let looked = tokio::select! {
                 biased;
                 () = self.stopping.wait() => return,
-                _ = look => {}
-            }
+                looked = look => looked,
+            };
+            failed = looked.into_iter().flatten().collect();
         }
     }
 
@@ -85,19 +108,36 @@ impl Readmission {
         nodes.map(|(id, addresses)| (*id, addresses.clone())).collect()
     }
 
-    async fn look_at(&self, vote: Vote, id: u64, addresses: Addresses) {
+    /// Readmits the member if it waits for that and its pause is over. Returns the failed attempts.
+    async fn look_at(&self, vote: Vote, id: u64, addresses: Addresses, failed: Option<Attempts>) -> Option<Attempts> {
         let (pool, deadline) = (&self.administrator.pool, self.administrator.patience);
         let forwarder = Forwarder { pool, to: id, address: &addresses.peer, deadline };
-        let Some((Stage::Blank, start)) = forwarder.standing().await else { return };
-        tracing::info!(member = id, "the member doesn't take part yet; it is sent everything first");
-        match self.readmit(vote, id, &addresses, start).await {
-            Ok(upto) => tracing::info!(member = id, upto, "the member has everything, and takes part"),
-            Err(why) => tracing::warn!(member = id, why, "the member can't be readmitted yet"),
+        let Some((Stage::Blank, start)) = forwarder.standing().await else { return failed };
+        let mut attempts = failed.filter(|failed| failed.of == (vote, start)).unwrap_or_else(|| {
+            tracing::info!(member = id, "the member doesn't take part yet; it is sent everything first");
+            Attempts { of: (vote, start), barrier: None, pause: LOOK_EVERY, not_before: Instant::now() }
+        });
+        if Instant::now() < attempts.not_before {
+            return Some(attempts);
+        }
+        match self.readmit(id, &addresses, &mut attempts).await {
+            Ok(upto) => {
+                tracing::info!(member = id, upto, "the member has everything, and takes part");
+                None
+            }
+            Err(why) => {
+                // Without a barrier nothing was sent, and the cluster may need this member
+                // urgently.
+                let pause = if attempts.barrier.is_some() { (attempts.pause * 2).min(PAUSE_MAX) } else { LOOK_EVERY };
+                tracing::warn!(member = id, why, next_try_in = ?pause, "the member can't be readmitted yet");
+                Some(Attempts { pause, not_before: Instant::now() + pause, ..attempts })
+            }
         }
     }
 
-    /// Gives the index up to which the member has everything.
-    async fn readmit(&self, vote: Vote, id: u64, addresses: &Addresses, start: u64) -> Result<u64, String> {
+    /// Returns the index up to which the member has everything.
+    async fn readmit(&self, id: u64, addresses: &Addresses, attempts: &mut Attempts) -> Result<u64, String> {
+        let (vote, start) = attempts.of;
         #[cfg(madsim)]
         if ringfence_probes::on(ringfence_probes::Bug::ReadmittedWithoutBarrier)
             && let Ok(Some(newest)) = self.administrator.raft.get_snapshot().await
@@ -105,8 +145,17 @@ impl Readmission {
             self.network.readmit(id, addresses, vote, newest, start).await?;
             return Ok(0);
         }
-        let barrier = self.barrier(vote).await?;
-        let snapshot = self.snapshot_with(barrier).await?;
+        let kept = match attempts.barrier {
+            Some(barrier) => self.newest_with(barrier).await?.map(|snapshot| (barrier, snapshot)),
+            None => None,
+        };
+        let (barrier, snapshot) = match kept {
+            Some(kept) => kept,
+            None => {
+                let barrier = *attempts.barrier.insert(self.barrier(vote).await?);
+                (barrier, self.snapshot_with(barrier).await?)
+            }
+        };
         // A later leader's entries would be behind a snapshot that comes with this vote.
         let last = snapshot.meta.last_log_id.filter(|last| last.leader_id <= barrier.leader_id);
         let last = last.ok_or("another member leads by now")?;
@@ -124,12 +173,17 @@ impl Readmission {
         of_vote.then_some(barrier).ok_or_else(|| "this member leads in another term by now".to_owned())
     }
 
-    /// A snapshot that covers this entry.
-    async fn snapshot_with(&self, barrier: LogId) -> Result<SnapshotOf<TypeConfig, Box<SnapshotFile>>, String> {
+    /// The newest snapshot, if it covers this entry.
+    async fn newest_with(&self, barrier: LogId) -> Result<Option<Snapshot>, String> {
+        let newest = self.administrator.raft.get_snapshot().await.map_err(|error| error.to_string())?;
+        Ok(newest.filter(|newest| newest.meta.last_log_id >= Some(barrier)))
+    }
+
+    /// A snapshot that covers this entry. Has one written if there is none.
+    async fn snapshot_with(&self, barrier: LogId) -> Result<Snapshot, String> {
         let raft = &self.administrator.raft;
         loop {
-            let newest = raft.get_snapshot().await.map_err(|error| error.to_string())?;
-            if let Some(newest) = newest.filter(|newest| newest.meta.last_log_id >= Some(barrier)) {
+            if let Some(newest) = self.newest_with(barrier).await? {
                 return Ok(newest);
             }
             self.administrator.expect_leader().map_err(|error| error.to_string())?;

@@ -13,6 +13,7 @@ use ringfence_replica::Replica;
 use tokio::time::Instant;
 
 use crate::{
+    alarms,
     quotas::Bounds,
     readiness::{NotReady, Readiness},
     state_bound::StateBound,
@@ -47,8 +48,11 @@ impl Account {
         // Index and figures of one state, so that equal indexes mean equal hashes.
         let (applied, state) = self.replica.state();
         let stats = state.read(&Stats).unwrap_or_default();
+        let members = self.node.members();
+        let member_ids = members.iter().map(|member| member.id).collect();
+        let known = if members.is_empty() { self.node.founders() } else { members };
         // A member that isn't added yet knows itself by its id alone.
-        let own = self.node.members().into_iter().find(|member| member.id == status.id);
+        let own = known.into_iter().find(|member| member.id == status.id);
         let own = own.unwrap_or_else(|| Member { id: status.id, ..Member::default() });
         let bound = self.bound.now();
         let told = v1::MemberStatus {
@@ -83,6 +87,10 @@ impl Account {
             caught_up: Some(self.readiness.is_caught_up()),
             bounded: self.bounds.refused(),
             waits_for: status.waits_for.unwrap_or_default(),
+            alarms: status.alarms.into_iter().map(alarms::message).collect(),
+            removed: status.removed,
+            unreached: status.unreached,
+            member_ids,
             ..of_process(self.started)
         };
         (told, status.lags)
@@ -150,6 +158,11 @@ fn of_process(started: Instant) -> v1::MemberStatus {
         uptime_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
         ..v1::MemberStatus::default()
     }
+}
+
+/// The id of the member that a status describes.
+pub fn id_of(status: &v1::MemberStatus) -> u64 {
+    status.member.as_ref().map_or(0, |member| member.node_id)
 }
 
 /// A member, as protobuf.

@@ -18,8 +18,8 @@ pub enum ServiceError {
     /// A read, or a wait, can't be as fresh as it must be.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// This member doesn't take part yet: the cluster isn't founded, or the member lost its disk.
-    /// Nothing was done.
+    /// This member's state can't be used: the cluster isn't founded, the member lost its disk, or
+    /// its state differs from the others'. Nothing was done.
     #[error("{0}")]
     Apart(String),
     /// The rules don't allow it. Nothing was done.

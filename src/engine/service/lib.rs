@@ -32,6 +32,7 @@
 
 mod access;
 pub mod account;
+pub mod alarms;
 mod attached;
 pub mod audit;
 pub mod authorization;
@@ -57,8 +58,11 @@ pub mod members;
 mod memory;
 pub mod proposer;
 pub mod quotas;
+#[cfg(not(madsim))]
+mod reachability;
 pub mod reader;
 pub mod readiness;
+pub mod rescue;
 pub mod service;
 #[cfg(not(madsim))]
 mod slow;

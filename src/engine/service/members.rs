@@ -8,9 +8,10 @@ use ringfence_proto::v1;
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    account::{Account, member},
+    account::{Account, id_of, member},
     errors::ServiceError,
     limits::{ADMIN_TIMEOUT, STATUS_TIMEOUT},
+    readiness::NotReady,
     service::{Freshness, Service},
 };
 
@@ -47,6 +48,25 @@ impl Members {
         self.node.leadership()
     }
 
+    /// Whether this member has no leader, and an election won't soon give it one. Clients that
+    /// prefer another member to waiting should be refused then.
+    pub fn is_leaderless(&self) -> bool {
+        let seen = self.node.leadership();
+        if seen.leader.is_some() {
+            return false;
+        }
+        let status = self.node.status();
+        seen.cut_off || status.disk_full || status.disk_stalled || !self.account.readiness.is_caught_up()
+    }
+
+    /// Checks that this member is [ready](crate::readiness).
+    ///
+    /// # Errors
+    /// Why it isn't.
+    pub fn check_ready(&self) -> Result<(), NotReady> {
+        self.account.readiness.check()
+    }
+
     /// This member's status.
     pub fn own_status(&self) -> v1::MemberStatus {
         self.account.status()
@@ -54,20 +74,33 @@ impl Members {
 
     /// The other members' statuses, or why they don't answer, in the order of their ids.
     pub fn other_statuses(&self) -> BoxFuture<'_, Vec<v1::MemberStatus>> {
+        self.ask_others(self.node.members())
+    }
+
+    /// All members' statuses for an operator, in the order of their ids. A member with an empty
+    /// disk knows no members, and asks the founders.
+    pub async fn statuses(&self) -> Vec<v1::MemberStatus> {
+        let members = self.node.members();
+        let mut statuses = self.ask_others(if members.is_empty() { self.node.founders() } else { members }).await;
+        statuses.push(self.own_status());
+        statuses.sort_by_key(id_of);
+        statuses
+    }
+
+    fn ask_others(&self, members: Vec<Member>) -> BoxFuture<'_, Vec<v1::MemberStatus>> {
         let own = self.node.status().id;
-        let others = self.node.members().into_iter().filter(move |member| member.id != own);
+        let others = members.into_iter().filter(move |member| member.id != own);
         let asked: FuturesOrdered<_> = others.map(|other| self.ask(other)).collect();
         Box::pin(asked.collect())
     }
 
     async fn ask(&self, other: Member) -> v1::MemberStatus {
-        let asked = timeout(STATUS_TIMEOUT, self.node.forward_status(other.id, STATUS_TIMEOUT)).await;
+        let asked = self.node.forward_status(other.id, STATUS_TIMEOUT).await;
         let error = match asked {
-            Ok(Ok(status)) => {
+            Ok(status) => {
                 return v1::MemberStatus { member: Some(member(other)), ..status };
             }
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no answer within {} ms", STATUS_TIMEOUT.as_millis()),
+            Err(error) => error.to_string(),
         };
         v1::MemberStatus { member: Some(member(other)), error, ..v1::MemberStatus::default() }
     }

@@ -1,10 +1,9 @@
-//! Whether this member is ready: it has applied what the cluster had committed when it started, and
-//! knows who leads.
+//! Whether this member is ready, which means that it can serve writes and fresh reads.
 //!
-//! The leader is asked once for how far that is, as for a linearizable read: what a member finds on
-//! its own disk doesn't say what was committed while it was away. A rolling restart waits for this,
-//! so that a majority always has everything. From then on it may lag: it still takes writes, and
-//! reads wait until they are fresh enough.
+//! It must have a leader, room on its disk, and all that the cluster had committed when it started.
+//! It asks the leader once how far that is, since its own disk doesn't say what was committed while
+//! it was away. A rolling restart waits for this, so that a majority always has everything. From
+//! then on the member may lag: it still takes writes, and reads wait until they are fresh enough.
 
 use std::{
     sync::{
@@ -14,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use ringfence_consensus::{Leadership, Membership};
+use ringfence_consensus::{AlarmKind, Leadership, Membership, REMOVED};
 use ringfence_replica::{Replica, Stopping};
 use tokio::{
     sync::Notify,
@@ -23,17 +22,27 @@ use tokio::{
 
 use crate::reader::{ReadError, Reader};
 
-/// How long is waited until the leader is asked again that gave no answer.
+/// The pause before asking the leader again.
 const BACK_OFF: Duration = Duration::from_millis(100);
-/// A leader's silence is no event: who waits for a change looks so often.
+/// The polling interval for the causes that wake no waiter, such as a full disk.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Why a member isn't ready.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotReady {
-    /// It doesn't take part: the cluster isn't founded, or this member lost its disk.
+    /// It doesn't take part: the cluster isn't founded, or this member lost its disk, or is
+    /// quarantined.
     #[error("{0}")]
     Waits(String),
+    /// Its state differs from the leader's. Holds the alarm's message.
+    #[error("{0}")]
+    Differs(String),
+    /// The cluster has removed it.
+    #[error("{REMOVED}")]
+    Removed,
+    /// It takes no more entries, so it can't answer fresh reads.
+    #[error("the disk is full: this member applies no writes until there is room")]
+    DiskFull,
     /// An election is under way, no majority is there, or this member wasn't added yet.
     #[error("no leader is known")]
     NoLeader,
@@ -103,7 +112,16 @@ impl Readiness {
         if let Some(why) = status.waits_for {
             return Err(NotReady::Waits(why));
         }
-        // The more cautious account: a leader that was last heard long ago is none.
+        let is_grave = |kind| matches!(kind, AlarmKind::Quarantined | AlarmKind::Differs);
+        if let Some(alarm) = status.alarms.into_iter().find(|alarm| is_grave(alarm.kind)) {
+            return Err(NotReady::Differs(alarm.message));
+        }
+        if status.removed {
+            return Err(NotReady::Removed);
+        }
+        if status.disk_full {
+            return Err(NotReady::DiskFull);
+        }
         if status.leader.is_none() {
             return Err(NotReady::NoLeader);
         }

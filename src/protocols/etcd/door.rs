@@ -7,7 +7,6 @@ use futures::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
-use ringfence_consensus::Leadership;
 use ringfence_core::KeyVersion;
 use ringfence_service::{Header, Service, members::Members};
 use tokio::time::{Instant, sleep};
@@ -21,11 +20,11 @@ use crate::{
 /// The metadata by which a client asks to be refused rather than wait for a leader.
 const NEEDS_LEADER: &str = "hasleader";
 
-/// How long a stream that needs a leader goes on without one: three election time-outs of etcd's.
-const LEADERLESS_MAX: Duration = Duration::from_secs(3);
+/// How long a stream that needs a leader outlives the member's isolation, which may be brief.
+const LEADERLESS_MAX: Duration = Duration::from_secs(1);
 
-/// How often is looked whether there is one.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How often such a stream checks for a leader.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// The door. A clone is the same.
 #[derive(Clone)]
@@ -56,9 +55,10 @@ impl Door {
     /// The service for this request's caller. Every call begins with it.
     ///
     /// # Errors
-    /// [`errors::NO_LEADER`] if the request needs a leader, and none is known.
+    /// [`errors::NO_LEADER`] if the request needs a leader, and this member has none. During an
+    /// election the request waits instead.
     pub fn service<T>(&self, request: &Request<T>) -> Result<Service, Status> {
-        if needs_leader(request) && !has_leader(&self.members.leadership()) {
+        if needs_leader(request) && self.members.is_leaderless() {
             return Err(errors::NO_LEADER.into());
         }
         Ok(self.service.for_request(request.extensions().get()))
@@ -75,7 +75,7 @@ impl Door {
                 }
                 let mut since = Instant::now();
                 while since.elapsed() < LEADERLESS_MAX {
-                    if has_leader(&members.leadership()) {
+                    if !members.is_leaderless() {
                         since = Instant::now();
                     }
                     sleep(LOOK_EVERY).await;
@@ -93,10 +93,6 @@ impl Door {
 /// Whether a client asks to be told when there is no leader.
 pub fn needs_leader<T>(request: &Request<T>) -> bool {
     request.metadata().get(NEEDS_LEADER).is_some_and(|value| value == "true")
-}
-
-fn has_leader(seen: &Leadership) -> bool {
-    seen.leader.is_some() && !seen.cut_off
 }
 
 /// A stream of answers that ends early with a status, if there is one.

@@ -4,7 +4,12 @@ use ringfence_consensus::{Admin, AdminDone, Member};
 use ringfence_core::query::Stats;
 use ringfence_input::address;
 use ringfence_proto::v1::{self, cluster_server};
-use ringfence_service::{Freshness, Service, account::member, members::Members};
+use ringfence_service::{
+    Freshness, Service,
+    account::{id_of, member},
+    members::Members,
+    rescue,
+};
 use tonic::{Request, Response, Status};
 
 use crate::{
@@ -72,16 +77,13 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<v1::ClusterStatusRequest>,
     ) -> Result<Response<v1::ClusterStatusResponse>, Status> {
-        let own = self.members.own_status();
-        let (leader, term) = (own.leader, own.term);
-        let mut members = vec![own];
-        if !request.into_inner().local {
-            members.extend(self.members.other_statuses().await);
-            members.sort_by_key(|status| status.member.as_ref().map(|member| member.node_id));
-        }
-        // The leader comes from this member's status, which is more cautious than the routing of
-        // requests.
-        Ok(Response::new(v1::ClusterStatusResponse { header: header(&self.service, 0), leader, term, members }))
+        let local = request.into_inner().local;
+        let members = if local { vec![self.members.own_status()] } else { self.members.statuses().await };
+        let (header, own_id) = (header(&self.service, 0), self.service.header(0).member);
+        let own = members.iter().find(|status| id_of(status) == own_id);
+        let (leader, term) = own.map_or((0, 0), |own| (own.leader, own.term));
+        let rescue = rescue::advice(&members).unwrap_or_default();
+        Ok(Response::new(v1::ClusterStatusResponse { header, leader, term, members, rescue }))
     }
 
     async fn members(

@@ -6,9 +6,14 @@
 use std::{collections::BTreeMap, io, net::SocketAddr};
 
 use axum::{Router, extract::State, http::StatusCode, response::IntoResponse, routing::get};
+use ringfence_consensus::AlarmKind;
 use ringfence_metrics::Text;
 use ringfence_proto::v1::MemberStatus;
-use ringfence_service::{account::AccountSlot, members::Members};
+use ringfence_service::{
+    account::{AccountSlot, id_of},
+    alarms,
+    members::Members,
+};
 use tokio::{net::TcpListener, task::JoinHandle};
 
 /// Opens the port, and serves it until the task is aborted.
@@ -102,26 +107,35 @@ fn text(status: &MemberStatus, lags: &BTreeMap<u64, u64>, others: &[MemberStatus
         ),
         (
             "recovering",
-            "1 while this member doesn't take part: the cluster isn't founded, or the member lost its disk.",
+            "1 while this member takes no part: the cluster isn't founded, or the member lost its disk or is quarantined.",
             read(u64::from(!status.waits_for.is_empty())),
         ),
-        ("uptime_milliseconds", "Time since the server was started.", Some(status.uptime_ms)),
+        ("removed", "1 once the cluster has removed this member.", read(u64::from(status.removed))),
+        ("uptime_milliseconds", "The same as ringfence_uptime_seconds, in milliseconds.", Some(status.uptime_ms)),
     ];
     let mut text = Text::default();
     for (name, help, value) in figures {
         let Some(value) = value else { continue };
         text.single(name, "gauge", help, value);
     }
+    text.single("uptime_seconds", "gauge", "Time since the server was started.", status.uptime_ms as f64 / 1000.0);
     text.family("build_info", "gauge", "Always 1; the labels are this member's version and commit.");
     text.sample("build_info", &[("version", &status.version), ("commit", &status.commit)], 1);
+    text.family("alarm", "gauge", "1 while this member raises an alarm of this kind, else 0.");
+    for kind in AlarmKind::ALL.into_iter().filter(|_| status.reachable) {
+        text.sample("alarm", &[("kind", kind.name())], u64::from(alarms::has(status, kind)));
+    }
+    text.family("peer_reachable", "gauge", "0 while this member's calls to another one keep failing, else 1.");
+    for id in status.member_ids.iter().filter(|id| **id != id_of(status) && !status.removed) {
+        text.sample("peer_reachable", &[("member", &id.to_string())], u64::from(!status.unreached.contains(id)));
+    }
     text.family("follower_lag_entries", "gauge", "On the leader, how many entries of its log another member lacks.");
     for (id, lag) in lags {
         text.sample("follower_lag_entries", &[("member", &id.to_string())], lag);
     }
     text.family("member_reachable", "gauge", "On the leader, 1 for another member that answers it, else 0.");
     for other in others {
-        let id = other.member.as_ref().map_or(0, |member| member.node_id);
-        text.sample("member_reachable", &[("member", &id.to_string())], u64::from(other.reachable));
+        text.sample("member_reachable", &[("member", &id_of(other).to_string())], u64::from(other.reachable));
     }
     ringfence_metrics::write(&mut text);
     text.finish()
@@ -147,6 +161,29 @@ mod tests {
         assert!(text.contains("\nringfence_is_leader 0\n"), "{text}");
         assert!(text.contains("\nringfence_follower_lag_entries{member=\"2\"} 5\n"), "{text}");
         assert!(text.contains("\nringfence_member_reachable{member=\"2\"} 0\n"), "{text}");
+    }
+
+    #[test]
+    fn alarms_and_broken_links_have_a_sample_each() {
+        let alarm = ringfence_proto::v1::Alarm { kind: "differs".to_owned(), ..Default::default() };
+        let status = MemberStatus {
+            reachable: true,
+            alarms: vec![alarm],
+            member_ids: vec![2, 3],
+            unreached: vec![3],
+            uptime_ms: 1500,
+            ..MemberStatus::default()
+        };
+        let text = text(&status, &BTreeMap::new(), &[]);
+        for sample in [
+            r#"alarm{kind="differs"} 1"#,
+            r#"alarm{kind="quarantined"} 0"#,
+            r#"peer_reachable{member="2"} 1"#,
+            r#"peer_reachable{member="3"} 0"#,
+            "uptime_seconds 1.5",
+        ] {
+            assert!(text.contains(&format!("\nringfence_{sample}\n")), "{sample}: {text}");
+        }
     }
 
     #[test]

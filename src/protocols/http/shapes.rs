@@ -282,6 +282,21 @@ pub struct Figures {
     level: u32,
     cluster_level: u32,
     caught_up: bool,
+    /// The cluster has removed it.
+    removed: bool,
+    /// The members to which its calls keep failing.
+    unreached: Vec<u64>,
+    alarms: Vec<Alarm>,
+}
+
+/// A fault that a member has found, and that an operator must look at.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+struct Alarm {
+    /// `quarantined`, `differs`, `other_instance`, `unsafe_founding` or `log_reverted`.
+    kind: String,
+    /// What happened, and what to do.
+    message: String,
+    since_wall_ms: u64,
 }
 
 fn known(id: u64) -> Option<u64> {
@@ -305,6 +320,7 @@ impl From<&v1::MemberStatus> for Member {
 
 impl From<&v1::MemberStatus> for Figures {
     fn from(status: &v1::MemberStatus) -> Self {
+        let alarms = status.alarms.iter().cloned();
         Self {
             leader: known(status.leader),
             term: status.term,
@@ -336,6 +352,11 @@ impl From<&v1::MemberStatus> for Figures {
             commit: status.commit.clone(),
             cluster_level: status.cluster_level,
             caught_up: status.caught_up(),
+            removed: status.removed,
+            unreached: status.unreached.clone(),
+            alarms: alarms
+                .map(|v1::Alarm { kind, message, since_wall_ms }| Alarm { kind, message, since_wall_ms })
+                .collect(),
         }
     }
 }
@@ -355,4 +376,6 @@ pub struct Cluster {
     pub answered_by: u64,
     /// All of them, in the order of their ids.
     pub members: Vec<Member>,
+    /// How to rescue the data, if a majority of the voters has lost theirs.
+    pub rescue: Option<String>,
 }

@@ -4,7 +4,7 @@ use std::{
     io::Write,
     path::{Path, PathBuf},
     process::ExitCode,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use ringfence_input::typed;
@@ -36,6 +36,9 @@ pub const CANNOT_START: u8 = 3;
 const CANNOT_GO_ON: u8 = 4;
 /// How long a stop takes at most.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same signal within this time is one request to stop: `timeout` and other wrappers signal
+/// both the process and its group.
+const ECHO_TIME: Duration = Duration::from_millis(500);
 /// How often a full disk is checked.
 const ROOM_LOOK: Duration = Duration::from_millis(500);
 
@@ -100,7 +103,7 @@ async fn run(loaded: &Loaded) -> ExitCode {
         complain(settings, "signals can't be received");
         return ExitCode::from(CANNOT_START);
     };
-    let mut signals = Signals { terminate, interrupt };
+    let mut signals = Signals { terminate, interrupt, first: None };
     tracing::info!(
         version = ringfence_version::VERSION,
         cluster = settings.cluster,
@@ -257,17 +260,29 @@ async fn stop(server: &Server, signals: &mut Signals) -> bool {
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
+    /// The first signal's name, and its time.
+    first: Option<(&'static str, Instant)>,
 }
 
 impl Signals {
-    /// The next signal's name. Cancel safe.
+    /// The next signal's name, without echoes of the first. Cancel safe.
     async fn next(&mut self) -> &'static str {
-        tokio::select! {
-            biased;
-            _ = self.terminate.recv() => "SIGTERM",
-            _ = self.interrupt.recv() => "SIGINT",
+        loop {
+            let name = tokio::select! {
+                biased;
+                _ = self.terminate.recv() => "SIGTERM",
+                _ = self.interrupt.recv() => "SIGINT",
+            };
+            if !self.first.is_some_and(|(first, at)| is_echo(first, name, at.elapsed())) {
+                self.first.get_or_insert((name, Instant::now()));
+                return name;
+            }
         }
     }
+}
+
+fn is_echo(first: &str, next: &str, after: Duration) -> bool {
+    first == next && after < ECHO_TIME
 }
 
 /// Reports why the program exits, in the log format and regardless of the log level.
@@ -284,4 +299,15 @@ fn complain(settings: &Settings, message: &str) {
 pub fn say(line: &str) {
     let mut out = std::io::stdout().lock();
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_signal_a_moment_later_is_no_second_request() {
+        assert!(is_echo("SIGTERM", "SIGTERM", Duration::from_millis(4)));
+        assert!(!is_echo("SIGTERM", "SIGINT", Duration::ZERO) && !is_echo("SIGINT", "SIGINT", ECHO_TIME));
+    }
 }

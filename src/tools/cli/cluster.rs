@@ -2,7 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use ringfence_client::{ClusterStatus, Member, MemberStatus, Members};
+use ringfence_client::{Alarm, ClusterStatus, Member, MemberStatus, Members};
 
 use crate::args::cluster::ClusterCommand;
 use crate::context::{Context, Done};
@@ -15,6 +15,7 @@ const CERTIFICATE_NEAR_MS: u64 = 14 * 24 * 3600 * 1000;
 /// Runs a cluster command.
 pub async fn run(context: &Context, command: ClusterCommand) -> Done {
     let cluster = context.client.cluster();
+    let grows = matches!(command, ClusterCommand::Add { .. } | ClusterCommand::Promote { .. });
     let members = match command {
         ClusterCommand::Status => {
             let status = cluster.status(false).await?;
@@ -32,7 +33,21 @@ pub async fn run(context: &Context, command: ClusterCommand) -> Done {
         ClusterCommand::Remove { id, force } => cluster.remove(id, force).await?,
     };
     print_members(context, &members)?;
+    if grows {
+        warn_of_unsafe_founders(context).await;
+    }
     Ok(exit::DONE)
+}
+
+/// A cluster that has grown may leave a founder able to found a second one. The change is done, so
+/// a status that can't be read is no failure.
+async fn warn_of_unsafe_founders(context: &Context) {
+    let Ok(status) = context.soon().cluster().status(false).await else { return };
+    for member in &status.members {
+        for alarm in member.alarms.iter().filter(|alarm| alarm.kind == "unsafe_founding") {
+            context.output.warn(&format!("node {}: {}", member.member.id, escape(alarm.message.as_bytes())));
+        }
+    }
 }
 
 fn member_fields(member: &Member) -> Object {
@@ -76,6 +91,7 @@ fn status_object(status: &ClusterStatus) -> Object {
         .field("revision", status.revision)
         .field("cluster_id", format!("{:016x}", status.cluster_id))
         .field("answered_by", status.answered_by)
+        .field("rescue", status.rescue.clone())
         .list("members", status.members.iter().map(member_object))
 }
 
@@ -118,6 +134,20 @@ fn member_object(member: &MemberStatus) -> Object {
         .field("bounded", member.bounded.clone())
         .field("client_certificate_ends_wall_ms", member.client_certificate_ends_wall_ms)
         .field("peer_certificate_ends_wall_ms", member.peer_certificate_ends_wall_ms)
+        .field("removed", member.removed)
+        .field("unreached", member.unreached.clone())
+        .list("alarms", member.alarms.iter().map(alarm_object))
+}
+
+fn alarm_object(alarm: &Alarm) -> Object {
+    Object::new()
+        .field("kind", alarm.kind.as_str())
+        .field("message", alarm.message.as_str())
+        .field("since_wall_ms", alarm.since_wall_ms)
+}
+
+fn is_quarantined(member: &MemberStatus) -> bool {
+    member.alarms.iter().any(|alarm| alarm.kind == "quarantined")
 }
 
 /// How many members answer.
@@ -132,7 +162,12 @@ const STATUS_HEADER: &[&str] = &[
 ];
 
 fn status_lines(status: &ClusterStatus) -> String {
-    let leader = status.leader.map_or_else(|| "no leader".to_owned(), |id| format!("leader {id}"));
+    let leader = match (status.leader, status.members.iter().find_map(|member| member.leader)) {
+        (Some(id), _) => format!("leader {id}"),
+        (None, _) if was_removed(status) => format!("node {} was removed", status.answered_by),
+        (None, Some(id)) => format!("no leader here (node {id} leads the others)"),
+        (None, None) => "no leader".to_owned(),
+    };
     let mut lines = format!(
         "cluster {:016x}: {leader}, term {}, revision {}, {}\n",
         status.cluster_id,
@@ -145,12 +180,9 @@ fn status_lines(status: &ClusterStatus) -> String {
     for member in status.members.iter().filter(|member| !member.reachable) {
         lines.push_str(&format!("node {}: {}\n", member.member.id, escape(member.error.as_bytes())));
     }
-    for member in status.members.iter().filter(|member| member.reachable && !member.caught_up) {
-        let waits = match &member.waits_for {
-            Some(why) => format!("recovering: {}", escape(why.as_bytes())),
-            None => "it has started, and has yet to catch up".to_owned(),
-        };
-        lines.push_str(&format!("node {}: {waits}\n", member.member.id));
+    status.members.iter().for_each(|member| lines.push_str(&trouble_lines(member, status)));
+    if let Some(rescue) = &status.rescue {
+        lines.push_str(&format!("{}\n", escape(rescue.as_bytes())));
     }
     lines.push_str(versions_line(&status.members));
     lines.push_str(&state_line(status).unwrap_or_default());
@@ -172,6 +204,29 @@ fn status_lines(status: &ClusterStatus) -> String {
         }
     }
     lines.trim_end().to_owned()
+}
+
+/// Whether the cluster has removed the member that answered.
+pub fn was_removed(status: &ClusterStatus) -> bool {
+    status.members.iter().any(|member| member.removed && member.member.id == status.answered_by)
+}
+
+/// Lists a member's alarms, why it doesn't serve, and the running members that it can't reach.
+fn trouble_lines(member: &MemberStatus, status: &ClusterStatus) -> String {
+    let alarms = member.alarms.iter().map(|Alarm { kind, message, since_wall_ms, .. }| {
+        format!("ALARM {kind}, since {}: {message}", wall_time(*since_wall_ms))
+    });
+    let absence = match &member.waits_for {
+        _ if member.removed => Some("it was removed from the cluster: stop it".to_owned()),
+        _ if !member.reachable || member.caught_up || is_quarantined(member) => None,
+        Some(_) if status.rescue.is_some() => Some("its disk is empty".to_owned()),
+        Some(why) => Some(format!("recovering: {why}")),
+        None => Some("it has started, and has yet to catch up".to_owned()),
+    };
+    let unreached = status.members.iter().filter(|to| to.reachable && member.unreached.contains(&to.member.id));
+    let links = unreached.map(|to| format!("it can't reach node {} at {}", to.member.id, to.member.peer_address));
+    let lines = alarms.chain(absence).chain(links);
+    lines.map(|line| format!("node {}: {}\n", member.member.id, escape(line.as_bytes()))).collect()
 }
 
 /// A notice if the members that answer differ in version or commit.
@@ -223,9 +278,14 @@ fn member_row(member: &MemberStatus, leader: Option<u64>) -> Vec<String> {
         return row;
     }
     let uptime = duration(member.uptime.as_secs().saturating_mul(1000));
+    let role = match member.removed {
+        true => "removed",
+        false if is_quarantined(member) => "quarantined",
+        false => role(leader == Some(id) || member.leader == Some(id) && leader.is_none(), member.member.voter),
+    };
     vec![
         id.to_string(),
-        role(leader == Some(id), member.member.voter).to_owned(),
+        role.to_owned(),
         address,
         member.term.to_string(),
         format!("{}/{}", member.applied_index, member.committed_index),
@@ -242,6 +302,21 @@ fn member_row(member: &MemberStatus, leader: Option<u64>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_quarantined_member_is_not_said_to_recover() {
+        let (mut status, mut member, mut alarm) = (ClusterStatus::default(), MemberStatus::default(), Alarm::default());
+        (alarm.kind, alarm.message) = ("quarantined".to_owned(), "move its directory".to_owned());
+        (member.member.id, member.reachable, member.alarms) = (3, true, vec![alarm]);
+        member.waits_for = Some("an operator".to_owned());
+        status.members = vec![member];
+        let lines = status_lines(&status);
+        assert!(
+            lines.contains("node 3: ALARM quarantined, since ") && lines.ends_with(": move its directory"),
+            "{lines}"
+        );
+        assert!(!lines.contains("recovering") && !lines.contains("learner"), "{lines}");
+    }
 
     #[test]
     fn members_that_answer_are_compared_by_version_and_commit() {

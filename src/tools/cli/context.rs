@@ -8,7 +8,7 @@ use ringfence_client::environment::{Settings, SettingsError, endpoints::Endpoint
 use ringfence_client::{Client, ClientBuilder, ClusterStatus, Credentials, Error, Freshness};
 
 use crate::args::{Global, ReadArgs, tls::TlsArgs};
-use crate::cluster::reachable;
+use crate::cluster::{reachable, was_removed};
 use crate::exit;
 use crate::failure::Failure;
 use crate::next_step::next_step;
@@ -116,12 +116,18 @@ impl Context {
             return failure;
         }
         match self.soon().cluster().status(false).await {
-            // A member that takes no part yet knows no voters, so it can't count a majority.
-            Ok(status) if !status.members.iter().any(|member| member.member.voter) => {
-                let waits_for = status.members.iter().find_map(|member| member.waits_for.as_ref());
-                if let Some(why) = waits_for.filter(|why| !failure.message.contains(*why)) {
+            Ok(status) if was_removed(&status) => {
+                failure.message += &format!(" (node {} was removed from the cluster)", status.answered_by);
+                failure.next = "name the cluster's present members in --endpoints".to_owned();
+            }
+            Ok(ClusterStatus { rescue: Some(rescue), .. }) => failure.next = rescue,
+            Ok(status) if own_wait(&status).is_some() => {
+                if let Some(why) = own_wait(&status).filter(|why| !failure.message.contains(why)) {
                     failure.message += &format!(" ({why})");
                 }
+            }
+            Ok(status) if status.leader.is_none() && status.members.iter().any(|member| member.leader.is_some()) => {
+                failure.message += &format!(" (node {} is cut off from the leader)", status.answered_by);
             }
             Ok(status) if status.leader.is_none() || !has_majority(&status) => {
                 // One that was cut off may still take itself for the leader.
@@ -137,6 +143,11 @@ impl Context {
         }
         failure
     }
+}
+
+/// Why the member that answered takes no part in its cluster.
+fn own_wait(status: &ClusterStatus) -> Option<&str> {
+    status.members.iter().find(|member| member.member.id == status.answered_by)?.waits_for.as_deref()
 }
 
 fn has_majority(status: &ClusterStatus) -> bool {

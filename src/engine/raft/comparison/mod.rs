@@ -129,6 +129,11 @@ impl Comparison {
         self.inner.has_compared.load(Ordering::Acquire) && !self.inner.differs.load(Ordering::Acquire)
     }
 
+    /// Whether this member differs from the leader, or from a majority.
+    pub fn differs(&self) -> bool {
+        self.inner.differs.load(Ordering::Acquire)
+    }
+
     /// The members that this one has seen take part since its start.
     pub fn have_run(&self) -> BTreeSet<u64> {
         self.inner.have_run.lock().clone()

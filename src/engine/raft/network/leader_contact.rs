@@ -1,10 +1,11 @@
-//! When the leader was last heard.
+//! Which leader this member hears, and whether the member is cut off.
 //!
-//! A node follows the leader of its vote, which it also finds on its disk: so one that starts
-//! alone, or whose leader is long dead, still names that leader. Code that reports the leader to
-//! users checks here that it is alive.
+//! Raft follows the leader of its vote, which it also finds on its disk. So a member that starts
+//! alone, or whose leader is long dead, still names that leader. The rest of the server is told of
+//! a leader only while its messages arrive. [`super::leader_watch`] keeps this record current.
 
 use std::{
+    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -12,7 +13,18 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The sender and time of the last entries or heartbeat. Clones share their state.
+/// Why a member that doesn't lead can't serve, although no election explains it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Isolation {
+    /// No leader's messages arrive.
+    Unheard,
+    /// This leader's messages arrive, but calls to it fail.
+    Unreachable(u64),
+    /// The cluster has removed this member.
+    Removed,
+}
+
+/// The senders and times of the last entries or heartbeats. Clones share their state.
 #[derive(Clone, Default)]
 pub struct LeaderContact {
     inner: Arc<Inner>,
@@ -20,41 +32,108 @@ pub struct LeaderContact {
 
 #[derive(Default)]
 struct Inner {
-    last: Mutex<Option<(u64, Instant)>>,
+    state: Mutex<State>,
     changed: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    last: Option<(u64, Instant)>,
+    /// The last message of each leader that isn't silent. A deposed leader may still be sending.
+    recent: BTreeMap<u64, Instant>,
+    isolation: Option<Isolation>,
 }
 
 impl LeaderContact {
     /// Records a message from this leader.
     pub fn note(&self, leader: u64) {
-        let before = self.inner.last.lock().replace((leader, Instant::now()));
-        if before.is_none_or(|(last, _)| last != leader) {
+        let now = Instant::now();
+        let is_news = {
+            let mut state = self.inner.state.lock();
+            let is_another = state.last.replace((leader, now)).is_none_or(|(last, _)| last != leader);
+            state.recent.insert(leader, now).is_none() || is_another
+        };
+        if is_news {
             self.inner.changed.notify_waiters();
         }
     }
 
-    /// Forgets the last contact.
+    /// Forgets which leader was heard last.
     pub fn forget(&self) {
-        *self.inner.last.lock() = None;
+        self.inner.state.lock().last = None;
     }
 
     /// Returns the leader that was heard last.
     pub fn last(&self) -> Option<u64> {
-        self.inner.last.lock().map(|(last, _)| last)
+        self.inner.state.lock().last.map(|(last, _)| last)
     }
 
     /// Returns the leader that was heard last, and the time since.
     pub fn silence(&self) -> Option<(u64, Duration)> {
-        self.inner.last.lock().map(|(last, at)| (last, at.elapsed()))
+        self.inner.state.lock().last.map(|(last, at)| (last, at.elapsed()))
     }
 
-    /// Waits until a different leader is heard; register before reading the state. Cancel safe.
+    /// Waits until the record changes; register before reading it. Cancel safe.
     pub fn changed(&self) -> tokio::sync::futures::Notified<'_> {
         self.inner.changed.notified()
     }
 
-    /// Whether this leader was the last one heard, at most `patience` ago.
-    pub fn within(&self, leader: u64, patience: Duration) -> bool {
-        self.inner.last.lock().is_some_and(|(last, at)| last == leader && at.elapsed() <= patience)
+    /// Whether this leader's messages arrive.
+    pub fn hears(&self, leader: u64) -> bool {
+        self.inner.state.lock().recent.contains_key(&leader)
+    }
+
+    /// Given the leader that raft follows, returns it if requests can go there, or else the reason
+    /// why this member is cut off. During an election it returns neither.
+    pub fn usable(&self, followed: Option<u64>) -> (Option<u64>, Option<Isolation>) {
+        let state = self.inner.state.lock();
+        match (followed.filter(|leader| state.recent.contains_key(leader)), state.isolation) {
+            (Some(leader), Some(Isolation::Unreachable(failing))) if failing == leader => (None, state.isolation),
+            (Some(leader), _) => (Some(leader), None),
+            (None, isolation) => (None, isolation),
+        }
+    }
+
+    /// Drops the leaders that have been silent for `patience`. Returns the time until the next one
+    /// can be.
+    pub fn expire(&self, patience: Duration) -> Duration {
+        let mut state = self.inner.state.lock();
+        let before = state.recent.len();
+        state.recent.retain(|_, at| at.elapsed() < patience);
+        if state.recent.len() < before {
+            self.inner.changed.notify_waiters();
+        }
+        state.recent.values().map(|at| patience.saturating_sub(at.elapsed())).min().unwrap_or(patience)
+    }
+
+    /// Records why this member is cut off, or that it isn't. Returns whether that is a change.
+    pub fn isolate(&self, isolation: Option<Isolation>) -> bool {
+        let is_change = std::mem::replace(&mut self.inner.state.lock().isolation, isolation) != isolation;
+        if is_change {
+            self.inner.changed.notify_waiters();
+        }
+        is_change
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_is_usable_while_it_is_heard_and_reached() {
+        let heard = LeaderContact::default();
+        assert_eq!(heard.usable(Some(1)), (None, None), "the vote on the disk names it");
+        heard.note(1);
+        heard.note(2);
+        assert_eq!(heard.usable(Some(1)), (Some(1), None), "a deposed leader's message hides nothing");
+        heard.isolate(Some(Isolation::Unreachable(1)));
+        assert_eq!(heard.usable(Some(1)), (None, Some(Isolation::Unreachable(1))));
+        assert_eq!(heard.usable(Some(2)), (Some(2), None));
+        heard.expire(Duration::ZERO);
+        heard.isolate(Some(Isolation::Unheard));
+        assert_eq!(heard.usable(Some(2)), (None, Some(Isolation::Unheard)));
+        heard.note(2);
+        assert_eq!(heard.usable(Some(2)), (Some(2), None), "one heartbeat ends the isolation");
     }
 }

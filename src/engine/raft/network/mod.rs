@@ -36,9 +36,11 @@ mod foreign_history;
 pub mod forward;
 pub mod gate;
 pub mod leader_contact;
+pub mod leader_watch;
 #[cfg(not(madsim))]
 pub mod link;
 pub mod listen;
+pub mod peers;
 pub mod pool;
 pub mod service;
 pub mod trouble;

@@ -1,6 +1,10 @@
 //! What the service asks of a node.
 
-use std::{collections::BTreeMap, future::Future, time::Duration};
+use std::{
+    collections::BTreeMap,
+    future::Future,
+    time::{Duration, Instant},
+};
 
 use async_trait::async_trait;
 use openraft::{
@@ -17,7 +21,12 @@ use ringfence_core::{Entry, Refusal, Reply, Request};
 use ringfence_proto::{peer::Report, v1};
 
 use super::Node;
-use crate::{network::forward::Forwarder, participation::Stage, runtime::Runtime, types::Proposal};
+use crate::{
+    network::{forward::Forwarder, leader_contact::Isolation},
+    participation::Stage,
+    runtime::Runtime,
+    types::Proposal,
+};
 
 #[async_trait]
 impl Consensus for Node {
@@ -85,21 +94,19 @@ impl Consensus for Node {
     }
 
     fn leadership(&self) -> Leadership {
-        let may_lead = self.inner.eligibility.may_lead();
-        let metrics = self.inner.raft.server_metrics();
+        let (eligibility, metrics) = (&self.inner.eligibility, self.inner.raft.server_metrics());
         let metrics = metrics.borrow_watched();
-        let leads = metrics.state == ServerState::Leader && metrics.current_leader == Some(metrics.id);
-        let leader = match leads {
-            true if may_lead => Some(metrics.id),
-            true => self.inner.eligibility.heard_meanwhile(),
-            false => self.inner.eligibility.heard_meanwhile().or(metrics.current_leader),
-        };
-        Leadership {
-            term: metrics.vote.leader_id.term,
-            leader,
-            is_me: leads && may_lead,
-            cut_off: leads && self.inner.eligibility.is_cut_off(),
+        let term = metrics.vote.leader_id.term;
+        if self.inner.standing.stage() == Stage::Quarantined {
+            return Leadership { term, leader: None, is_me: false, cut_off: true };
         }
+        if metrics.state != ServerState::Leader || metrics.current_leader != Some(metrics.id) {
+            let (leader, isolation) = self.inner.heard.usable(eligibility.heard_meanwhile().or(metrics.current_leader));
+            return Leadership { term, leader, is_me: false, cut_off: isolation.is_some() };
+        }
+        let is_me = eligibility.may_lead();
+        let leader = if is_me { Some(metrics.id) } else { self.inner.heard.usable(eligibility.heard_meanwhile()).0 };
+        Leadership { term, leader, is_me, cut_off: eligibility.is_cut_off() }
     }
 
     async fn leadership_changed(&self, seen: &Leadership) -> Leadership {
@@ -127,24 +134,27 @@ impl Consensus for Node {
         self.inner.standing.taking_part(self.inner.settings.quorum_timeout).await
     }
 
+    fn differs(&self) -> bool {
+        self.inner.comparison.differs()
+    }
+
     async fn held_up(&self) {
-        self.inner.stall.holds_raft_up().await;
+        self.inner.eligibility.held_up().await;
     }
 }
 
 #[async_trait]
 impl Membership for Node {
     fn status(&self) -> NodeStatus {
-        let alarms = self.alarms();
+        let (alarms, leader) = (self.alarms(), self.leadership().leader);
+        let mut unreached = self.inner.peers.unreached();
+        unreached.retain(|id| self.address(*id).is_ok());
         let (server, data) = (self.inner.raft.server_metrics(), self.inner.raft.data_metrics());
         let (server, data) = (server.borrow_watched(), data.borrow_watched());
         NodeStatus {
             id: server.id,
             term: server.vote.leader_id.term,
-            leader: server.current_leader.filter(|leader| match *leader {
-                own if own == server.id => self.inner.eligibility.may_lead(),
-                other => self.inner.heard.within(other, self.inner.settings.silence_max()),
-            }),
+            leader,
             last_log: data.last_log.map_or(0, |id| id.index),
             committed: data.local_committed.map_or(0, |id| id.index),
             applied: data.last_applied.map_or(0, |id| id.index),
@@ -157,11 +167,17 @@ impl Membership for Node {
             waits_for: self.inner.standing.waits_for(),
             lags: self.lags(server.id, data.last_log.map_or(0, |id| id.index)),
             alarms,
+            removed: self.inner.heard.usable(leader).1 == Some(Isolation::Removed),
+            unreached,
         }
     }
 
     fn members(&self) -> Vec<Member> {
         self.inner.administrator.members()
+    }
+
+    fn founders(&self) -> Vec<Member> {
+        self.inner.peers.founders().to_vec()
     }
 
     fn level(&self) -> u32 {
@@ -178,8 +194,11 @@ impl Membership for Node {
     }
 
     async fn forward_status(&self, to: u64, deadline: Duration) -> Result<v1::MemberStatus, ForwardError> {
-        let address = self.address(to)?;
-        self.forwarder(to, &address, deadline).status().await
+        let founder = self.inner.peers.founders().iter().find(|founder| founder.id == to);
+        let address = self.address(to).or_else(|error| founder.map(|it| it.peer_address.clone()).ok_or(error))?;
+        let status = self.forwarder(to, &address, deadline).status().await;
+        self.inner.peers.note(to, status.is_ok(), Instant::now());
+        status
     }
 
     async fn exchange(&self, to: u64, report: Report, deadline: Duration) -> Result<Report, ForwardError> {

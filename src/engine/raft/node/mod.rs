@@ -30,7 +30,9 @@ use super::{
         client::Network,
         dead_leader::DeadLeaderDetector,
         leader_contact::LeaderContact,
+        leader_watch::LeaderWatch,
         listen::{Listener, Serving},
+        peers::Peers,
         pool::Pool,
         service::PeerService,
     },
@@ -71,6 +73,7 @@ struct Inner {
     pool: Pool,
     administrator: Administrator,
     heard: LeaderContact,
+    peers: Peers,
     failure: Arc<Failure>,
     stopping: Stopping,
     serving: Mutex<Option<Serving>>,
@@ -103,6 +106,8 @@ impl Inner {
             Runtime::spawn(self.free_space.clone().watch(self.eligibility.clone(), stopping()));
         }
         Runtime::spawn(self.quorum.clone().watch(raft(), self.pool.clone(), settings.silence_max(), stopping()));
+        let (pool, heard, peers) = (self.pool.clone(), self.heard.clone(), self.peers.clone());
+        Runtime::spawn(LeaderWatch { raft: raft(), pool, heard, peers, silence }.run(stopping()));
         let stalls_after = Duration::from_millis(settings.election_timeout_ms_min);
         Runtime::spawn(self.stall.clone().watch(stalls_after, self.eligibility.clone(), stopping()));
         let founding_check = self.founding_check.clone();
@@ -219,6 +224,7 @@ impl Node {
             pool,
             administrator,
             heard,
+            peers: Peers::default(),
             failure,
             stopping,
             serving: Mutex::new(Some(serving)),
@@ -237,7 +243,7 @@ impl Node {
     /// See [`BootstrapError`].
     pub fn bootstrap(&self, members: Vec<Member>) -> Result<(), BootstrapError> {
         let mut nodes = BTreeMap::new();
-        for member in members {
+        for member in members.clone() {
             check_member(&member).map_err(|error| BootstrapError::Members(error.to_string()))?;
             let addresses = Addresses { client: member.client_address, peer: member.peer_address };
             if nodes.insert(member.id, addresses).is_some() {
@@ -251,6 +257,7 @@ impl Node {
             return Err(BootstrapError::Stopped);
         }
         *self.inner.founding_check.founders.lock() = nodes.keys().copied().collect();
+        self.inner.peers.set_founders(members);
         let founder = Founder {
             raft: self.inner.raft.clone(),
             pool: self.inner.pool.clone(),

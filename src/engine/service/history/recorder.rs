@@ -9,10 +9,7 @@ use std::{
 
 use futures::future::join_all;
 use ringfence_consensus::Membership;
-use ringfence_proto::{
-    peer::{Report, Takeover, TakeoverReason},
-    v1::MemberStatus,
-};
+use ringfence_proto::peer::{Report, Takeover, TakeoverReason};
 use ringfence_replica::{Stopping, blocking};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -22,7 +19,14 @@ use super::{
     store::History,
     waiters::Waiters,
 };
-use crate::{account::Account, limits::STATUS_TIMEOUT, members::Members, proposer::wall_ms, service::Callers};
+use crate::{
+    account::{Account, id_of},
+    limits::STATUS_TIMEOUT,
+    members::Members,
+    proposer::wall_ms,
+    reachability::Handover,
+    service::Callers,
+};
 
 /// The time between two polls of the other members. The page refreshes as often.
 const POLL_EVERY: Duration = Duration::from_secs(2);
@@ -45,6 +49,7 @@ pub async fn record(history: Arc<History>, account: Account, data_dir: Option<Pa
         syncs: BTreeMap::new(),
         revision: None,
         was_caught_up: false,
+        handover: Handover::default(),
     };
     let takeovers = record_takeovers(&history, &*account.node);
     tokio::select! {
@@ -153,6 +158,7 @@ struct Recorder {
     /// The leader's revision at the last poll.
     revision: Option<u64>,
     was_caught_up: bool,
+    handover: Handover,
 }
 
 impl Recorder {
@@ -177,6 +183,7 @@ impl Recorder {
         let reports = exchange(&self.history, &*self.account.node, STATUS_TIMEOUT);
         let (mut statuses, reports) = tokio::join!(members.other_statuses(), reports);
         statuses.push(members.own_status());
+        self.handover.review(&self.account.node, &statuses);
         let leader = statuses.iter().filter(|status| status.leader == id_of(status)).max_by_key(|status| status.term);
         self.count(leader.filter(|leader| leader.caught_up()).map(|leader| leader.revision), &reports);
 
@@ -222,8 +229,4 @@ impl Recorder {
             member.sync_p99_ms = syncs.get(id).and_then(Latencies::p99_ms).or(member.sync_p99_ms);
         }
     }
-}
-
-fn id_of(status: &MemberStatus) -> u64 {
-    status.member.as_ref().map_or(0, |member| member.node_id)
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use ringfence_consensus::Consensus;
+use ringfence_consensus::{Consensus, Leadership};
 
 /// Empty before the start and after the stop. Clones are the same slot.
 #[derive(Clone, Default)]
@@ -16,6 +16,15 @@ impl ConsensusSlot {
     /// Consensus, if it has started and not stopped.
     pub fn get(&self) -> Option<Arc<dyn Consensus>> {
         self.consensus.read().clone()
+    }
+
+    /// Waits until the leadership satisfies `wanted`; for ever if the slot is empty. Cancel safe.
+    pub async fn until(&self, wanted: impl Fn(&Leadership) -> bool) {
+        let Some(node) = self.get() else { return std::future::pending().await };
+        let mut seen = node.leadership();
+        while !wanted(&seen) {
+            seen = node.leadership_changed(&seen).await;
+        }
     }
 
     /// Fills it.

@@ -110,7 +110,13 @@ async fn carry(inner: &Arc<Inner>, kind: Kind, way: &Way, seen: &Leadership, bat
             () = changed(inner, seen) => {
                 lane.leave_runner();
                 begin(inner, kind);
-                (sent.await, true)
+                // The leader's answer can't reach a member that is cut off.
+                let fate = tokio::select! {
+                    biased;
+                    fate = sent => fate,
+                    () = inner.consensus.until(|now| now.cut_off), if matches!(way, Way::There(_)) => Fate::Unknown,
+                };
+                (fate, true)
             }
         }
     };
@@ -251,6 +257,7 @@ async fn send(inner: &Inner, way: &Way, batch: &[Group]) -> Fate {
                     note_times(inner, batch, begun, begun.elapsed(), slow::Way::There(*leader));
                     #[cfg(madsim)]
                     ringfence_probes::hit(ringfence_probes::marks::WRITE_FORWARDED);
+                    inner.acknowledged.note(&replies);
                     let unblocked = replies.len();
                     Fate::Done(replies, unblocked)
                 }

@@ -7,12 +7,13 @@ use ringfence_consensus::Consensus;
 use ringfence_replica::{Replica, Stopping};
 use tokio::sync::Notify;
 
-use super::{clock::Clock, consensus_slot::ConsensusSlot, lanes::Lanes, quota::Quota};
+use super::{Acknowledged, clock::Clock, consensus_slot::ConsensusSlot, lanes::Lanes, quota::Quota};
 
 pub(super) struct Inner {
     pub replica: Arc<Replica>,
     pub stopping: Stopping,
     pub consensus: ConsensusSlot,
+    pub acknowledged: Arc<Acknowledged>,
     pub lanes: Lanes,
     /// The clock of the term in which this node leads.
     pub clock: RwLock<Option<Arc<Clock>>>,

@@ -10,6 +10,7 @@
 //! changes nothing; each call gets exactly one answer; nothing is stamped before the clock of the
 //! term was taken over.
 
+mod acknowledged;
 mod clock;
 mod consensus_slot;
 mod dispatch;
@@ -40,6 +41,7 @@ use ringfence_core::{Refusal, Reply, Request, SessionId};
 use ringfence_replica::{Replica, Stopping};
 use tokio::sync::Notify;
 
+pub(crate) use self::acknowledged::Acknowledged;
 pub use self::{
     clock::wall_ms,
     consensus_slot::ConsensusSlot,
@@ -75,6 +77,7 @@ impl Proposer {
                 replica,
                 stopping,
                 consensus: ConsensusSlot::default(),
+                acknowledged: Arc::default(),
                 lanes: Lanes::default(),
                 clock: RwLock::default(),
                 clock_came: Notify::new(),
@@ -109,6 +112,11 @@ impl Proposer {
     /// Holds clients' writes back until the returned signal is raised.
     pub(crate) fn hold_writes(&self) -> Stopping {
         self.opening.get_or_init(Stopping::new).clone()
+    }
+
+    /// The writes that this member has acknowledged, for the reader.
+    pub(crate) fn acknowledged(&self) -> Arc<Acknowledged> {
+        self.inner.acknowledged.clone()
     }
 
     /// Where consensus is, for the reader.

@@ -26,7 +26,7 @@ use tokio::{
 use crate::slow::SlowLog;
 use crate::{
     limits::{READS_WAITING_MAX, RETRY_AFTER_MS},
-    proposer::{ConsensusSlot, Proposer},
+    proposer::{Acknowledged, ConsensusSlot, Proposer},
 };
 
 pub use self::{
@@ -54,6 +54,7 @@ struct Inner {
     replica: Arc<Replica>,
     stopping: Stopping,
     consensus: ConsensusSlot,
+    acknowledged: Arc<Acknowledged>,
     rounds: Mutex<Rounds>,
     /// As many take part in the next round as it waits for.
     assembled: Notify,
@@ -95,6 +96,7 @@ impl Reader {
             replica,
             stopping,
             consensus,
+            acknowledged: proposer.acknowledged(),
             rounds,
             assembled,
             long,
@@ -118,7 +120,7 @@ impl Reader {
 
     /// As [`Reader::linearizable`], however many wait.
     async fn confirmed(&self) -> Result<(), ReadError> {
-        let began = Instant::now();
+        let (began, unplaced) = (Instant::now(), self.inner.acknowledged.unplaced());
         let index = self.index().await?;
         let confirmed = began.elapsed();
         let left = PATIENCE.saturating_sub(confirmed);
@@ -127,10 +129,49 @@ impl Reader {
         let applied = self.bounded(left, self.inner.replica.wait_applied(index)).await?;
         #[cfg(not(madsim))]
         self.inner.slow.read(confirmed, if is_behind { began.elapsed() - confirmed } else { Duration::ZERO });
-        applied.ok_or_else(|| ReadError::Behind { wanted: index, applied: self.inner.replica.applied() })
+        applied.ok_or_else(|| ReadError::Behind { wanted: index, applied: self.inner.replica.applied() })?;
+        if let Some(count) = unplaced {
+            self.inner.acknowledged.applied(count);
+        }
+        Ok(())
     }
 
-    /// Waits until the state of this node has this revision. At most [`PATIENCE`]. Cancel safe.
+    /// Waits until this member has applied the writes that it has acknowledged itself. Gives up if
+    /// it can't learn of them, since stale reads must work without a leader. Cancel safe.
+    pub async fn own_writes(&self) {
+        let Inner { acknowledged, consensus, replica, .. } = &*self.inner;
+        let revision = acknowledged.revision();
+        if revision <= replica.revision() && acknowledged.unplaced().is_none() {
+            return;
+        }
+        // Boxed, so that reads that needn't wait stay small.
+        Box::pin(async {
+            if acknowledged.unplaced().is_some() {
+                tokio::select! {
+                    biased;
+                    () = consensus.until(|now| now.leader.is_none()) => {}
+                    _ = self.linearizable() => {}
+                }
+            }
+            tokio::select! {
+                biased;
+                _ = self.bounded(PATIENCE, replica.wait_revision(revision)) => {}
+                () = consensus.until(|now| now.cut_off) => {}
+            }
+        })
+        .await;
+    }
+
+    /// As [`Reader::own_writes`], for watches: the hub learns of an entry just after readers do.
+    pub async fn own_writes_published(&self) {
+        self.own_writes().await;
+        if self.inner.acknowledged.is_used() {
+            self.inner.replica.between_entries(|_, _| ());
+        }
+    }
+
+    /// Waits up to [`PATIENCE`] until the state of this node has this revision, and then for
+    /// [`Reader::own_writes`]. Cancel safe.
     ///
     /// # Errors
     /// [`ReadError::Behind`], [`ReadError::Stopping`].
@@ -144,7 +185,9 @@ impl Reader {
         }
         self.bounded(PATIENCE, self.inner.replica.wait_revision(revision))
             .await?
-            .ok_or_else(|| ReadError::Behind { wanted: revision, applied: self.inner.replica.revision() })
+            .ok_or_else(|| ReadError::Behind { wanted: revision, applied: self.inner.replica.revision() })?;
+        self.own_writes().await;
+        Ok(())
     }
 
     /// The budgets of long reads.
@@ -173,8 +216,7 @@ impl Reader {
         }
     }
 
-    /// `None`: the time is over, or nothing comes before a stalled disk goes on: better ask
-    /// elsewhere.
+    /// Returns `None` if the time is over, or a full or stalled disk keeps entries from arriving.
     async fn bounded(&self, patience: Duration, wait: impl Future<Output = ()>) -> Result<Option<()>, ReadError> {
         let mut wait = std::pin::pin!(wait);
         tokio::select! {
@@ -303,7 +345,7 @@ async fn round(inner: &Inner) -> Result<u64, ReadError> {
             return Err(ReadError::NoLeader);
         }
         let seen = node.leadership();
-        if seen.cut_off {
+        if seen.cut_off || node.differs() {
             return Err(ReadError::NoLeader);
         }
         #[cfg(madsim)]
@@ -334,7 +376,13 @@ async fn ask(node: &Arc<dyn Consensus>, left: Duration) -> Option<Result<u64, Re
             }
         };
     }
-    node.forward_read_index(seen.leader?, left).await.ok().map(Ok)
+    let leader = seen.leader?;
+    tokio::select! {
+        biased;
+        index = node.forward_read_index(leader, left) => index.ok().map(Ok),
+        // A leader that has fallen silent would keep the round waiting until its time is over.
+        _ = node.leadership_changed(&seen) => None,
+    }
 }
 
 /// Checks that this member still reaches a leader with a quorum. Without it, watches and waiters on
@@ -353,8 +401,11 @@ struct Listeners {
     running: bool,
 }
 
-/// How often is asked.
+/// The time between two checks while the member isn't known to be cut off.
 const CONTACT_CHECK_EVERY: Duration = Duration::from_secs(2);
+/// The time until the check on a member that is cut off. Streams outlive a shorter interruption,
+/// and clients that open them again at once don't spin.
+const CUT_OFF_GRACE: Duration = Duration::from_millis(500);
 
 impl QuorumContact {
     /// Asks through this reader.
@@ -362,8 +413,7 @@ impl QuorumContact {
         Self { reader, listeners: Arc::default() }
     }
 
-    /// Resolves once a linearizable read was not possible on this member for its whole
-    /// [`PATIENCE`], or the server stops. Cancel safe.
+    /// Resolves once a linearizable read fails on this member, or the server stops. Cancel safe.
     pub async fn lost(&self) {
         let (listener, receiver) = oneshot::channel();
         let start = {
@@ -379,9 +429,14 @@ impl QuorumContact {
 
     async fn run(self) {
         loop {
+            let cut_off = async {
+                self.reader.inner.consensus.until(|now| now.cut_off).await;
+                sleep(CUT_OFF_GRACE).await;
+            };
             tokio::select! {
                 biased;
                 () = self.reader.inner.stopping.wait() => {}
+                () = cut_off => {}
                 () = sleep(CONTACT_CHECK_EVERY) => {}
             }
             let lost = self.reader.confirmed().await.is_err();

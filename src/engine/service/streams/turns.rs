@@ -92,9 +92,17 @@ impl<W: Wording, T> Turns<W, T> {
         delivery: Delivery,
         own: T,
     ) -> Result<&Open<T>, ServiceError> {
+        self.await_own_writes().await;
         let watching = self.service.watch(filter, begin, &self.mailbox, number).await?;
         let open = Open { watching, backlog: Backlog::default(), delivery, own };
         Ok(self.open.entry(number).insert_entry(open).into_mut())
+    }
+
+    /// Waits until this member has applied the writes that it has acknowledged, so that a new
+    /// watch begins after them, and the progress that a client asks for covers them.
+    pub fn await_own_writes(&self) -> impl Future<Output = ()> + Send + use<W, T> {
+        let reader = self.service.member().reader.clone();
+        async move { reader.own_writes_published().await }
     }
 
     /// Ends a watch.

@@ -23,6 +23,7 @@ impl WatchStream {
     /// [`ServiceError::Forbidden`], [`ServiceError::Bounded`], or an error of a read.
     pub async fn open(service: &Service, filter: Filter, begin: Begin) -> Result<Self, ServiceError> {
         let mailbox = Mailbox::default();
+        service.member().reader.own_writes_published().await;
         let watching = service.watch(filter, begin, &mailbox, 0).await?;
         Ok(Self { service: service.clone(), mailbox, pause: Pause::default(), watching })
     }

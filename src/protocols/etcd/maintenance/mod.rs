@@ -12,6 +12,7 @@ use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use ringfence_consensus::Admin;
 use ringfence_replica::blocking;
+use ringfence_service::{account::id_of, alarms::differs};
 use tonic::{Code, Request, Response, Status};
 
 use self::snapshot::Snapshots;
@@ -78,7 +79,12 @@ impl maintenance_server::Maintenance for Maintenance {
         if asked.action != i32::from(AlarmAction::Get) {
             service.administer().await.map_err(status)?;
         }
-        let alarms = self.alarm(&asked)?;
+        let mut alarms = self.alarm(&asked)?;
+        if asked.action() == AlarmAction::Get && matches!(asked.alarm(), AlarmType::None | AlarmType::Corrupt) {
+            let statuses = self.door.members.statuses().await;
+            let corrupt = statuses.iter().filter(|status| differs(status));
+            alarms.extend(corrupt.map(|it| pb::AlarmMember { member_id: id_of(it), alarm: AlarmType::Corrupt.into() }));
+        }
         Ok(Response::new(pb::AlarmResponse { header: header(service.header(0)), alarms }))
     }
 
@@ -97,7 +103,7 @@ impl maintenance_server::Maintenance for Maintenance {
             raft_index: own.committed_index,
             raft_term: own.term,
             raft_applied_index: own.applied_index,
-            errors: leaderless.into_iter().collect(),
+            errors: leaderless.into_iter().chain(own.alarms.iter().map(|alarm| alarm.message.clone())).collect(),
             db_size_in_use: signed(in_use),
             is_learner: own.member.is_some_and(|member| !member.voter),
             storage_version: CLUSTER_VERSION.to_owned(),

@@ -186,6 +186,7 @@ impl Watches {
                 Some(Ok(pb::WatchResponse { canceled: true, ..self.response_now(watch_id) }))
             }
             Asked::ProgressRequest(_) => {
+                self.open.await_own_writes().await;
                 self.all_asked = !self.open.is_empty();
                 None
             }

@@ -3,12 +3,13 @@
 
 use axum::http::Method;
 use ringfence_core::{
-    Refusal, Which,
+    Refusal, SessionId, Which,
     limits::REASON_BYTES_MAX,
     query::{Queue, Queues},
 };
 use ringfence_service::{
-    ServiceError,
+    Freshness, ServiceError,
+    authorization::SessionTerm,
     writes::{ForceRelease, Release},
 };
 use schemars::JsonSchema;
@@ -155,7 +156,24 @@ async fn acquire(mut ask: Ask) -> Answer {
 async fn release(ask: Ask) -> Answer {
     let session = ask.params.session(&SESSION).ok_or_else(Problem::unexpected)?;
     let which = ask.params.number(&TOKEN).map_or_else(|| Which::Suffix(bytes::Bytes::new()), Which::Token);
-    done(&Claim::from(&ask.service.write(Release(ask.name.clone(), session, which), None).await?))
+    match ask.service.write(Release(ask.name.clone(), session, which), None).await {
+        Err(ServiceError::Refused(Refusal::TokenStale { token })) => Err(not_held(&ask, session, token).await),
+        released => done(&Claim::from(&released?)),
+    }
+}
+
+/// Explains why a release found no claim. `token` is 0 if the caller named none.
+async fn not_held(ask: &Ask, session: SessionId, token: u64) -> Problem {
+    let refusal = Refusal::TokenStale { token };
+    let detail = match ask.service.read(&SessionTerm(session), Freshness::Linearizable).await {
+        Err(ServiceError::Refused(Refusal::SessionUnknown(_) | Refusal::SessionExpired(_))) => format!(
+            "session {session} has ended: it expired or was closed, and its locks were released then. Another client \
+             may have held this lock since"
+        ),
+        _ if token == 0 => format!("session {session} neither holds this lock nor waits for it"),
+        _ => refusal.to_string(),
+    };
+    Problem { detail, ..refusal.into() }
 }
 
 async fn force_release(ask: Ask) -> Answer {

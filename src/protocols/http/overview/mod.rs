@@ -4,6 +4,7 @@
 //! One view serves all requests for two seconds, so that a hundred open pages cost as much as one.
 //! It needs no leader.
 
+mod cluster_troubles;
 mod nodes;
 mod summary;
 mod troubles;
@@ -20,7 +21,9 @@ use std::{
 use parking_lot::Mutex;
 use ringfence_core::{ClaimView, query::QueueSummary};
 use ringfence_proto::v1::MemberStatus;
-use ringfence_service::{Service, longest_waits::LongestWaits, members::Members, proposer::wall_ms};
+use ringfence_service::{
+    Service, account::id_of, longest_waits::LongestWaits, members::Members, proposer::wall_ms, rescue,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -163,6 +166,12 @@ impl Overview {
 
     /// The newest view, with the counts and waits that this caller may see.
     pub async fn view(&self, caller: &Service) -> View {
+        // The state of a member that takes no part is empty, or wrong.
+        if !self.members.own_status().waits_for.is_empty() {
+            let mut view = self.newest(&mut *self.last.lock().await).await;
+            view.problems.sort_by_key(|problem| (problem.severity, problem.kind));
+            return View { waits: Some(Vec::new()), ..view };
+        }
         let Summary { counts, queues, stuck } = self.summaries.of(caller).await.unwrap_or_default();
         let mut last = self.last.lock().await;
         let mut view = View { counts, queues, ..self.newest(&mut last).await };
@@ -230,12 +239,9 @@ fn push(samples: &mut VecDeque<u64>, sample: u64) {
 
 /// Asks all members, and returns the cluster with their statuses.
 pub async fn cluster(service: &Service, members: &Members) -> (Cluster, Vec<MemberStatus>) {
-    let mut statuses = members.other_statuses().await;
-    let own = members.own_status();
-    let leader = own.leader;
-    statuses.push(own);
-    statuses.sort_by_key(nodes::id_of);
+    let statuses = members.statuses().await;
     let header = service.header(0);
+    let leader = statuses.iter().find(|status| id_of(status) == header.member).map_or(0, |own| own.leader);
     let cluster = Cluster {
         leader: (leader > 0).then_some(leader),
         term: header.term,
@@ -243,6 +249,7 @@ pub async fn cluster(service: &Service, members: &Members) -> (Cluster, Vec<Memb
         cluster_id: format!("{:016x}", header.cluster),
         answered_by: header.member,
         members: statuses.iter().map(Member::from).collect(),
+        rescue: rescue::advice(&statuses),
     };
     (cluster, statuses)
 }

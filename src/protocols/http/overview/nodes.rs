@@ -1,7 +1,10 @@
 //! Each member's present state: its fresh status, joined with its recorded past.
 
 use ringfence_proto::v1::MemberStatus;
-use ringfence_service::history::{MemberState, Roster};
+use ringfence_service::{
+    account::id_of,
+    history::{MemberState, Roster},
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -21,10 +24,6 @@ pub struct Node {
     behind_entries: Option<u64>,
     sync_p99_ms: Option<f64>,
     disk_total_bytes: Option<u64>,
-}
-
-pub fn id_of(status: &MemberStatus) -> u64 {
-    status.member.as_ref().map_or(0, |member| member.node_id)
 }
 
 pub fn nodes(leader: Option<u64>, statuses: &[MemberStatus], roster: &Roster) -> Vec<Node> {

@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 
 use ringfence_proto::v1::MemberStatus;
 use ringfence_service::{
+    account::id_of,
+    alarms,
     history::{MemberState, Roster},
     proposer::wall_ms,
+    rescue,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::nodes::id_of;
+use super::cluster_troubles;
 use crate::browse::lock::LockRow;
 
 /// More entries than this behind, a member lags. A busy cluster commits as many in a second.
@@ -34,6 +37,15 @@ pub struct Trouble {
     kind: Kind,
     #[serde(skip)]
     node: Option<u64>,
+    /// Its start, if the member reports that.
+    #[serde(skip)]
+    pub since_wall_ms: Option<u64>,
+}
+
+impl Trouble {
+    pub fn new(node: Option<u64>, kind: Kind, severity: Severity, what: String, advice: &str) -> Self {
+        Self { severity, what, advice: advice.to_owned(), kind, node, since_wall_ms: None }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
@@ -51,9 +63,14 @@ pub enum Severity {
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "FindingKind")]
 pub enum Kind {
+    MajorityLost,
+    Removed,
     NoLeader,
+    Alarm,
     MemberDown,
     MemberStopped,
+    CutOff,
+    Link,
     Recovering,
     Disk,
     Certificate,
@@ -92,18 +109,19 @@ impl Onsets {
 
     /// Adds the start and the cause to a trouble.
     pub fn explain(&self, trouble: &Trouble, statuses: &[MemberStatus], roster: &Roster, led_wall_ms: u64) -> Finding {
-        let Trouble { severity, what: title, advice: detail, kind, node } = trouble.clone();
-        let finding = Finding { kind, severity, title, detail, since_wall_ms: self.of(trouble), node, lock: None };
+        let Trouble { severity, what: title, advice: detail, kind, node, since_wall_ms } = trouble.clone();
+        let since_wall_ms = since_wall_ms.unwrap_or_else(|| self.of(trouble));
+        let finding = Finding { kind, severity, title, detail, since_wall_ms, node, lock: None };
         match (kind, statuses.iter().find(|status| Some(id_of(status)) == node)) {
             (Kind::NoLeader, _) => Finding { since_wall_ms: led_wall_ms, ..finding },
-            (Kind::MemberDown, Some(status)) => absence(finding, status, roster),
+            (Kind::MemberDown, Some(status)) => absence(finding, status, statuses, roster),
             _ => finding,
         }
     }
 }
 
 /// Tells a clean stop from a failure.
-fn absence(finding: Finding, status: &MemberStatus, roster: &Roster) -> Finding {
+fn absence(finding: Finding, status: &MemberStatus, statuses: &[MemberStatus], roster: &Roster) -> Finding {
     let (id, member) = (id_of(status), status.member.clone().unwrap_or_default());
     let since_wall_ms = match roster.members.get(&id).and_then(|member| member.states.back().copied()) {
         Some((since_wall_ms, MemberState::Stopped)) => {
@@ -121,6 +139,12 @@ fn absence(finding: Finding, status: &MemberStatus, roster: &Roster) -> Finding 
         let cause = error.split_once(&format!("{address}: ")).map_or(error.as_str(), |(_, cause)| cause);
         format!("{address}: {cause}. Check its process, its log and the network.")
     };
+    let reaches_it = |other: &&MemberStatus| other.member_ids.contains(&id) && !other.unreached.contains(&id);
+    let is_lasting = statuses.iter().any(|other| other.unreached.contains(&id));
+    let detail = match statuses.iter().find(reaches_it).filter(|_| is_lasting).map(id_of) {
+        Some(other) => format!("{detail} Node {other} has reached it lately, so one link may be down."),
+        None => detail,
+    };
     let severity = if member.voter { Severity::Critical } else { Severity::Warning };
     Finding { severity, title: format!("Node {id} is down"), detail, since_wall_ms, ..finding }
 }
@@ -130,6 +154,7 @@ pub fn long_wait(since_ms: u64, now_ms: u64) -> Option<Trouble> {
     (minutes * 60_000 >= LONG_WAIT_MS).then(|| Trouble {
         kind: Kind::Queue,
         node: None,
+        since_wall_ms: None,
         severity: Severity::Notice,
         what: format!("A lock has been waited for during {minutes} minutes"),
         advice: "See who has it under Locks. If its owner hangs, end that; release the lock by force only if the \
@@ -140,25 +165,21 @@ pub fn long_wait(since_ms: u64, now_ms: u64) -> Option<Trouble> {
 
 /// Finds troubles in the members' statuses.
 pub fn troubles(leader: Option<u64>, statuses: &[MemberStatus]) -> Vec<Trouble> {
-    let mut troubles = Vec::new();
+    let mut troubles = cluster_troubles::find(leader, statuses);
     let mut add = |node, kind, severity, what: String, advice: &str| {
-        troubles.push(Trouble { severity, what, advice: advice.to_owned(), kind, node });
+        troubles.push(Trouble::new(node, kind, severity, what, advice));
     };
-    if leader.is_none() {
-        let voters = statuses.iter().filter(|status| status.member.as_ref().is_some_and(|member| member.voter));
-        let (all, there) = (voters.clone().count(), voters.filter(|status| status.reachable).count());
-        add(
-            None,
-            Kind::NoLeader,
-            Severity::Critical,
-            format!("Nobody leads: {there} of {all} voters answer"),
-            "Writes and fresh reads wait. A majority must run and reach each other: start those that are down, and \
-             look at the network between them.",
-        );
-    }
+    let needs_rescue = rescue::advice(statuses).is_some();
     for status in statuses {
         let id = id_of(status);
-        member_troubles(id, status, &mut |kind, severity, what, advice| add(Some(id), kind, severity, what, advice));
+        if needs_rescue && !status.waits_for.is_empty() && !alarms::is_quarantined(status) {
+            let advice = "No leader can send it the data, so it won't take part in this cluster again.";
+            add(Some(id), Kind::Recovering, Severity::Warning, format!("The disk of node {id} is empty"), advice);
+        } else if !status.removed && !alarms::is_quarantined(status) {
+            member_troubles(id, status, &mut |kind, severity, what, advice| {
+                add(Some(id), kind, severity, what, advice)
+            });
+        }
     }
     let level = statuses.iter().map(|status| status.cluster_level).max().unwrap_or(0);
     let versions: Vec<_> =
@@ -268,6 +289,25 @@ mod tests {
     #[test]
     fn a_healthy_cluster_has_no_trouble() {
         assert_eq!(found(Some(1), &[member(1), member(2), member(3)]), []);
+    }
+
+    #[test]
+    fn a_link_between_two_other_members_is_named() {
+        let running = |id| MemberStatus { leader: 1, uptime_ms: 60_000, ..member(id) };
+        let statuses = [running(1), MemberStatus { unreached: vec![3], ..running(2) }, running(3)];
+        assert_eq!(found(Some(1), &statuses), [(Severity::Warning, "Node 2 can't reach node 3".to_owned())]);
+    }
+
+    #[test]
+    fn an_alarm_has_its_member_its_start_and_its_message() {
+        let alarm = v1::Alarm { kind: "quarantined".to_owned(), message: "move it".to_owned(), since_wall_ms: 7 };
+        let quarantined = MemberStatus { alarms: vec![alarm], waits_for: "an operator".to_owned(), ..member(3) };
+        let statuses = [MemberStatus { leader: 1, ..member(1) }, MemberStatus { leader: 1, ..member(2) }, quarantined];
+        let [trouble] = &troubles(Some(1), &statuses)[..] else { panic!("{:?}", found(Some(1), &statuses)) };
+        let Finding { severity, title, detail, since_wall_ms, node, .. } =
+            Onsets::default().explain(trouble, &statuses, &Roster::default(), 0);
+        assert_eq!((severity, title.as_str()), (Severity::Critical, "Node 3 is quarantined"));
+        assert_eq!((detail.as_str(), since_wall_ms, node), ("move it", 7, Some(3)));
     }
 
     #[test]

@@ -28,6 +28,7 @@ pub const FILES: &[(&str, &[u8])] = files![
     "lit/directives/repeat.js",
     "lit/lit-html.js",
     "main.js",
+    "pages/apart.js",
     "pages/cluster-actions.js",
     "pages/cluster.js",
     "pages/events.js",

@@ -167,7 +167,12 @@ pub(crate) fn cluster_status(answer: v1::ClusterStatusResponse) -> ClusterStatus
         term: answer.term,
         revision: header.revision,
         members: answer.members.into_iter().map(member_status).collect(),
+        rescue: Some(answer.rescue).filter(|rescue| !rescue.is_empty()),
     }
+}
+
+fn alarm(v1::Alarm { kind, message, since_wall_ms }: v1::Alarm) -> Alarm {
+    Alarm { kind, message, since_wall_ms }
 }
 
 fn member_status(status: v1::MemberStatus) -> MemberStatus {
@@ -208,6 +213,9 @@ fn member_status(status: v1::MemberStatus) -> MemberStatus {
         bounded: status.bounded,
         client_certificate_ends_wall_ms: some(status.client_certificate_ends_wall_ms),
         peer_certificate_ends_wall_ms: some(status.peer_certificate_ends_wall_ms),
+        alarms: status.alarms.into_iter().map(alarm).collect(),
+        removed: status.removed,
+        unreached: status.unreached,
     }
 }
 

@@ -342,6 +342,9 @@ pub struct ClusterStatus {
     pub revision: Revision,
     /// The status that each member reports.
     pub members: Vec<MemberStatus>,
+    /// How to rescue the data, if a majority of the voters has lost theirs. The cluster then
+    /// doesn't recover by itself.
+    pub rescue: Option<String>,
 }
 
 /// The status that one member reports.
@@ -426,4 +429,23 @@ pub struct MemberStatus {
     pub client_certificate_ends_wall_ms: Option<u64>,
     /// When the certificate of its peer port expires, milliseconds since 1970; `None` without TLS.
     pub peer_certificate_ends_wall_ms: Option<u64>,
+    /// The faults that it has found, and that an operator must look at.
+    pub alarms: Vec<Alarm>,
+    /// The cluster has removed it.
+    pub removed: bool,
+    /// The node ids of the members to which its calls keep failing.
+    pub unreached: Vec<u64>,
+}
+
+/// A fault that endangers the cluster's single history.
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Alarm {
+    /// `quarantined`, `differs`, `other_instance`, `unsafe_founding` or `log_reverted`. Later
+    /// servers may add more.
+    pub kind: String,
+    /// What happened, and what to do.
+    pub message: String,
+    /// When it began, in milliseconds since 1970.
+    pub since_wall_ms: u64,
 }

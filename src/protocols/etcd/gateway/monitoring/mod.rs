@@ -9,9 +9,9 @@ use axum::{
     response::IntoResponse,
 };
 use ringfence_core::query::Stats;
-use ringfence_service::{Freshness, ServiceError};
+use ringfence_service::{Freshness, ServiceError, readiness::NotReady};
 use serde_json::json;
-use tonic::{Request, Status, metadata::MetadataValue};
+use tonic::{Code, Request, Status};
 
 pub use self::{figures::metrics, probes::probes};
 use super::Gateway;
@@ -52,13 +52,14 @@ fn serializable_read(gateway: &Gateway) -> Result<(), Status> {
 /// Has a leader and a majority confirm how fresh the state must be. Without a leader it fails at
 /// once.
 async fn linearizable_read(gateway: &Gateway) -> Result<(), Status> {
-    let waits_for = gateway.door.members.own_status().waits_for;
-    if !waits_for.is_empty() {
-        return Err(errors::status(ServiceError::Apart(waits_for)));
+    match gateway.door.members.check_ready() {
+        Err(NotReady::Waits(why)) => return Err(errors::status(ServiceError::Apart(why))),
+        Err(NotReady::NoLeader) => return Err(errors::NO_LEADER.into()),
+        // The read waits until the member has caught up.
+        Ok(()) | Err(NotReady::Asking | NotReady::CatchingUp { .. }) => {}
+        Err(why) => return Err(errors::own(Code::Unavailable, why)),
     }
-    let mut asked = Request::new(());
-    asked.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-    match gateway.door.service(&asked)?.fresh(Freshness::Linearizable).await {
+    match gateway.door.service(&Request::new(()))?.fresh(Freshness::Linearizable).await {
         // That callers without a name ask too much is no fault of this member.
         Ok(()) | Err(ServiceError::Bounded { .. }) => Ok(()),
         Err(error) => Err(errors::status(error)),

@@ -8,6 +8,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use ringfence_service::alarms;
 use tonic::Status;
 
 use super::{linearizable_read, serializable_read};
@@ -34,7 +35,8 @@ pub fn probes() -> Router<Gateway> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
-    /// A member that finds damage ends by itself, so that one that answers has found none.
+    /// Fails if this member's state differs from the others'. A member that finds damage on its
+    /// disk ends by itself.
     DataCorruption,
     SerializableRead,
     LinearizableRead,
@@ -56,6 +58,9 @@ impl Check {
 
     async fn run(self, gateway: &Gateway) -> Result<(), Status> {
         match self {
+            Self::DataCorruption if alarms::differs(&gateway.door.members.own_status()) => {
+                Err(Status::data_loss("alarm activated: CORRUPT"))
+            }
             Self::DataCorruption => Ok(()),
             Self::SerializableRead => serializable_read(gateway),
             Self::LinearizableRead => linearizable_read(gateway).await,

@@ -72,7 +72,10 @@ type Member = {
   client_address: string;
   voter: boolean;
   reachable: boolean;
+  leader?: number | null;
   waits_for?: string | null;
+  removed?: boolean;
+  alarms?: { kind: string; message: string; since_wall_ms: number }[];
   disk_full?: boolean;
   disk_free_bytes?: number;
   state_memory_bytes?: number;

@@ -2,6 +2,7 @@
 
 import { shown } from "./format.js";
 import { state } from "./state.js";
+import { leaderless } from "./verdict.js";
 
 export const isAdmin = () => state.user?.may.admin ?? false;
 
@@ -30,5 +31,5 @@ export function scope() {
 /** Says why nothing can be changed now. Empty if writes work. */
 export function obstacle() {
   if (state.lost) return "This member doesn't answer";
-  return state.overview?.cluster.leader === null ? "Writes are stopped: nobody leads" : "";
+  return state.overview?.cluster.leader === null ? leaderless(state.overview) : "";
 }

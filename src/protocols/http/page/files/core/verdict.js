@@ -4,6 +4,24 @@ import { age, clock, shown } from "./format.js";
 import { state } from "./state.js";
 
 /** @param {Overview} overview */
+export const ownMember = ({ cluster }) => cluster.members.find(({ id }) => id === cluster.answered_by);
+
+/**
+ * Whether the answering member waits with an empty disk, is quarantined, or was removed.
+ * @param {Overview} overview
+ */
+export const isApart = (overview) => Boolean(ownMember(overview)?.waits_for || ownMember(overview)?.removed);
+
+/**
+ * Says why the answering member has no leader.
+ * @param {Overview} overview
+ */
+export const leaderless = ({ cluster }) =>
+  cluster.members.some(({ leader }) => leader)
+    ? `Node ${cluster.answered_by} is cut off from the leader`
+    : "Writes are stopped: nobody leads";
+
+/** @param {Overview} overview */
 function quorum({ cluster }) {
   const voters = cluster.members.filter((member) => member.voter);
   const needed = Math.floor(voters.length / 2) + 1;
@@ -17,7 +35,7 @@ function quorum({ cluster }) {
  */
 export function safety(overview) {
   const { spare, complete } = quorum(overview);
-  if (overview.cluster.leader === null) return "Writes are stopped: nobody leads";
+  if (overview.cluster.leader === null) return leaderless(overview);
   if (spare < 0) return "Writes are stopped: too few members work";
   if (spare === 0) return complete ? "One failure stops all writes" : "One more failure stops all writes";
   return spare === 1 ? "Safe if one member fails" : `Safe if ${spare} members fail`;
@@ -29,6 +47,8 @@ export function safety(overview) {
  */
 export function verdict(overview) {
   const { spare, complete } = quorum(overview);
+  const alarm = overview.problems.find(({ kind, severity }) => kind === "alarm" && severity === "critical");
+  if (alarm && overview.cluster.leader !== null) return dated(shown(alarm.title), overview);
   if (overview.cluster.leader === null || (spare <= 0 && !complete)) return dated(safety(overview), overview);
   const worst = overview.problems.find((problem) => problem.severity !== "notice");
   if (worst) return dated(shown(worst.title), overview);
@@ -50,6 +70,8 @@ export function membersUp(overview, withQuorum = !quorum(overview).complete) {
   const share = members.length === 1 ? "The only member" : `${up} of ${members.length} members`;
   if (state.lost) return `${share} ${up === 1 ? "was" : "were"} up, and ${leader ? `node ${leader}` : "nobody"} led.`;
   const need = withQuorum && members.length > 1 ? `, and writes need ${quorum(overview).needed}` : "";
+  const elsewhere = leader ? undefined : members.find((member) => member.leader)?.leader;
+  if (elsewhere) return `${share} ${up === 1 ? "is" : "are"} up${need}. Node ${elsewhere} leads.`;
   const led = age(leader ? overview.leader_since_wall_ms : overview.led_wall_ms);
   return `${share} ${up === 1 ? "is" : "are"} up${need}. ${leader ? `Node ${leader}` : "Nobody"} ${led ? `has led for ${led}` : "leads"}.`;
 }

@@ -63,7 +63,8 @@ const meter = (share) =>
   </svg> `;
 
 /** @param {Row} member */
-function role({ state, voter }) {
+function role({ state, voter, alarms }) {
+  if (alarms?.some(({ kind }) => kind === "quarantined")) return html`<b class="critical">Quarantined</b>`;
   if (state === "leads") return html`<span class="badge accent">Leader</span>`;
   if (state === "down") return html`<b class="critical">Down</b>`;
   return state === "stopped" ? html`<b class="warning">Stopped</b>` : voter ? "Voter" : "Learner";
@@ -109,7 +110,7 @@ function members({ cluster, nodes }, selected) {
         kind: "top wrap",
         cell: ({ id, client_address }) => [html`<strong>Node ${id}</strong>`, beside(shown(client_address))],
       },
-      { head: "Role", kind: "top-end quiet", width: 76, cell: role },
+      { head: "Role", kind: "top-end quiet", width: 92, cell: role },
       reported(
         "Behind",
         64,

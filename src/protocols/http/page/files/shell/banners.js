@@ -5,6 +5,7 @@ import { clock, duration, shown } from "../core/format.js";
 import { here } from "../core/place.js";
 import { obstacle } from "../core/rights.js";
 import { redraw, state } from "../core/state.js";
+import { isApart } from "../core/verdict.js";
 import { icon, sign } from "../ui/icons.js";
 
 const PULSE_TIMEOUT_MS = 4000;
@@ -76,8 +77,8 @@ function lostMember() {
 }
 
 function noLeader() {
-  // The headings of these two pages already say it.
-  if (!state.overview || !obstacle() || ["", "cluster"].includes(here().part)) return "";
+  // The headings of these pages already say it.
+  if (!state.overview || !obstacle() || isApart(state.overview) || ["", "cluster"].includes(here().part)) return "";
   return warning(
     alert(obstacle()),
     `You see this member's state of ${clock(state.overview.led_wall_ms, true)}. Buttons work again once a member leads.`,

@@ -69,8 +69,8 @@ export function updateTab() {
   const title = [shown(decode(here().name)), currentPart()[1], "Ringfence"].filter(Boolean).join(" – ");
   if (document.title !== title) document.title = title;
   const cluster = state.overview?.cluster;
-  const health =
-    cluster?.leader === null ? "-stopped" : cluster?.members.some((member) => !member.reachable) ? "-down" : "";
+  const isTroubled = cluster?.members.some((member) => !member.reachable || member.alarms?.length);
+  const health = cluster?.leader === null ? "-stopped" : isTroubled ? "-down" : "";
   const file = `/page/icon${health}.svg`;
   // A lost member can't serve another icon.
   if (!state.lost) element(`link[rel="icon"]:not([href="${file}"])`)?.setAttribute("href", file);

@@ -4,7 +4,7 @@ import { html } from "../lit/lit-html.js";
 import { Refused, ask, hasStatus, read, token } from "../core/api.js";
 import { spans } from "../core/rights.js";
 import { element, redraw, reload, state } from "../core/state.js";
-import { verdict } from "../core/verdict.js";
+import { isApart, verdict } from "../core/verdict.js";
 import { closeDialogs, fieldsOf } from "../ui/dialog.js";
 import { ring } from "../ui/icons.js";
 import { failure } from "../ui/text.js";
@@ -20,8 +20,11 @@ let usesToken = false;
 let isBusy = false;
 let problem = "";
 
-export const needsSignIn = () =>
-  isWanted ?? Boolean(state.user?.enforced && !state.user.principal && !spans("read").length && !spans("lock").length);
+const seesNothing = () =>
+  Boolean(state.user?.enforced && !state.user.principal && !spans("read").length && !spans("lock").length);
+
+/** A member that takes no part signs nobody in, and its page needs no rights. */
+export const needsSignIn = () => !(state.overview && isApart(state.overview)) && (isWanted ?? seesNothing());
 
 /**
  * Asks the member for the user's rights, and drops a token that it no longer accepts.

@@ -15,22 +15,22 @@ function nextStep({ lock, node }) {
   >`;
 }
 
-/** @param {Problem} problem */
-const item = (problem) =>
+/** @param {Problem} problem @param {boolean} withStep */
+const item = (problem, withStep) =>
   html`<li class="row">
     ${sign(problem.severity)}
     <div class="grow">
       <h2>${shown(problem.title)}${problem.lock ? `, the first for ${age(problem.since_wall_ms)}` : ""}</h2>
       <small>${shown(problem.detail)}</small>
     </div>
-    <small>since ${moment(problem.since_wall_ms)}</small>${nextStep(problem)}
+    <small>since ${moment(problem.since_wall_ms)}</small>${withStep ? nextStep(problem) : ""}
   </li>`;
 
 /** @param {Problem[]} problems */
-export const problemList = (problems) =>
+export const problemList = (problems, withSteps = true) =>
   problems.length
     ? html`<ul class="problems" aria-label="Problems">
-        ${problems.map(item)}
+        ${problems.map((problem) => item(problem, withSteps))}
       </ul>`
     : "";
 

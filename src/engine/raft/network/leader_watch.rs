@@ -1,0 +1,253 @@
+//! Tells a member that is cut off from one that merely waits for an election.
+//!
+//! During an election, requests should wait: they succeed a moment later. On a member that is cut
+//! off they should fail at once, so that clients move before their leases end. A silent leader
+//! looks the same in both cases, so the member asks the other voters.
+//!
+//! | Their answers | The member is |
+//! |---|---|
+//! | A majority answers, and has no leader either | waiting for an election |
+//! | No majority answers, or one of them has a leader | cut off |
+//! | One that has a leader doesn't list this member | removed |
+//!
+//! A member that hears its leader but can't call it is cut off too: it can forward nothing.
+//! [`crate::quorum`] does the same job on a leader.
+
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
+
+use futures::future::{join, join_all};
+use openraft::ServerState;
+use openraft_rt::{AsyncRuntime, WatchReceiver};
+use ringfence_proto::v1::MemberStatus;
+use ringfence_replica::Stopping;
+
+use super::{
+    forward::Forwarder,
+    leader_contact::{Isolation, LeaderContact},
+    peers::Peers,
+    pool::Pool,
+};
+use crate::{handle::Raft, quorum::has_majorities, runtime::Runtime};
+
+/// The pause between two checks while this member has a leader.
+const CHECK_EVERY: Duration = Duration::from_millis(125);
+/// The bounds of one round of questions, which otherwise takes the longest election timeout.
+const ROUND_MIN: Duration = Duration::from_millis(500);
+const ROUND_MAX: Duration = Duration::from_secs(1);
+/// Rounds in a row that must show the member to be cut off. One alone may fall into a pause of this
+/// process, or end just before the others notice the leader's silence.
+const ROUNDS_CUT_OFF: u32 = 2;
+/// After this many election timeouts without a leader, requests stop waiting for one.
+const ELECTION_TIMEOUTS_MAX: u32 = 10;
+/// Members start one after another, so requests wait for a leader this long after a start.
+const START_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Keeps a [`LeaderContact`] current.
+pub struct LeaderWatch {
+    /// This member's raft.
+    pub raft: Raft,
+    /// The connections to the others.
+    pub pool: Pool,
+    /// The record to keep.
+    pub heard: LeaderContact,
+    /// The members that don't answer.
+    pub peers: Peers,
+    /// The longest election timeout. A leader that is silent for this long counts as none.
+    pub silence: Duration,
+}
+
+/// The newest configuration that this member has.
+struct Configuration {
+    own: u64,
+    index: u64,
+    is_member: bool,
+    /// Two sets during a change of voters, and none while the disk is empty.
+    voters: Vec<BTreeSet<u64>>,
+}
+
+/// What the other voters' answers show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Finding {
+    Election,
+    CutOff,
+    Removed,
+}
+
+impl LeaderWatch {
+    /// Runs until the member stops.
+    pub async fn run(self, stopping: Stopping) {
+        let expire = async {
+            loop {
+                Runtime::sleep(self.heard.expire(self.silence)).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = stopping.wait() => {}
+            () = expire => {}
+            () = self.judge() => {}
+        }
+    }
+
+    /// Never returns.
+    async fn judge(&self) {
+        let mut patient_until = Instant::now() + START_PATIENCE;
+        loop {
+            match self.leader() {
+                Some(leader) => {
+                    patient_until = Instant::now();
+                    self.check_calls_to(leader).await;
+                }
+                None => self.await_leader(patient_until).await,
+            }
+            Runtime::sleep(CHECK_EVERY).await;
+        }
+    }
+
+    /// This member if it leads, or else raft's leader if it is heard.
+    fn leader(&self) -> Option<u64> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let leads = metrics.state == ServerState::Leader;
+        metrics.current_leader.filter(|leader| leads || self.heard.hears(*leader))
+    }
+
+    /// Returns once calls to this leader work, or it isn't this member's leader any more.
+    async fn check_calls_to(&self, leader: u64) {
+        let mut failures = 0;
+        while self.peers.failed_last(leader) && leader != *self.raft.node_id() && self.leader() == Some(leader) {
+            self.report((failures >= ROUNDS_CUT_OFF).then_some(Isolation::Unreachable(leader)));
+            let began = Instant::now();
+            if self.ask(leader, ROUND_MAX).await.is_none() {
+                failures += 1;
+                Runtime::sleep(ROUND_MAX.saturating_sub(began.elapsed())).await;
+            }
+        }
+        if self.leader().is_some() {
+            self.report(None);
+        }
+    }
+
+    /// Asks the other voters in rounds, until this member has a leader.
+    async fn await_leader(&self, patient_until: Instant) {
+        let round = self.silence.clamp(ROUND_MIN, ROUND_MAX);
+        let (mut rounds_cut_off, mut election_began, mut is_removed) = (0, Instant::now(), false);
+        loop {
+            let configuration = self.configuration();
+            if configuration.voters.iter().all(BTreeSet::is_empty) {
+                return;
+            }
+            let others: BTreeSet<u64> = configuration.voters.iter().flatten().copied().collect();
+            let others = others.into_iter().filter(|id| *id != configuration.own);
+            let asked = join_all(others.map(|id| async move { Some((id, self.ask(id, round).await?)) }));
+            let (answers, ()) = tokio::select! {
+                biased;
+                () = self.led() => return,
+                answered = join(asked, Runtime::sleep(round)) => answered,
+            };
+            let finding = configuration.judge(&answers.into_iter().flatten().collect::<Vec<_>>());
+            is_removed |= finding == Finding::Removed;
+            if finding == Finding::Election {
+                rounds_cut_off = 0;
+            } else {
+                (rounds_cut_off, election_began) = (rounds_cut_off + 1, Instant::now());
+            }
+            let is_cut_off =
+                rounds_cut_off >= ROUNDS_CUT_OFF || election_began.elapsed() >= self.silence * ELECTION_TIMEOUTS_MAX;
+            let unheard = (is_cut_off && Instant::now() >= patient_until).then_some(Isolation::Unheard);
+            self.report(if is_removed { Some(Isolation::Removed) } else { unheard });
+        }
+    }
+
+    async fn led(&self) {
+        while self.leader().is_none() {
+            Runtime::sleep(CHECK_EVERY).await;
+        }
+    }
+
+    fn configuration(&self) -> Configuration {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let stored = &metrics.membership_config;
+        Configuration {
+            own: metrics.id,
+            index: stored.log_id().as_ref().map_or(0, |id| id.index),
+            is_member: stored.get_node(&metrics.id).is_some(),
+            voters: stored.membership().get_joint_config().clone(),
+        }
+    }
+
+    async fn ask(&self, id: u64, deadline: Duration) -> Option<MemberStatus> {
+        let address = {
+            let metrics = self.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.membership_config.get_node(&id)?.peer.clone()
+        };
+        let status = Forwarder { pool: &self.pool, to: id, address: &address, deadline }.status().await.ok();
+        self.peers.note(id, status.is_some(), Instant::now());
+        status
+    }
+
+    fn report(&self, isolation: Option<Isolation>) {
+        if !self.heard.isolate(isolation) {
+            return;
+        }
+        match isolation {
+            None => tracing::info!("this member reaches its cluster again"),
+            Some(Isolation::Unheard) => {
+                tracing::warn!("this member hears no leader: it refuses writes and fresh reads until it does");
+            }
+            Some(Isolation::Unreachable(leader)) => tracing::warn!(
+                leader,
+                "this member hears its leader but can't connect to the leader's peer port: it refuses writes and \
+                 fresh reads until it can"
+            ),
+            Some(Isolation::Removed) => tracing::warn!("{}", ringfence_consensus::REMOVED),
+        }
+    }
+}
+
+impl Configuration {
+    fn judge(&self, answers: &[(u64, MemberStatus)]) -> Finding {
+        // A voter that lags may not know yet that this member was added. Earlier versions list no
+        // members.
+        let omits_this_member = |status: &MemberStatus| {
+            status.leader != 0
+                && status.committed_index >= self.index
+                && !status.member_ids.is_empty()
+                && !status.member_ids.contains(&self.own)
+        };
+        if !self.is_member || answers.iter().any(|(_, status)| omits_this_member(status)) {
+            return Finding::Removed;
+        }
+        let voting = answers.iter().filter(|(_, status)| status.waits_for.is_empty()).map(|(id, _)| *id);
+        let can_elect = has_majorities(&voting.chain([self.own]).collect(), &self.voters);
+        let is_led = answers.iter().any(|(_, status)| status.leader != 0);
+        if can_elect && !is_led { Finding::Election } else { Finding::CutOff }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_answers_tell_an_election_from_isolation_and_removal() {
+        let own = Configuration { own: 1, index: 10, is_member: true, voters: vec![BTreeSet::from([1, 2, 3])] };
+        let says = |leader, committed_index, ids: &[u64]| {
+            [(2, MemberStatus { leader, committed_index, member_ids: ids.to_vec(), ..MemberStatus::default() })]
+        };
+        assert_eq!(own.judge(&says(0, 20, &[1, 2, 3])), Finding::Election);
+        assert_eq!(own.judge(&[]), Finding::CutOff);
+        assert_eq!(own.judge(&says(3, 20, &[1, 2, 3])), Finding::CutOff);
+        assert_eq!(own.judge(&says(3, 20, &[2, 3])), Finding::Removed);
+        assert_eq!(own.judge(&says(3, 9, &[2, 3])), Finding::CutOff, "it hasn't heard of this member yet");
+        assert_eq!(own.judge(&says(3, 20, &[])), Finding::CutOff, "it is of an earlier version");
+        let empty = MemberStatus { waits_for: "its disk is empty".to_owned(), ..MemberStatus::default() };
+        assert_eq!(own.judge(&[(2, empty)]), Finding::CutOff, "it can't vote");
+        assert_eq!(Configuration { is_member: false, ..own }.judge(&[]), Finding::Removed);
+    }
+}

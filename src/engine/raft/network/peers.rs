@@ -1,0 +1,76 @@
+//! What this member knows of the others beyond raft's configuration.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use ringfence_consensus::Member;
+
+/// A member counts as unreached once calls have failed for this long. One call may fail because its
+/// connection was to an earlier process.
+const UNREACHED_AFTER: Duration = Duration::from_secs(1);
+
+/// The founders, and the members that don't answer. Clones share their state.
+#[derive(Clone, Default)]
+pub struct Peers {
+    inner: Arc<Inner>,
+}
+
+#[derive(Default)]
+struct Inner {
+    founders: OnceLock<Vec<Member>>,
+    /// The first and the last failed call to each member since its last answer.
+    failing: Mutex<BTreeMap<u64, (Instant, Instant)>>,
+}
+
+impl Peers {
+    /// Keeps the members that the settings list. A member with an empty disk knows no others.
+    pub fn set_founders(&self, founders: Vec<Member>) {
+        let _ = self.inner.founders.set(founders);
+    }
+
+    /// The members that the settings list.
+    pub fn founders(&self) -> &[Member] {
+        self.inner.founders.get().map_or(&[], Vec::as_slice)
+    }
+
+    /// Records whether a member answered a request for its status.
+    pub fn note(&self, id: u64, answered: bool, now: Instant) {
+        let mut failing = self.inner.failing.lock();
+        if answered {
+            failing.remove(&id);
+        } else {
+            failing.entry(id).or_insert((now, now)).1 = now;
+        }
+    }
+
+    /// Whether the last call to this member failed.
+    pub fn failed_last(&self, id: u64) -> bool {
+        self.inner.failing.lock().contains_key(&id)
+    }
+
+    /// The members to which calls keep failing, in the order of their ids.
+    pub fn unreached(&self) -> Vec<u64> {
+        let failing = self.inner.failing.lock();
+        failing.iter().filter(|(_, (first, last))| *last - *first >= UNREACHED_AFTER).map(|(id, _)| *id).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_is_unreached_from_its_second_failure_until_it_answers() {
+        let (peers, began) = (Peers::default(), Instant::now());
+        peers.note(2, false, began);
+        assert!(peers.failed_last(2) && peers.unreached().is_empty());
+        peers.note(2, false, began + UNREACHED_AFTER);
+        assert_eq!(peers.unreached(), [2]);
+        peers.note(2, true, began + UNREACHED_AFTER);
+        assert!(!peers.failed_last(2) && peers.unreached().is_empty());
+    }
+}

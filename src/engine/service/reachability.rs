@@ -1,0 +1,95 @@
+//! Moves leadership away from a leader that its followers can't call.
+//!
+//! Raft needs only the leader's connections to its followers, but followers forward writes and
+//! reads over their own. If a firewall blocks those, raft is content while only the leader serves.
+
+use std::{sync::Arc, time::Duration};
+
+use ringfence_consensus::{Admin, Membership};
+use ringfence_proto::v1::MemberStatus;
+use tokio::time::Instant;
+
+use crate::account::id_of;
+
+/// A voter must be the better leader for this long, which is two polls of the members.
+const CONFIRM_AFTER: Duration = Duration::from_millis(1500);
+
+/// Decides on a handover from successive polls of the members.
+#[derive(Default)]
+pub(crate) struct Handover {
+    /// The term, the better leader, and the first poll that showed it.
+    candidate: Option<(u64, u64, Instant)>,
+}
+
+impl Handover {
+    /// Begins a handover if this member leads, and another voter could serve more members.
+    pub fn review(&mut self, node: &Arc<dyn Membership>, statuses: &[MemberStatus]) {
+        let (seen, before) = (node.leadership(), self.candidate.take());
+        let Some(id) = seen.leader.filter(|_| seen.is_me).and_then(|own| better_leader(own, statuses)) else { return };
+        let same = before.filter(|(term, candidate, _)| (*term, *candidate) == (seen.term, id));
+        let since = same.map_or_else(Instant::now, |(.., since)| since);
+        if since.elapsed() < CONFIRM_AFTER {
+            self.candidate = Some((seen.term, id, since));
+            return;
+        }
+        tracing::warn!(to = id, "followers can't connect to this leader's peer port: it hands leadership over");
+        let node = node.clone();
+        tokio::spawn(async move {
+            if let Err(error) = node.admin(Admin::TransferLeader { id }).await {
+                tracing::warn!(%error, "leadership isn't handed over");
+            }
+        });
+    }
+}
+
+/// The voter that has working connections in both directions to the most members, if those are more
+/// than the leader has and include a majority of the voters. The gain rules out endless handovers.
+fn better_leader(leader: u64, statuses: &[MemberStatus]) -> Option<u64> {
+    let is_voter = |status: &&MemberStatus| status.member.as_ref().is_some_and(|member| member.voter);
+    let working = || statuses.iter().filter(|status| status.reachable && status.waits_for.is_empty());
+    let served_by = |one: &MemberStatus| -> Vec<&MemberStatus> {
+        let is_linked =
+            |other: &&MemberStatus| !one.unreached.contains(&id_of(other)) && !other.unreached.contains(&id_of(one));
+        working().filter(is_linked).collect()
+    };
+    let own = working().find(|status| id_of(status) == leader)?;
+    // The leader's own list may lag behind this poll, in which all of these members answered it.
+    let served_now = working().filter(|other| !other.unreached.contains(&id_of(own))).count();
+    let voters = statuses.iter().filter(is_voter).count();
+    let able = working().filter(is_voter).filter(|status| !status.disk_full && !status.disk_stalled);
+    able.map(|status| (served_by(status), id_of(status)))
+        .filter(|(served, _)| served.len() > served_now && served.iter().copied().filter(is_voter).count() > voters / 2)
+        .max_by_key(|(served, id)| (served.len(), *id))
+        .map(|(_, id)| id)
+}
+
+#[cfg(test)]
+mod tests {
+    use ringfence_proto::v1::Member;
+
+    use super::*;
+
+    /// Voters 1, 2, … that don't reach these members.
+    fn voters(unreached: &[&[u64]]) -> Vec<MemberStatus> {
+        let status = |(node_id, unreached): (u64, &&[u64])| MemberStatus {
+            member: Some(Member { node_id, voter: true, ..Member::default() }),
+            reachable: true,
+            unreached: unreached.to_vec(),
+            ..MemberStatus::default()
+        };
+        (1..).zip(unreached).map(status).collect()
+    }
+
+    #[test]
+    fn leadership_moves_only_to_a_voter_that_serves_more_members() {
+        assert_eq!(better_leader(1, &voters(&[&[], &[], &[]])), None);
+        assert_eq!(better_leader(1, &voters(&[&[], &[1], &[1]])), Some(3));
+        assert_eq!(better_leader(3, &voters(&[&[], &[1], &[1]])), None, "and it stays there");
+        assert_eq!(better_leader(1, &voters(&[&[], &[], &[1]])), Some(2));
+        assert_eq!(better_leader(1, &voters(&[&[], &[3], &[2]])), None, "followers needn't reach each other");
+        assert_eq!(better_leader(1, &voters(&[&[], &[1]])), None, "the other voter would have no majority");
+        let mut full = voters(&[&[], &[], &[1]]);
+        full[1].disk_full = true;
+        assert_eq!(better_leader(1, &full), None);
+    }
+}

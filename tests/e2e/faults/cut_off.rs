@@ -1,0 +1,248 @@
+//! A member that can't serve says so: to clients of each protocol, to probes, and to operators.
+
+use ringfence_cluster::{Builder, Cluster};
+use ringfence_etcd::proto::etcdserverpb::{
+    RangeRequest, WatchCreateRequest, WatchRequest, kv_client::KvClient, watch_client::WatchClient,
+    watch_request::RequestUnion,
+};
+use ringfence_harness::{
+    TestCluster,
+    cli::Cli,
+    http,
+    raw::refusal,
+    wait::{until, within},
+};
+use serde_json::Value;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::watch,
+};
+
+/// The largest `disk_reserve_bytes` that the server takes.
+const RESERVE_BYTES_MAX: u64 = 1 << 40;
+
+/// Stands before a member's peer port. Once it is closed, it passes nothing on in either direction.
+struct Firewall(watch::Sender<bool>);
+
+impl Firewall {
+    /// Returns it with the address at which it listens.
+    async fn before(target: String) -> (Self, String) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, (closes, closed)) = (listener.local_addr().unwrap().to_string(), watch::channel(false));
+        tokio::spawn(async move {
+            while let Ok((caller, _)) = listener.accept().await {
+                tokio::spawn(Self::relay(caller, target.clone(), closed.clone()));
+            }
+        });
+        (Self(closes), address)
+    }
+
+    async fn relay(mut caller: TcpStream, target: String, mut closed: watch::Receiver<bool>) {
+        let Ok(mut member) = TcpStream::connect(target).await else { return };
+        let _ = (caller.set_nodelay(true), member.set_nodelay(true));
+        tokio::select! {
+            biased;
+            _ = closed.wait_for(|closed| *closed) => {}
+            _ = tokio::io::copy_bidirectional(&mut caller, &mut member) => return,
+        }
+        let _ = closed.wait_for(|closed| !*closed).await;
+    }
+}
+
+/// Three members, and the firewall of each in the order of their ids.
+async fn behind_firewalls(builder: Builder) -> (TestCluster, Vec<Firewall>) {
+    let world = TestCluster::prepare(builder.http());
+    let (mut firewalls, mut members) = (Vec::new(), world.node(1).settings().members.clone());
+    for member in &mut members {
+        let (firewall, address) = Firewall::before(member.peer_address.clone()).await;
+        member.peer_address = address;
+        firewalls.push(firewall);
+    }
+    for member in &members {
+        let mut settings = world.node(member.id).settings().clone();
+        (settings.peer_address, settings.members) = (member.peer_address.clone(), members.clone());
+        settings.save(world.node(member.id).config()).unwrap();
+        world.node(member.id).spawn().unwrap();
+    }
+    world.wait_ready().await.unwrap();
+    world.level().await;
+    (world, firewalls)
+}
+
+/// Waits until a member's `/readyz` says these words.
+async fn readyz_says(world: &TestCluster, id: u64, words: &str) {
+    until(words, async || match http::ask(world.node(id).http_address().unwrap(), "GET", "/readyz").await {
+        Ok(answer) if answer.body.contains(words) && (answer.code == 200) == (words == "ok\n") => Ok(()),
+        other => Err(other),
+    })
+    .await;
+}
+
+/// Waits until a member's overview has a problem of this kind, and returns both.
+async fn problem(world: &TestCluster, id: u64, kind: &str) -> (Value, Value) {
+    until(kind, async || {
+        let answer = http::ask(world.node(id).client_address(), "GET", "/v1/overview").await;
+        let answer = answer.map_err(|error| error.to_string())?;
+        let overview: Value = serde_json::from_str(&answer.body).map_err(|_| answer.body.clone())?;
+        let found = overview["problems"].as_array().into_iter().flatten().find(|it| it["kind"] == kind).cloned();
+        found.map(|found| (found, overview)).ok_or(answer.body)
+    })
+    .await
+}
+
+fn needing_a_leader<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert("hasleader", "true".parse().unwrap());
+    request
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_is_cut_off_sends_its_clients_away() {
+    let (world, firewalls) = behind_firewalls(TestCluster::steady(3)).await;
+    let (leader, follower) = (world.leader().await, world.follower().await);
+    let mut raw = world.raw(follower);
+    raw.put("k", "v").await.unwrap();
+    let create = RequestUnion::CreateRequest(WatchCreateRequest { key: "k".into(), ..Default::default() });
+    let requests = needing_a_leader(tokio_stream::iter([WatchRequest { request_union: Some(create) }]));
+    let mut watch = WatchClient::new(raw.channel.clone()).watch(requests).await.unwrap().into_inner();
+    assert!(within("the watch", watch.message()).await.unwrap().unwrap().created);
+
+    firewalls[follower as usize - 1].0.send_replace(true);
+    assert_eq!(within("the watch's end", watch.message()).await.unwrap_err().message(), "etcdserver: no leader");
+    let mut etcd = KvClient::new(raw.channel.clone());
+    let stale = || RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
+    let refused = until("a refusal", async || etcd.range(needing_a_leader(stale())).await.err().ok_or("none")).await;
+    assert_eq!(refused.message(), "etcdserver: no leader");
+    assert_eq!(etcd.range(stale()).await.unwrap().into_inner().kvs[0].value, "v", "stale reads go on");
+    // Its calls still reach the leader, so this write would be done if the member passed it on.
+    assert_eq!(refusal(raw.put("k", "lost").await).1, "NO_LEADER");
+    readyz_says(&world, follower, "no leader").await;
+    assert_eq!(problem(&world, follower, "cut_off").await.0["node"], follower);
+    let title = problem(&world, follower, "link").await.0["title"].take();
+    assert!(title.as_str().unwrap().ends_with(&format!("can't reach node {follower}")), "{title}");
+    assert_eq!(world.raw(leader).get("k").await.unwrap().as_deref(), Some("v"));
+
+    firewalls[follower as usize - 1].0.send_replace(false);
+    readyz_says(&world, follower, "ok\n").await;
+    until("it to serve again", async || raw.put("k", "again").await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_its_followers_cannot_call_hands_over() {
+    let (world, firewalls) = behind_firewalls(TestCluster::steady(3)).await;
+    let leader = world.leader().await;
+    firewalls[leader as usize - 1].0.send_replace(true);
+    for id in world.ids().into_iter().filter(|id| *id != leader) {
+        until("a write through a follower", async || world.raw(id).put("k", "v").await).await;
+    }
+    readyz_says(&world, leader, "no leader").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_that_needs_a_leader_outlasts_an_election() {
+    let world = TestCluster::of(TestCluster::steady(3).http()).await;
+    let (leader, follower) = (world.leader().await, world.follower().await);
+    world.raw(leader).put("k", "v").await.unwrap();
+    readyz_says(&world, follower, "ok\n").await;
+    let mut raw = world.raw(follower);
+    assert_eq!(raw.get("k").await.unwrap().as_deref(), Some("v"));
+    world.node(leader).pause().await.unwrap();
+    let mut etcd = KvClient::new(raw.channel.clone());
+    until("another leader", async || {
+        let stale = RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
+        etcd.range(needing_a_leader(stale)).await.unwrap();
+        let known = raw.status().await.unwrap().leader;
+        if known == 0 || known == leader { Err(known) } else { Ok(()) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_with_a_full_disk_is_not_ready() {
+    let world = TestCluster::of(TestCluster::steady(3).http()).await;
+    let node = world.node(world.follower().await);
+    if world.raw(node.id()).status().await.unwrap().disk_free_bytes >= RESERVE_BYTES_MAX {
+        return ringfence_harness::skip("needs a disk with less than 1 TiB free, the largest reserve");
+    }
+    node.stop().await.unwrap();
+    let mut settings = node.settings().clone();
+    settings.other.insert("disk_reserve_bytes".to_owned(), RESERVE_BYTES_MAX.cast_signed().into());
+    settings.save(node.config()).unwrap();
+    node.spawn().unwrap();
+    readyz_says(&world, node.id(), "the disk is full").await;
+    let health = until("its port", async || http::ask(node.client_address(), "GET", "/health").await).await;
+    assert!(health.code == 503 && health.body.contains("the disk is full"), "{health:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_was_removed_while_it_was_down_says_so() {
+    let world = TestCluster::of(TestCluster::steady(3).http()).await;
+    let (leader, removed) = (world.leader().await, world.follower().await);
+    world.node(removed).stop().await.unwrap();
+    Cli::plain(world.node(leader).client_address()).text(&["cluster", "remove", &removed.to_string()]).await;
+    world.node(removed).spawn().unwrap();
+    readyz_says(&world, removed, "was removed").await;
+    assert_eq!(problem(&world, removed, "removed").await.0["node"], removed);
+    let cli = Cli::plain(world.node(removed).client_address());
+    let status = cli.text(&["cluster", "status"]).await;
+    assert!(status.lines().next().unwrap().contains(&format!("node {removed} was removed")), "{status}");
+    assert_eq!(refusal(world.raw(removed).put("k", "v").await).1, "NO_LEADER");
+    until("the log to say it", async || {
+        let log = world.node(removed).log_tail(200);
+        if log.contains("was removed") { Ok(()) } else { Err(log) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_that_lost_most_disks_names_the_rescue() {
+    let world = TestCluster::of(Cluster::builder().nodes(3)).await;
+    world.kill_all().await.unwrap();
+    for id in [1, 3] {
+        std::fs::remove_dir_all(world.node(id).data()).unwrap();
+    }
+    world.ids().into_iter().for_each(|id| world.node(id).spawn().unwrap());
+    for id in [1, 2] {
+        let (found, overview) = problem(&world, id, "majority_lost").await;
+        let advice = found["detail"].as_str().unwrap();
+        assert!(advice.contains("Node 2 has data") && advice.contains("backup --stale"), "{advice}");
+        assert_eq!(overview["nodes"][1]["page"], format!("//{}/", world.node(2).client_address()));
+        let cli = Cli::plain(world.node(id).client_address());
+        until("the status to name the rescue", async || {
+            let status = cli.text(&["cluster", "status"]).await;
+            if status.contains("ringfenced restore") && !status.contains("recovering") { Ok(()) } else { Err(status) }
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_followers_stale_reads_show_the_writes_that_it_has_acknowledged() {
+    let world = TestCluster::of(TestCluster::steady(3)).await;
+    let mut raw = world.raw(world.follower().await);
+    let mut etcd = KvClient::new(raw.channel.clone());
+    let stale = || RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
+    let session = raw.open(3_600_000).await.unwrap();
+    for turn in 0..30 {
+        raw.put("k", &turn.to_string()).await.unwrap();
+        assert_eq!(etcd.range(stale()).await.unwrap().into_inner().kvs[0].value, turn.to_string());
+        // The reply to a claim isn't a transaction's, and takes the other way.
+        let claim = raw.try_lock(&format!("lock{turn}"), session).await.unwrap();
+        let revision = etcd.range(stale()).await.unwrap().into_inner().header.unwrap().revision;
+        assert!(revision.cast_unsigned() >= claim.token, "{revision} {claim:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_late_release_is_told_that_its_session_ended() {
+    let world = TestCluster::start(1).await;
+    let session = world.raw(1).open(3_600_000).await.unwrap();
+    let ask = async |method, path: String| http::ask(world.node(1).client_address(), method, &path).await.unwrap();
+    let release = format!("/v1/locks/l/release?session={session:016x}");
+    let never_held = ask("POST", release.clone()).await;
+    assert!(never_held.code == 409 && never_held.body.contains("neither holds"), "{never_held:?}");
+    world.raw(1).try_lock("l", session).await.unwrap();
+    assert_eq!(ask("DELETE", format!("/v1/sessions/{session:016x}")).await.code, 200);
+    let late = ask("POST", release).await;
+    assert!(late.code == 409 && late.body.contains("TOKEN_STALE") && late.body.contains("has ended"), "{late:?}");
+}
