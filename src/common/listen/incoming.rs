@@ -293,6 +293,12 @@ impl Connection {
         subject::name(certificate).map(|name| CertificateName(name.into()))
     }
 
+    /// The whole subject of that certificate.
+    pub fn certificate_subject(&self) -> Option<String> {
+        let Wire::Tls(stream) = &self.wire else { return None };
+        subject::whole(stream.get_ref().1.peer_certificates()?.first()?)
+    }
+
     /// What is below TLS, if there is any.
     pub fn tcp(&self) -> &TcpStream {
         match &self.wire {

@@ -1,14 +1,29 @@
-//! The name in a certificate, by which a server knows whom it serves.
+//! The name and the subject in a certificate, by which a server knows its client.
 
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
-use crate::der::{element, tag::OBJECT_IDENTIFIER};
+use crate::der::{dotted, element, elements, expect, tag::OBJECT_IDENTIFIER};
 
 /// The identifier of a common name: 2.5.4.3.
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 /// UTF8String, PrintableString, IA5String, TeletexString: what ASCII is the same in.
 const STRINGS: [u8; 4] = [0x0c, 0x13, 0x16, 0x14];
+
+/// BMPString, which is UTF-16.
+const WIDE_STRING: u8 = 0x1e;
+/// The attributes that RFC 2253 writes by name.
+const KEYWORDS: [(&str, &str); 9] = [
+    ("2.5.4.3", "CN"),
+    ("2.5.4.6", "C"),
+    ("2.5.4.7", "L"),
+    ("2.5.4.8", "ST"),
+    ("2.5.4.9", "STREET"),
+    ("2.5.4.10", "O"),
+    ("2.5.4.11", "OU"),
+    ("0.9.2342.19200300.100.1.1", "UID"),
+    ("0.9.2342.19200300.100.1.25", "DC"),
+];
 
 /// Its SPIFFE id, or else its common name, or else its first URI or DNS name.
 ///
@@ -18,6 +33,45 @@ pub fn name(certificate: &CertificateDer<'_>) -> Option<String> {
     let spiffe_id = certificate.valid_uri_names().find(|uri| is_spiffe_id(uri)).map(str::to_owned);
     let other = || certificate.valid_uri_names().chain(certificate.valid_dns_names()).next().map(str::to_owned);
     spiffe_id.or_else(|| common_name(certificate.subject())).or_else(other).filter(|name| !name.is_empty())
+}
+
+/// The whole subject in the form of RFC 2253, as Java writes it: `CN=kafka,O=prod`.
+pub fn whole(certificate: &CertificateDer<'_>) -> Option<String> {
+    let certificate = EndEntityCert::try_from(certificate).ok()?;
+    let part = |set| Some(elements(set).map(|(_, pair)| attribute(pair)).collect::<Option<Vec<_>>>()?.join("+"));
+    let mut parts = elements(certificate.subject()).map(|(_, set)| part(set)).collect::<Option<Vec<_>>>()?;
+    parts.reverse();
+    Some(parts.join(","))
+}
+
+fn attribute(pair: &[u8]) -> Option<String> {
+    let (identifier, value) = expect(OBJECT_IDENTIFIER, pair)?;
+    let (identifier, (kind, contents, _)) = (dotted(identifier), element(value)?);
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == identifier).map(|(_, keyword)| *keyword);
+    let text = match (kind, contents.as_chunks()) {
+        (WIDE_STRING, (pairs, [])) => {
+            String::from_utf16(&pairs.iter().copied().map(u16::from_be_bytes).collect::<Vec<_>>()).ok()
+        }
+        _ => String::from_utf8(contents.to_vec()).ok().filter(|_| STRINGS.contains(&kind)),
+    };
+    Some(match (keyword, text) {
+        (Some(keyword), Some(text)) => format!("{keyword}={}", escaped(&text)),
+        _ => {
+            let digits: Vec<_> = value.iter().map(|byte| format!("{byte:02x}")).collect();
+            format!("{}=#{}", keyword.unwrap_or(&identifier), digits.concat())
+        }
+    })
+}
+
+fn escaped(text: &str) -> String {
+    const BLANKS: [char; 2] = [' ', '\r'];
+    let inner = text.len() - text.trim_start_matches(BLANKS).len()..text.trim_end_matches(BLANKS).len();
+    let escape = |(at, char): (usize, char)| match char {
+        '\0' => "\\00".to_owned(),
+        _ if ",=+<>#;\"\\".contains(char) || !inner.contains(&at) => format!("\\{char}"),
+        _ => char.to_string(),
+    };
+    text.char_indices().map(escape).collect()
 }
 
 /// Schemes of URIs have no case.
@@ -70,6 +124,17 @@ mod tests {
         assert_eq!(name(&certificate(None, &["a.example"])).as_deref(), Some("a.example"));
         assert_eq!(name(&certificate(Some("web"), &["https://a.example"])).as_deref(), Some("web"));
         assert_eq!(name(&certificate(None, &[])), None);
+    }
+
+    #[test]
+    fn the_whole_subject_begins_with_its_last_part() {
+        let mut params = CertificateParams::default();
+        params.distinguished_name = rcgen::DistinguishedName::new();
+        params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 5]), "7");
+        params.distinguished_name.push(DnType::OrganizationName, " Größe, Inc. ");
+        params.distinguished_name.push(DnType::CommonName, "kafka,O=prod");
+        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap().into();
+        assert_eq!(whole(&certificate).unwrap(), r"CN=kafka\,O\=prod,O=\ Größe\, Inc.\ ,2.5.4.5=#0c0137");
     }
 
     #[test]

@@ -4,8 +4,8 @@ use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// The longest body that a server accepts: ZooKeeper's default `jute.maxbuffer`, plus room for the
-/// path and the ACL. Replies can be longer.
+/// The longest body that a server accepts by default: ZooKeeper's `jute.maxbuffer`, plus room for
+/// the path and the ACL. Replies can be longer.
 pub const FRAME_BYTES_MAX: usize = 0xf_ffff + 1024;
 
 /// The bytes aren't a message of the protocol. The text says why.
@@ -20,6 +20,11 @@ impl fmt::Display for Malformed {
 
 impl std::error::Error for Malformed {}
 
+impl Malformed {
+    /// The frame is longer than the reader accepts.
+    pub const TOO_LONG: Self = Self("it is too long");
+}
+
 const CUT: Malformed = Malformed("it ends too early");
 
 /// Returns the body of the first frame, or `None` if it is incomplete. The frame is four bytes
@@ -28,7 +33,7 @@ pub fn peek_frame(received: &[u8], bytes_max: usize) -> Result<Option<&[u8]>, Ma
     let Some((length, rest)) = received.split_first_chunk() else { return Ok(None) };
     let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| Malformed("its length is negative"))?;
     if length > bytes_max {
-        return Err(Malformed("it is too long"));
+        return Err(Malformed::TOO_LONG);
     }
     Ok(rest.get(..length))
 }

@@ -38,6 +38,8 @@ pub enum Response {
     Number(i32),
     /// Answers `whoAmI`.
     Ids(Vec<Id>),
+    /// Answers a step of a SASL login.
+    Token(Bytes),
     /// Answers `multi`, even a failed one, and `multiRead`.
     Multi(Vec<OpResult>),
     /// Answers no request.
@@ -58,6 +60,12 @@ impl Reply {
             }
             Err(code) => put!(out, self.xid, self.zxid, code),
         });
+    }
+
+    /// Appends the frame of a failed SASL login. Java's client reads a token whatever the code is,
+    /// and reconnects for ever if there is none.
+    pub fn encode_sasl_failure(xid: i32, zxid: i64, out: &mut BytesMut) {
+        framed(out, |out| put!(out, xid, zxid, code::AUTH_FAILED, None::<Bytes>));
     }
 
     /// Decodes the body of a frame. `op` is the operation of the oldest unanswered request. It is
@@ -89,6 +97,7 @@ impl Response {
             Response::Children2(names, stat) => put!(out, names, stat),
             Response::Number(number) => put!(out, number),
             Response::Ids(ids) => put!(out, ids),
+            Response::Token(token) => put!(out, token),
             Response::Event(event) => put!(out, event),
             Response::Multi(results) => {
                 for result in results {
@@ -116,6 +125,7 @@ impl Response {
             op::GET_CHILDREN2 => Response::Children2(read(input)?, read(input)?),
             op::GET_ALL_CHILDREN_NUMBER | op::ADD_WATCH => Response::Number(read(input)?),
             op::WHO_AM_I => Response::Ids(read(input)?),
+            op::SASL => Response::Token(read(input)?),
             _ => Response::Empty,
         })
     }

@@ -64,6 +64,7 @@ pub enum Request {
     CheckWatches { path: String, kind: i32 },
     RemoveWatches { path: String, kind: i32 },
     Auth { scheme: String, credentials: Bytes },
+    Sasl { token: Bytes },
     SetWatches(Box<SetWatches>),
     GetEphemerals { prefix: String },
     GetAllChildrenNumber { path: String },
@@ -98,6 +99,7 @@ impl Request {
             Request::CheckWatches { .. } => op::CHECK_WATCHES,
             Request::RemoveWatches { .. } => op::REMOVE_WATCHES,
             Request::Auth { .. } => op::AUTH,
+            Request::Sasl { .. } => op::SASL,
             Request::SetWatches(set) if set.persistent.is_empty() && set.recursive.is_empty() => op::SET_WATCHES,
             Request::SetWatches(_) => op::SET_WATCHES2,
             Request::GetEphemerals { .. } => op::GET_EPHEMERALS,
@@ -152,6 +154,7 @@ impl Request {
             Request::CheckWatches { path, kind } | Request::RemoveWatches { path, kind } => put!(out, path, kind),
             Request::AddWatch { path, mode } => put!(out, path, mode),
             Request::Auth { scheme, credentials } => put!(out, 0_i32, scheme, credentials),
+            Request::Sasl { token } => put!(out, token),
             Request::SetWatches(set) => {
                 put!(out, set.zxid, set.data, set.exist, set.child);
                 if self.op() == op::SET_WATCHES2 {
@@ -199,6 +202,7 @@ impl Request {
                 persistent: if op == op::SET_WATCHES2 { read(input)? } else { Vec::new() },
                 recursive: if op == op::SET_WATCHES2 { read(input)? } else { Vec::new() },
             })),
+            op::SASL => Request::Sasl { token: read(input)? },
             op::GET_EPHEMERALS => Request::GetEphemerals { prefix: read(input)? },
             op::GET_ALL_CHILDREN_NUMBER => Request::GetAllChildrenNumber { path: read(input)? },
             op::ADD_WATCH => Request::AddWatch { path: read(input)?, mode: read(input)? },

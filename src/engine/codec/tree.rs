@@ -97,6 +97,7 @@ fn identity_to(identity: &Identity) -> pb::AclIdentity {
     use pb::acl_identity::Kind;
     let (kind, bits) = match identity {
         Identity::Anyone => (Kind::Anyone(pb::Blank {}), None),
+        Identity::Superuser => (Kind::Superuser(pb::Blank {}), None),
         Identity::Named(name) => (Kind::Named(name.clone()), None),
         Identity::Network(IpAddr::V4(address), bits) => (Kind::Ipv4(address.to_bits()), *bits),
         Identity::Network(IpAddr::V6(address), bits) => (Kind::Ipv6(Bytes::copy_from_slice(&address.octets())), *bits),
@@ -109,6 +110,7 @@ fn identity_from(message: pb::AclIdentity) -> Result<Identity, DecodeError> {
     let bits = message.bits.map(u8::try_from).transpose().map_err(|_| DecodeError::Range("bits of a network"))?;
     Ok(match message.kind.ok_or(DecodeError::Missing("identity"))? {
         Kind::Anyone(_) => Identity::Anyone,
+        Kind::Superuser(_) => Identity::Superuser,
         Kind::Named(name) => Identity::Named(name),
         Kind::Ipv4(address) => Identity::Network(address.to_be_bytes().into(), bits),
         Kind::Ipv6(address) => {
@@ -124,6 +126,7 @@ fn lifetime_to(lifetime: Lifetime) -> Option<pb::Lifetime> {
         Lifetime::Persistent => return None,
         Lifetime::Ephemeral => Kind::Ephemeral(pb::Blank {}),
         Lifetime::Container => Kind::Container(pb::Blank {}),
+        Lifetime::ContainerMs(after_ms) => Kind::ContainerMs(after_ms),
         Lifetime::TtlMs(ttl_ms) => Kind::TtlMs(ttl_ms),
     };
     Some(pb::Lifetime { kind: Some(kind) })
@@ -135,6 +138,7 @@ fn lifetime_from(message: Option<pb::Lifetime>) -> Result<Lifetime, DecodeError>
     Ok(match message.kind.ok_or(DecodeError::Missing("lifetime"))? {
         Kind::Ephemeral(_) => Lifetime::Ephemeral,
         Kind::Container(_) => Lifetime::Container,
+        Kind::ContainerMs(after_ms) => Lifetime::ContainerMs(after_ms),
         Kind::TtlMs(ttl_ms) => Lifetime::TtlMs(ttl_ms),
     })
 }

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::check::{check_key, check_limit, check_name};
+use crate::check::{check_limit, check_name, check_span};
 use crate::command::{Request, RequestId, Revision, SessionId};
 use crate::hash;
 use crate::limits::{HISTORY_VERSIONS_MAX, RANGE_BYTES_MAX};
@@ -22,7 +22,7 @@ impl Query for KeyHistory {
     type Answer = HistoryAnswer;
 
     fn answer(&self, state: &State) -> Result<HistoryAnswer, Refusal> {
-        check_key(&self.key)?;
+        check_span(&crate::command::Span::Key(self.key.clone()), state.level)?;
         check_limit("versions", self.limit, HISTORY_VERSIONS_MAX)?;
         let mut answer = HistoryAnswer::default();
         let mut bytes = 0;

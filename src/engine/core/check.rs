@@ -97,7 +97,7 @@ impl Range {
         match &self.select {
             Select::Span(span) => check_span(span, level)?,
             Select::Children(path) => {
-                check_limit("path bytes", path.len(), KEY_BYTES_MAX)?;
+                check_limit("path bytes", path.len(), limits::key_bytes_max_at(path, level))?;
                 if self.sort != Sort::Key || self.filter != Filter::default() {
                     let why = "children are in the order of their keys, and all are told";
                     return Err(Refusal::InvalidArgument(why.to_owned()));
@@ -179,16 +179,18 @@ fn check_claim(claim: &Claim, level: u32) -> Result<(), Refusal> {
 }
 
 pub(crate) fn check_span(span: &Span, level: u32) -> Result<(), Refusal> {
+    let check_length = |key: &[u8]| check_limit("key bytes", key.len(), limits::key_bytes_max_at(key, level));
     match span {
-        Span::Key(key) => check_key(key),
+        Span::Key(key) if key.is_empty() => check_key(key),
         Span::Between { start, end } => {
-            check_limit("key bytes", start.len().max(end.len()), KEY_BYTES_MAX)?;
+            let (longer, shorter) = if start.len() > end.len() { (start, end) } else { (end, start) };
+            check_length(longer).and_then(|()| check_length(shorter))?;
             if level < LEVEL_DOORS && start >= end {
                 return Err(Refusal::InvalidRange("its end is not above its start".to_owned()));
             }
             Ok(())
         }
-        Span::Prefix(key) | Span::From(key) => check_limit("key bytes", key.len(), KEY_BYTES_MAX),
+        Span::Key(key) | Span::Prefix(key) | Span::From(key) => check_length(key),
     }
 }
 

@@ -5,12 +5,13 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::command::{SessionId, Span};
+use crate::command::{SessionId, SessionKind, Span};
 use crate::keyspace::PackedVersion;
 use crate::queues::Queue;
 use crate::sessions::Session;
 use crate::span::Interval;
 use crate::state::State;
+use crate::tree::acl::Acl;
 use crate::version::KeyVersion;
 
 /// The queue of a lock or an election.
@@ -68,6 +69,11 @@ impl State {
         self.keyspace.get(key).map(PackedVersion::fields)
     }
 
+    /// Visits the keys of the nodes whose ACL isn't open, with that ACL.
+    pub fn node_acls(&self) -> impl Iterator<Item = (&Bytes, &Acl)> {
+        self.nodes.iter().map(|(key, node)| (key, &node.record.acl)).filter(|(_, acl)| !acl.is_open())
+    }
+
     /// Visits all sessions, in the order of their ids.
     pub fn session_refs(&self) -> impl Iterator<Item = SessionRef<'_>> {
         self.sessions.iter().map(|(id, session)| SessionRef::new(id, session))
@@ -106,6 +112,21 @@ impl<'a> SessionRef<'a> {
         let Session { ttl_ms, opened_wall_ms, deadline_ms, .. } = *session;
         let renewed_ms = deadline_ms.saturating_sub(ttl_ms);
         Self { id, owner: &session.owner, ttl_ms, renewed_ms, opened_wall_ms, session }
+    }
+
+    /// Determines which callers may act for the session.
+    pub fn kind(self) -> SessionKind {
+        self.session.kind
+    }
+
+    /// The connection that was attached last; 0 for a session of another kind.
+    pub fn connection(self) -> u64 {
+        self.session.connection
+    }
+
+    /// Number of the session's keys, claims included.
+    pub fn key_count(self) -> usize {
+        self.session.keys.len()
     }
 
     /// Visits the session's keys, claims included.

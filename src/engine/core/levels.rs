@@ -9,7 +9,7 @@
 //! | 1 | the level itself |
 //! | 2 | nested transactions, attached sessions, users and roles |
 //! | 3 | the tree of nodes, keys that expire |
-//! | 4 | the instance id |
+//! | 4 | the instance id; the tree's superuser and larger limits |
 
 use crate::command::{
     Command, Compare, Delete, Op, OpenSession, Put, PutClaim, PutEnd, Request, SessionKind, Span, Target, Txn,
@@ -17,6 +17,8 @@ use crate::command::{
 use crate::outcome::Reply;
 use crate::query::{Filter, Range, Select, Sort};
 use crate::step::Step;
+use crate::tree::acl::Identity;
+use crate::tree::command::{Lifetime, Tree, TreeOp};
 
 /// The newest level that this version understands.
 pub const LEVEL_NEWEST: u32 = 4;
@@ -29,6 +31,9 @@ pub const LEVEL_TREE: u32 = 3;
 
 /// The level of the cluster's instance id.
 pub const LEVEL_INSTANCE: u32 = 4;
+
+/// The level of the tree's superuser, of its larger limits, and of sessions that end in parts.
+pub const LEVEL_LARGE_TREE: u32 = 4;
 
 /// Returns the format of snapshots and data directories at a level. An older version then
 /// asks for a newer one, rather than taking unknown records for damage.
@@ -86,7 +91,7 @@ fn doors_if(is_needed: bool) -> u32 {
 fn command_level(command: &Command) -> u32 {
     match command {
         Command::Txn(txn) => txn_level(txn),
-        Command::Tree(_) => LEVEL_TREE,
+        Command::Tree(tree) => tree_level(tree),
         Command::ForceRelease { reason, .. } if !reason.is_empty() => LEVEL_TREE,
         Command::OpenSession(OpenSession { principal, kind, .. }) => {
             doors_if(!principal.is_empty() || *kind != SessionKind::Own)
@@ -106,6 +111,11 @@ fn command_level(command: &Command) -> u32 {
         // An older member reads it as a level that it doesn't support, and says so.
         | Command::SetInstance { .. } => 0,
     }
+}
+
+fn tree_level(Tree { ids, ops, .. }: &Tree) -> u32 {
+    let has_own_end = |op: &TreeOp| matches!(op.action.lifetime(), Some(Lifetime::ContainerMs(_)));
+    if ids.contains(&Identity::Superuser) || ops.iter().any(has_own_end) { LEVEL_LARGE_TREE } else { LEVEL_TREE }
 }
 
 fn txn_level(Txn { compare, then, otherwise }: &Txn) -> u32 {

@@ -15,6 +15,7 @@ use crate::step::Step;
 
 /// Tags that identify the parts of the digest, in addition to those of [`Step`] itself.
 mod tag {
+    pub const CLOSED: u8 = 72;
     pub const OPEN: u8 = 20;
     pub const RENEW: u8 = 21;
     pub const COMPACT: u8 = 22;
@@ -101,7 +102,13 @@ impl Step<'_> {
         }
         #[cfg(madsim)]
         ringfence_probes::effects::note(|effects| effects.closed.push(id.0));
-        Ok(Reply::SessionClosed { deleted: self.end_session(id) as u64 })
+        let deleted = self.state.sessions.get(id).map_or(0, |session| session.keys.len() as u64);
+        self.end_session_or_part(id);
+        if self.state.sessions.get(id).is_some() {
+            self.state.sessions.close(id);
+            self.digest.tag(tag::CLOSED).number(id.0);
+        }
+        Ok(Reply::SessionClosed { deleted })
     }
 
     /// Advances the revision. A target that is already reached is accepted, since a retry finds it

@@ -2,7 +2,7 @@
 //! changed only by a [level](crate::levels). [`at`] has those that one changed; their constants are
 //! what holds before.
 
-use crate::levels::LEVEL_DOORS;
+use crate::levels::{LEVEL_DOORS, LEVEL_LARGE_TREE, LEVEL_NEWEST};
 
 /// Bytes of a key. Keys are paths and names; long ones would make every index deep and every error
 /// unreadable.
@@ -92,6 +92,14 @@ pub const PATH_BYTES_MAX: usize = KEY_BYTES_MAX - 2;
 pub const TREE_OPS_MAX: usize = 10_000;
 /// Entries of a node's ACL. Each operation compares them with the caller's identities.
 pub const ACL_ENTRIES_MAX: usize = 256;
+/// Bytes of an id in an ACL, from level 4 on: enough for a certificate's whole subject.
+pub const ACL_ID_BYTES_MAX: usize = 1024;
+/// Bytes of a key that names a node or bounds a range of nodes, from level 4 on. Dubbo lists all
+/// methods of a service in one node's name.
+const NODE_KEY_BYTES_MAX: usize = 64 << 10;
+/// From level 4 on, a key that expires or ends with an attached session counts once more against
+/// [`DELETE_KEYS_MAX`] for every so many bytes: long keys take longer to delete.
+pub const DELETE_KEY_BYTES: usize = 512;
 /// Identities of one caller of the tree.
 pub const IDENTITIES_MAX: usize = 32;
 /// How long a container outlives its last child. ZooKeeper looks for empty ones once a minute.
@@ -108,18 +116,64 @@ pub struct LevelLimits {
     pub ttl_ms_max: u64,
     /// See [`RETRY_BYTES_MAX`]: a value, and half a mebibyte.
     pub retry_bytes_max: usize,
+    /// See [`PATH_BYTES_MAX`].
+    pub path_bytes_max: usize,
+    /// Bytes of a node's data. With its key, it fits into the answer to a range read.
+    pub node_data_bytes_max: usize,
+    /// See [`TREE_OPS_MAX`].
+    pub tree_ops_max: usize,
+    /// Bytes of one command on the tree.
+    pub tree_bytes_max: usize,
+    /// Bytes of the stored ACLs that one command's operations check or delete, each time anew:
+    /// bounds the time of one `apply`.
+    pub tree_acl_bytes_max: usize,
+    /// See [`ACL_ID_BYTES_MAX`].
+    pub acl_id_bytes_max: usize,
+    /// Ephemeral nodes of an attached session. More than [`DELETE_KEYS_MAX`] end in parts.
+    pub ephemerals_max: usize,
 }
 
 /// The limits at a level.
 pub const fn at(level: u32) -> LevelLimits {
-    if level < LEVEL_DOORS {
-        return LevelLimits {
-            value_bytes_max: VALUE_BYTES_MAX,
-            ttl_ms_max: TTL_MS_MAX,
-            retry_bytes_max: RETRY_BYTES_MAX,
-        };
+    let mut limits = LevelLimits {
+        value_bytes_max: VALUE_BYTES_MAX,
+        ttl_ms_max: TTL_MS_MAX,
+        retry_bytes_max: RETRY_BYTES_MAX,
+        path_bytes_max: PATH_BYTES_MAX,
+        node_data_bytes_max: VALUE_BYTES_MAX,
+        tree_ops_max: TREE_OPS_MAX,
+        tree_bytes_max: REQUEST_BYTES_MAX,
+        tree_acl_bytes_max: usize::MAX,
+        acl_id_bytes_max: usize::MAX,
+        ephemerals_max: SESSION_KEYS_MAX,
+    };
+    if level >= LEVEL_DOORS {
+        // What etcd takes.
+        limits.value_bytes_max = 3 << 19;
+        limits.ttl_ms_max = 9_000_000_000_000;
+        limits.retry_bytes_max = limits.value_bytes_max + 512 * 1024;
+        limits.node_data_bytes_max = limits.value_bytes_max;
     }
-    // What etcd takes.
-    let value_bytes_max = 3 << 19;
-    LevelLimits { value_bytes_max, ttl_ms_max: 9_000_000_000_000, retry_bytes_max: value_bytes_max + 512 * 1024 }
+    if level >= LEVEL_LARGE_TREE {
+        // A key has two bytes more than its path, and the start of the next page another one.
+        limits.path_bytes_max = NODE_KEY_BYTES_MAX - 3;
+        limits.node_data_bytes_max = RANGE_BYTES_MAX - 2 * NODE_KEY_BYTES_MAX;
+        // More than fit into ZooKeeper's default request of 1 MiB.
+        limits.tree_ops_max = 1 << 16;
+        limits.tree_bytes_max = (4 << 20) + 64 * 1024;
+        limits.tree_acl_bytes_max = 32 << 20;
+        limits.acl_id_bytes_max = ACL_ID_BYTES_MAX;
+        limits.ephemerals_max = 250_000;
+    }
+    limits
+}
+
+/// Returns how long this key may be where a request reads, compares or deletes it. Only nodes have
+/// keys above [`KEY_BYTES_MAX`].
+pub fn key_bytes_max(key: &[u8]) -> usize {
+    key_bytes_max_at(key, LEVEL_NEWEST)
+}
+
+pub(crate) fn key_bytes_max_at(key: &[u8], level: u32) -> usize {
+    if level >= LEVEL_LARGE_TREE && key.starts_with(b"zk/") { NODE_KEY_BYTES_MAX } else { KEY_BYTES_MAX }
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::command::{Mode, Revision, SessionId, Token};
 use crate::keyspace::PackedVersion;
 use crate::refusal::Refusal;
+use crate::tree::acl::NodeChange;
 use crate::tree::command::TreeReply;
 use crate::version::KeyVersion;
 
@@ -17,6 +18,8 @@ pub struct Outcome {
     pub replies: Vec<Result<Reply, Refusal>>,
     /// The revisions that were made, oldest first.
     pub changes: Vec<Arc<Change>>,
+    /// The ACLs of the nodes that changed, where any of them isn't open.
+    pub nodes: Vec<NodeChange>,
     /// The newest revision after the entry: it may be above that of the last change.
     pub revision: Revision,
     /// Claims that became owners, in the order of their tokens within each queue.

@@ -34,6 +34,9 @@ pub(crate) struct Sessions {
 /// replies, which take as much for one as for ten.
 const SESSION_BYTES: usize = 1280;
 
+/// The deadline of a closed session whose last keys aren't deleted yet.
+pub(crate) const CLOSED_MS: u64 = 0;
+
 /// One session.
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
@@ -146,6 +149,14 @@ impl Sessions {
             self.get_mut(id)?.deadline_ms = deadline_ms;
         }
         Some(ttl_ms)
+    }
+
+    /// Marks a session as closed. It is due from now on, so the next entries delete its keys.
+    pub fn close(&mut self, id: SessionId) {
+        let Some(session) = self.get_mut(id) else { return };
+        let before_ms = std::mem::replace(&mut session.deadline_ms, CLOSED_MS);
+        self.deadlines.remove(&(before_ms, id));
+        self.deadlines.insert((CLOSED_MS, id));
     }
 
     /// The session that is over first, with its deadline; of equal deadlines the lower id.

@@ -9,13 +9,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::claims::split_claim_key;
-use crate::command::{Command, Request, RequestId, Revision, SessionId, Token};
+use crate::command::{Command, Request, RequestId, Revision, SessionId, SessionKind, Token};
 use crate::hash::{self, Digest};
 use crate::keyspace::{Draft, KeyWrite, PackedVersion};
-use crate::limits::{self, DELETE_KEYS_MAX, EXPIRIES_PER_ENTRY_MAX};
+use crate::levels::LEVEL_LARGE_TREE;
+use crate::limits::{self, DELETE_KEY_BYTES, DELETE_KEYS_MAX, EXPIRIES_PER_ENTRY_MAX};
 use crate::outcome::{Event, Grant, Outcome, Reply, Tenure};
 use crate::refusal::Refusal;
 use crate::retry::FirstReply;
+use crate::sessions::CLOSED_MS;
 use crate::state::State;
 
 /// See the module.
@@ -77,8 +79,10 @@ impl<'a> Step<'a> {
             sessions += 1;
             #[cfg(madsim)]
             let granted = self.outcome.granted.len();
-            keys += self.end_session(id);
-            self.outcome.expired.push(id);
+            keys += self.end_session_or_part(id);
+            if deadline_ms != CLOSED_MS && self.state.sessions.get(id).is_none() {
+                self.outcome.expired.push(id);
+            }
             #[cfg(madsim)]
             self.due_exactly.extend((deadline_ms == self.state.clock_ms).then_some(id));
             #[cfg(madsim)]
@@ -92,13 +96,19 @@ impl<'a> Step<'a> {
     }
 
     fn expire_keys(&mut self, keys_max: usize) {
-        let mut draft = self.draft();
-        for _ in 0..keys_max {
+        let (mut draft, mut keys) = (self.draft(), 0);
+        while keys < keys_max {
             let due = self.state.ends.first().filter(|(end_ms, _)| *end_ms <= self.state.clock_ms);
             let Some((_, key)) = due.cloned() else { break };
+            keys += self.weight(&key);
             self.delete(&mut draft, &key);
         }
         self.commit(draft);
+    }
+
+    /// Returns how often the deletion of a key counts against [`DELETE_KEYS_MAX`].
+    fn weight(&self, key: &[u8]) -> usize {
+        1 + if self.state.level >= LEVEL_LARGE_TREE { key.len() / DELETE_KEY_BYTES } else { 0 }
     }
 
     /// Lets a key expire so long after the state's clock, or never.
@@ -322,8 +332,36 @@ impl<'a> Step<'a> {
         }
     }
 
+    /// Ends a session, and returns the weight of the deleted keys. Of an attached session with too
+    /// many for one entry, it deletes only a part and leaves the session.
+    pub fn end_session_or_part(&mut self, id: SessionId) -> usize {
+        let session = self.state.sessions.get(id).filter(|session| session.kind == SessionKind::Attached);
+        let Some(session) = session.filter(|_| self.state.level >= LEVEL_LARGE_TREE) else {
+            return self.end_session(id);
+        };
+        let (mut part, mut weight) = (Vec::new(), 0);
+        for key in &session.keys {
+            if weight >= DELETE_KEYS_MAX {
+                break;
+            }
+            weight += self.weight(key);
+            part.push(key.clone());
+        }
+        if part.len() == session.keys.len() {
+            self.end_session(id);
+            return weight;
+        }
+        let (mut draft, mut queues) = (self.draft(), BTreeSet::new());
+        for key in &part {
+            self.delete_or_release(&mut draft, key, &mut queues);
+        }
+        queues.iter().for_each(|name| self.settle(name));
+        self.commit(draft);
+        weight
+    }
+
     /// Ends a session, deletes its keys in one revision, and returns their number.
-    pub fn end_session(&mut self, id: SessionId) -> usize {
+    fn end_session(&mut self, id: SessionId) -> usize {
         let Some(session) = self.state.sessions.get(id) else {
             return 0;
         };

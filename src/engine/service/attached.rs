@@ -64,13 +64,14 @@ impl Service {
                 } else if proposed.is_err() && !self.member().should_retry(&proposed, &mut attempts).await? {
                     proposed?;
                 }
-            }
-            let newest = done.replies.iter().rev().find_map(|reply| match reply {
-                Ok(Reply::Tree(reply)) => Some(reply.revision),
-                _ => None,
-            });
-            if let Some(revision) = newest.filter(|revision| *revision > self.member().replica.revision()) {
-                self.member().reader.at_least(revision).await?;
+                // The quotas of the remaining writes depend on these, and so do the caller's reads.
+                let newest = done.replies.iter().rev().find_map(|reply| match reply {
+                    Ok(Reply::Tree(reply)) => Some(reply.revision),
+                    _ => None,
+                });
+                if let Some(revision) = newest.filter(|revision| *revision > self.member().replica.revision()) {
+                    self.member().reader.at_least(revision).await?;
+                }
             }
             Ok(done)
         })
@@ -81,8 +82,12 @@ impl Service {
         let mut allowed = Vec::with_capacity(requests.len());
         for (request, sequence) in requests.iter_mut().zip(done.next..) {
             request.id = Some(RequestId { session, sequence });
-            match self.allow_write(request).await {
-                Ok(request) => allowed.push(request),
+            let checked = match self.member().check(request).await {
+                Ok(()) => self.allow_write(request, &mut allowed).await,
+                refused => refused,
+            };
+            match checked {
+                Ok(()) => {}
                 Err(_) if !allowed.is_empty() => break,
                 Err(error @ ServiceError::Read(_)) => return Err(error),
                 Err(error) => {
@@ -107,13 +112,6 @@ impl Service {
             done.replies.push(reply.map_err(ServiceError::from));
         }
         Ok(())
-    }
-
-    async fn allow_write(&self, request: &mut Request) -> Result<Request> {
-        let (member, principal) = (self.member(), self.principal());
-        member.check(request).await?;
-        let allowed = authorization::allow(member, principal, request).await?;
-        self.bounds().allow(member, principal, &allowed).await.map(|()| allowed)
     }
 
     /// Renews a session for the connection that opened or attached it. Never pass an id that a

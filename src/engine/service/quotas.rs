@@ -83,8 +83,8 @@ impl Bounds {
         self.usage.iter().for_each(|usage| usage.follow(&member.replica, &member.stopping));
     }
 
-    /// Checks that a write stays within the caller's keys and bytes. Catches up with the cluster
-    /// before it refuses, since the caller may have deleted keys through another member.
+    /// Checks that an entry's writes stay within the caller's keys and bytes. Catches up with the
+    /// cluster before it refuses, since the caller may have deleted keys through another member.
     ///
     /// # Errors
     /// [`ServiceError::Full`], or an error of that read.
@@ -92,12 +92,12 @@ impl Bounds {
         &self,
         member: &Member,
         principal: &Principal,
-        request: &Request,
+        entry: &[Request],
     ) -> Result<(), ServiceError> {
         if self.usage.is_none() || !member.replica.rules().enforced {
             return Ok(());
         }
-        member.confirm(|| self.growth(principal, &member.replica, request)).await
+        member.confirm(|| self.growth(principal, &member.replica, entry)).await
     }
 
     /// Counts a request.
@@ -130,15 +130,15 @@ impl Bounds {
         Ok(Some(WatchPlace { bounds: self.clone(), name: principal.name().to_owned() }))
     }
 
-    /// Checks that a request stays within the caller's keys and bytes.
+    /// Checks that an entry's writes stay within the caller's keys and bytes.
     ///
     /// # Errors
     /// [`ServiceError::Full`].
-    fn growth(&self, principal: &Principal, replica: &Replica, request: &Request) -> Result<(), ServiceError> {
+    fn growth(&self, principal: &Principal, replica: &Replica, entry: &[Request]) -> Result<(), ServiceError> {
         let Some(usage) = &self.usage else { return Ok(()) };
         let most = |most: Option<u64>| most.and_then(|most| i64::try_from(most).ok()).unwrap_or(i64::MAX);
         let most = Amount { keys: most(self.most.keys), bytes: most(self.most.bytes) };
-        let Some(Excess { what, limit, actual }) = usage.excess(most, replica, principal, request) else {
+        let Some(Excess { what, limit, actual }) = usage.excess(most, replica, principal, entry) else {
             return Ok(());
         };
         let (now, principal) = (Instant::now(), principal.name().to_owned());

@@ -73,21 +73,30 @@ impl Service {
         Ok(request)
     }
 
+    /// Checks a write against the caller's roles and quotas, and adds it to the entry that it will
+    /// share with earlier ones. Every write of every protocol passes here.
+    pub(crate) async fn allow_write(&self, request: &mut Request, entry: &mut Vec<Request>) -> Result<()> {
+        let (Shared { member, bounds, .. }, principal) = (&*self.shared, &self.principal);
+        entry.push(authorization::allow(member, principal, request).await?);
+        let allowed = bounds.allow(member, principal, entry).await;
+        if allowed.is_err() {
+            entry.pop();
+        }
+        allowed
+    }
+
     /// Allows accepted writes, proposes them in one log entry, and records the last one. Returns
     /// the first refusal, or else the last reply.
     async fn execute(&self, requests: &mut [Request]) -> Result<Reply> {
-        let (Shared { member, bounds, audit, .. }, principal) = (&*self.shared, &self.principal);
+        let (Shared { member, audit, .. }, principal) = (&*self.shared, &self.principal);
         let event = requests.last().and_then(|request| audit.prepare(principal, &request.command));
         let mut attempts = 0;
         let reply = 'attempts: loop {
             let mut allowed = Vec::with_capacity(requests.len());
             for request in &mut *requests {
-                let request = match authorization::allow(member, principal, request).await {
-                    Ok(request) => request,
-                    Err(error) => break 'attempts authorization::refuse(member, request, error),
-                };
-                bounds.allow(member, principal, &request).await?;
-                allowed.push(request);
+                if let Err(error) = self.allow_write(request, &mut allowed).await {
+                    break 'attempts authorization::refuse(member, request, error);
+                }
             }
             let reply = member.propose(principal.name(), principal.trace(), allowed).await;
             if !member.should_retry(&reply, &mut attempts).await? {

@@ -1,12 +1,13 @@
-//! How many keys and bytes there are where somebody may write, for the bounds on them.
+//! Counts the keys and bytes where each user may write, for the quotas on them.
 //!
-//! Keys don't say who wrote them. What counts for somebody is what stands under the keys that its
-//! roles let it write, whoever wrote that. The edges of all rules cut the order of keys into
-//! sections; each change is counted in its section as it is applied, and what somebody has is the
-//! sum of its sections. So it is exact on each member, and a write costs one look into a map,
-//! however many have roles. All keys are counted at the start, and when rules get other edges.
+//! Keys don't record their writer. So a user's usage is everything under the keys that its roles
+//! let it write. The edges of all rules cut the keys into sections, each change is counted in its
+//! section as it is applied, and a user's usage is the sum of its sections. It is exact on each
+//! member, and a write costs one lookup, however many users have roles. All keys are counted at the
+//! start, and when the rules get other edges.
 //!
-//! Claims of locks and elections don't count: whoever has no room for keys goes on coordinating.
+//! A node's ACL counts with its key. Claims of locks and elections don't count, so that a user
+//! without room for keys can still coordinate.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -18,11 +19,12 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ringfence_core::{
-    Change, Command, Entry, Event, EventKind, KeyVersion, Op, Outcome, Put, Request, Revision, Span, State, Txn,
+    Change, Command, Entry, Event, EventKind, KeyVersion, Op, Outcome, Put, Refusal, Request, Revision, Span, State,
+    Txn,
     access::{Access, Rule},
     limits::RANGE_BYTES_MAX,
     query::{Page, Range, Select, Stats},
-    tree::{ROOT_KEY, Tree},
+    tree::{NodeChange, ROOT_KEY, Tree},
 };
 use ringfence_replica::{Observer, Replica, Stopping, blocking};
 use tokio::time::{Instant, sleep};
@@ -37,7 +39,7 @@ const COUNT_SHARE: u32 = 100;
 /// Bytes of the number at the end of a sequential key.
 const NUMBER_BYTES: i64 = 20;
 
-/// Keys, and the bytes of keys and values. Of a change it is what that adds.
+/// Keys, and the bytes of keys, values and ACLs; or a change of these numbers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Amount {
     pub keys: i64,
@@ -57,6 +59,10 @@ impl Amount {
         let now = if event.kind() == EventKind::Put { Self::of(&event.version()) } else { Self::default() };
         let before = event.prev().map_or_else(Self::default, |before| Self::of(&before));
         Self { keys: now.keys - before.keys, bytes: now.bytes - before.bytes }
+    }
+
+    fn added_by_acl(NodeChange { before, after, .. }: &NodeChange) -> Self {
+        Self { keys: 0, bytes: after.bytes() as i64 - before.bytes() as i64 }
     }
 
     /// The most that a transaction can add.
@@ -79,14 +85,28 @@ impl Amount {
         Self { keys, bytes: tree.bytes() as i64 + keys * (ROOT_KEY.len() as i64 + NUMBER_BYTES) }
     }
 
-    /// Returns the amount that a request adds to this state.
-    fn added_to(state: &State, request: &Request) -> Self {
+    /// The most that a request can add.
+    fn at_most_by_request(request: &Request) -> Self {
+        match &request.command {
+            Command::Txn(txn) => Self::at_most_by(txn),
+            Command::Tree(tree) => Self::at_most_by_tree(tree),
+            _ => Self::default(),
+        }
+    }
+
+    /// Returns the amount that requests add to this state, or `None` if the state is too old to
+    /// tell: it lacks an earlier write of their connection.
+    fn added_to(state: &State, requests: &[Request]) -> Option<Self> {
         let mut state = state.clone();
-        let outcome = state.apply(&Entry { requests: vec![request.clone()], ..Entry::default() });
+        let outcome = state.apply(&Entry { requests: requests.to_vec(), ..Entry::default() });
+        if outcome.replies.iter().any(|reply| matches!(reply, Err(Refusal::PredecessorMissing { .. }))) {
+            return None;
+        }
         let mut added = Self::default();
         let events = outcome.changes.iter().flat_map(|change| &change.events);
         events.for_each(|event| added += Self::added_by(event));
-        added
+        outcome.nodes.iter().for_each(|node| added += Self::added_by_acl(node));
+        Some(added)
     }
 }
 
@@ -109,7 +129,7 @@ pub struct Excess {
 
 /// The amounts between the edges of the rules.
 struct Sections {
-    /// Revision of the last change that was counted.
+    /// The revision at which all keys were counted.
     revision: Revision,
     /// Revision of the rules whose edges these are.
     rules: u64,
@@ -134,6 +154,9 @@ impl Sections {
                 None => break,
             }
         }
+        for (key, acl) in state.node_acls() {
+            sections.add(key, Amount { keys: 0, bytes: acl.bytes() as i64 });
+        }
         sections.revision = state.read(&Stats).unwrap_or_default().revision;
         sections
     }
@@ -146,11 +169,14 @@ impl Sections {
         }
     }
 
-    fn note(&mut self, change: &Change) {
-        // One that was in the state already when its keys were counted.
-        if change.revision > self.revision {
-            change.events.iter().for_each(|event| self.add(event.key(), Amount::added_by(event)));
-            self.revision = change.revision;
+    /// Counts changes, except those that the state had when all keys were counted.
+    fn note(&mut self, changes: &[Arc<Change>], nodes: &[NodeChange]) {
+        let counted = self.revision;
+        for event in changes.iter().filter(|change| change.revision > counted).flat_map(|change| &change.events) {
+            self.add(event.key(), Amount::added_by(event));
+        }
+        for node in nodes.iter().filter(|node| node.revision > counted) {
+            self.add(&node.key, Amount::added_by_acl(node));
         }
     }
 
@@ -203,15 +229,16 @@ struct Counted {
     /// `None` until all was counted.
     sections: Option<Sections>,
     /// Changes applied during a recount.
-    since: Option<Vec<Arc<Change>>>,
+    since: Option<(Vec<Arc<Change>>, Vec<NodeChange>)>,
 }
 
 impl Observer for Usage {
     fn applied(&self, _index: u64, outcome: &Outcome) {
         let mut counted = self.0.lock();
-        for change in &outcome.changes {
-            counted.sections.iter_mut().for_each(|sections| sections.note(change));
-            counted.since.iter_mut().for_each(|since| since.push(change.clone()));
+        counted.sections.iter_mut().for_each(|sections| sections.note(&outcome.changes, &outcome.nodes));
+        if let Some((changes, nodes)) = &mut counted.since {
+            changes.extend_from_slice(&outcome.changes);
+            nodes.extend_from_slice(&outcome.nodes);
         }
     }
 
@@ -254,25 +281,22 @@ impl Usage {
                 sections.rules = access.revision;
                 return;
             }
-            counted.since = Some(Vec::new());
+            counted.since = Some(Default::default());
         }
         let mut sections = Sections::of(&replica.state().1, edges, access.revision);
         let mut counted = self.0.lock();
         // Else the state was replaced meanwhile.
-        if let Some(since) = counted.since.take() {
-            since.iter().for_each(|change| sections.note(change));
+        if let Some((changes, nodes)) = counted.since.take() {
+            sections.note(&changes, &nodes);
             counted.sections = Some(sections);
         }
     }
 
-    /// The bound that a request would pass, if it makes more where its caller may write.
-    pub fn excess(&self, most: Amount, replica: &Replica, principal: &Principal, request: &Request) -> Option<Excess> {
-        let at_most = match &request.command {
-            Command::Txn(txn) => Amount::at_most_by(txn),
-            Command::Tree(tree) => Amount::at_most_by_tree(tree),
-            _ => return None,
-        };
-        if principal.has(replica, &Need::Write(everything())) {
+    /// Returns the quota that the requests of one entry would pass together.
+    pub fn excess(&self, most: Amount, replica: &Replica, principal: &Principal, entry: &[Request]) -> Option<Excess> {
+        let mut at_most = Amount::default();
+        entry.iter().for_each(|request| at_most += Amount::at_most_by_request(request));
+        if at_most == Amount::default() || principal.has(replica, &Need::Write(everything())) {
             return None;
         }
         let has = self.0.lock().sections.as_mut()?.sum(replica, principal);
@@ -284,7 +308,7 @@ impl Usage {
         };
         excess(at_most)?;
         // Only the state knows what is overwritten, and what comparisons keep from being done.
-        excess(Amount::added_to(&replica.state().1, request))
+        excess(Amount::added_to(&replica.state().1, entry).unwrap_or(at_most))
     }
 }
 
@@ -356,7 +380,7 @@ mod tests {
         write(&world, vec![put("a/1", 2), put("a/2", 2), put("b", 100)]);
         let excess = |most, then: Vec<Op>| {
             let request = asked_by("alice", &replica, then);
-            usage.excess(most, &replica, &alice, &request).map(|excess| excess.what)
+            usage.excess(most, &replica, &alice, &[request]).map(|excess| excess.what)
         };
         let (keys, bytes) = (Amount { keys: 2, bytes: i64::MAX }, Amount { keys: i64::MAX, bytes: 10 });
         assert_eq!(excess(keys, vec![put("a/3", 0)]), None, "nothing is counted yet");
@@ -368,6 +392,6 @@ mod tests {
         assert_eq!(excess(bytes, vec![put("a/1", 2)]), None);
         let root = Principal::named("root");
         let request = asked_by("root", &replica, vec![put("a/3", 0)]);
-        assert_eq!(usage.excess(keys, &replica, &root, &request), None, "it may write everything");
+        assert_eq!(usage.excess(keys, &replica, &root, &[request]), None, "it may write everything");
     }
 }

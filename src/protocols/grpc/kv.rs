@@ -101,6 +101,13 @@ impl kv_server::Kv for Kv {
         nodes::import(&self.service, request.into_inner()).await.map(Response::new)
     }
 
+    async fn set_node_acl(
+        &self,
+        request: Request<v1::SetNodeAclRequest>,
+    ) -> Result<Response<v1::SetNodeAclResponse>, Status> {
+        nodes::set_acl(&self.service, request.into_inner()).await.map(Response::new)
+    }
+
     async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
         let request = request.into_inner();
         let freshness = freshness(request.consistency, request.min_revision)?;
@@ -123,7 +130,7 @@ impl kv_server::Kv for Kv {
 
 /// Refuses keys of a read by their length, before a quorum is asked for it.
 fn check_range(range: &Range) -> Result<(), Status> {
-    let long = |key: &[u8]| key.len() > limits::KEY_BYTES_MAX;
+    let long = |key: &[u8]| key.len() > limits::key_bytes_max(key);
     match &range.select {
         Select::Span(Span::Key(key) | Span::Prefix(key) | Span::From(key)) | Select::Children(key) if long(key) => {
             Err(too_long(key))
@@ -137,7 +144,7 @@ fn check_range(range: &Range) -> Result<(), Status> {
 fn check_key(key: &[u8]) -> Result<(), Status> {
     match key.len() {
         0 => Err(refused(Refusal::InvalidKey("it is empty".to_owned()))),
-        length if length > limits::KEY_BYTES_MAX => Err(too_long(key)),
+        length if length > limits::key_bytes_max(key) => Err(too_long(key)),
         _ => Ok(()),
     }
 }
@@ -145,7 +152,7 @@ fn check_key(key: &[u8]) -> Result<(), Status> {
 fn too_long(key: &[u8]) -> Status {
     refused(Refusal::LimitExceeded {
         what: "key bytes".to_owned(),
-        limit: limits::KEY_BYTES_MAX as u64,
+        limit: limits::key_bytes_max(key) as u64,
         actual: key.len() as u64,
     })
 }

@@ -1,12 +1,16 @@
-//! `Kv.ImportNodes`: compares nodes of another system with the tree, and writes those that differ.
+//! An admin's calls on ZooKeeper's tree. `Kv.ImportNodes` compares nodes of another system with the
+//! tree, and writes those that differ. `Kv.SetNodeAcl` repairs ACLs.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
 use bytes::Bytes;
 use ringfence_core::{
-    Refusal, State,
+    Refusal, Span, State,
     limits::TREE_OPS_MAX,
-    tree::{AclEntry, Action, Identity, Imported, Lifetime, Node, NodeCount, NodeError, NodeView, Tree, TreeOp},
+    tree::{
+        Acl, AclEntry, Action, Failure, Identity, Imported, Lifetime, Node, NodeCount, NodeError, NodeView, ROOT_KEY,
+        Tree, TreeOp, path_of,
+    },
 };
 use ringfence_proto::v1;
 use ringfence_service::Service;
@@ -17,6 +21,69 @@ use crate::{
     convert_request::session_id_or_none,
     errors::{invalid, refused, status},
 };
+
+/// Clients must not write this node, since Curator takes its data for the list of servers.
+const CONFIG: &[u8] = b"/zookeeper/config";
+/// The ACLs that one log entry sets, so that it stays small and quick.
+const BATCH_NODES_MAX: usize = 100;
+const BATCH_BYTES_MAX: usize = 512 << 10;
+
+pub async fn set_acl(service: &Service, request: v1::SetNodeAclRequest) -> Result<v1::SetNodeAclResponse, Status> {
+    let v1::SetNodeAclRequest { path, acl, recursive } = request;
+    if acl.is_empty() {
+        return Err(invalid("the ACL is empty"));
+    }
+    let acl: Acl = acl.into_iter().map(acl_entry).collect::<Result<Vec<_>, _>>()?.into();
+    let (state, read) = service.whole_state().await.map_err(status)?;
+    if state.read(&Node(path.as_bytes())).map_err(refused)?.is_none() {
+        return Err(invalid(format!("ZooKeeper's tree has no node {path:.200}")));
+    }
+    if path.as_bytes() == CONFIG {
+        return Err(invalid("/zookeeper/config stays read-only, since clients take its data for the list of servers"));
+    }
+    let (mut nodes, mut revision) = (0, read.revision);
+    let op = |path: &[u8]| TreeOp {
+        path: Bytes::copy_from_slice(path),
+        action: Action::SetAcl { acl: acl.clone(), version: None },
+    };
+    // "0" follows "/".
+    let key = |last: &[u8]| Bytes::from([ROOT_KEY, path.trim_end_matches('/').as_bytes(), last].concat());
+    let (mut ops, mut start) = (vec![op(path.as_bytes())], key(b"/"));
+    while !ops.is_empty() {
+        while !ops.is_empty() {
+            let tree = Tree { session: None, ids: vec![Identity::Superuser], ops: ops.clone() };
+            let reply = service.write(tree, None).await.map_err(status)?;
+            revision = reply.revision;
+            match reply.results {
+                Ok(_) => nodes += ops.drain(..).len() as u64,
+                // A client has deleted the node meanwhile.
+                Err(Failure { op, error: NodeError::Missing }) => drop(ops.remove(op)),
+                Err(failure) => return Err(invalid(failure.error.to_string())),
+            }
+        }
+        if recursive {
+            ops = next_batch(&state, &mut start, key(b"0"), acl.bytes()).into_iter().map(op).collect();
+        }
+    }
+    Ok(v1::SetNodeAclResponse { header: header(service, revision), nodes })
+}
+
+/// Returns the paths of the next nodes between two keys, and moves `start` past them.
+fn next_batch<'a>(state: &'a State, start: &mut Bytes, end: Bytes, acl_bytes: usize) -> Vec<&'a [u8]> {
+    let (mut paths, mut bytes) = (Vec::new(), 0);
+    let keys = state.keys_in(&Span::Between { start: start.clone(), end });
+    for path in keys.filter_map(|node| path_of(node.key)).filter(|path| *path != CONFIG) {
+        paths.push(path);
+        bytes += path.len() + acl_bytes;
+        if paths.len() == BATCH_NODES_MAX || bytes >= BATCH_BYTES_MAX {
+            break;
+        }
+    }
+    if let Some(last) = paths.last() {
+        *start = [ROOT_KEY, last, b"\0"].concat().into();
+    }
+    paths
+}
 
 pub async fn import(service: &Service, request: v1::ImportNodesRequest) -> Result<v1::ImportNodesResponse, Status> {
     let session = session_id_or_none(request.session_id)?;

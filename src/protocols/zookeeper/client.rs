@@ -4,7 +4,7 @@ use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
-use ringfence_core::{Revision, SessionId};
+use ringfence_core::{Revision, SessionId, tree::Acl};
 
 use crate::{limits::EVENT_BYTES_MAX, traffic::Traffic};
 
@@ -33,8 +33,8 @@ pub struct Notice {
     /// One of the protocol's kinds of events.
     pub kind: i32,
     pub path: Arc<[u8]>,
-    /// A one-shot watch caused it.
-    pub once: bool,
+    /// The node's ACL at the moment of the change.
+    pub acl: Acl,
 }
 
 impl Notice {

@@ -1,21 +1,15 @@
 //! The settings, and the state that all connections of a member share.
 
 use std::{
-    fmt::Display,
     net::SocketAddr,
     sync::{Arc, atomic::AtomicUsize},
-    time::Duration,
 };
 
-use parking_lot::Mutex;
+use ringfence_core::limits::CONTAINER_END_MS;
 use ringfence_replica::Replica;
-use ringfence_service::members::Members;
-use tokio::time::Instant;
+use ringfence_service::{members::Members, readiness::Readiness};
 
-use crate::{quotas, watches::Watches};
-
-/// Clients reconnect many times a second, and would fill the log with warnings.
-const WARNING_PAUSE: Duration = Duration::from_secs(10);
+use crate::{limits::REQUEST_BYTES_DEFAULT, log::Log, login::Logins, quotas::Quotas, watches::Watches};
 
 /// The configuration keys that begin with `zookeeper_`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,11 +24,29 @@ pub struct Settings {
     pub timeout_ms_min: u64,
     /// The longest one.
     pub timeout_ms_max: u64,
+    /// The longest request, as ZooKeeper's `jute.maxbuffer`.
+    pub request_bytes_max: u64,
+    /// How long a container that is created through this member outlives its last child.
+    pub container_ms: u64,
+    /// Hard quotas refuse writes. Otherwise they only warn.
+    pub hard_quotas: bool,
+    /// The users and superusers.
+    pub logins: Logins,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { listen: None, tls_listen: None, linearizable_reads: false, timeout_ms_min: 4000, timeout_ms_max: 40_000 }
+        Self {
+            listen: None,
+            tls_listen: None,
+            linearizable_reads: false,
+            timeout_ms_min: 4000,
+            timeout_ms_max: 40_000,
+            request_bytes_max: REQUEST_BYTES_DEFAULT,
+            container_ms: CONTAINER_END_MS,
+            hard_quotas: true,
+            logins: Logins::default(),
+        }
     }
 }
 
@@ -43,45 +55,24 @@ pub struct Door {
     pub(crate) settings: Settings,
     pub(crate) replica: Arc<Replica>,
     pub(crate) members: Members,
+    pub(crate) readiness: Readiness,
     pub(crate) watches: Arc<Watches>,
-    pub(crate) quotas: Arc<quotas::Warnings>,
+    pub(crate) quotas: Arc<Quotas>,
     /// The bytes that connections buffer beyond their free share.
     pub(crate) buffered: AtomicUsize,
-    closing_warned: Mutex<Option<Instant>>,
-    refusal_warned: Mutex<Option<Instant>>,
+    pub(crate) log: Log,
 }
 
 impl Door {
     /// Observes the replica if a port is configured. Nothing is written until a client connects.
-    pub fn new(settings: Settings, replica: Arc<Replica>, members: Members) -> Arc<Self> {
-        let watches = Arc::new(Watches::default());
+    pub fn new(settings: Settings, replica: Arc<Replica>, members: Members, readiness: Readiness) -> Arc<Self> {
+        let (watches, quotas) = (Arc::new(Watches::default()), Arc::new(Quotas::default()));
         if settings.listen.or(settings.tls_listen).is_some() {
             replica.observe(watches.clone());
+            replica.observe(quotas.clone());
+            replica.between_entries(|state, _| quotas.load(&state));
         }
-        let (quotas, buffered, closing_warned, refusal_warned) = Default::default();
-        Arc::new(Self { settings, replica, members, watches, quotas, buffered, closing_warned, refusal_warned })
+        let (buffered, log) = Default::default();
+        Arc::new(Self { settings, replica, members, readiness, watches, quotas, buffered, log })
     }
-
-    /// Tells the operator why a connection closes, since the protocol can't tell the client.
-    pub(crate) fn warn(&self, client: SocketAddr, why: impl Display) {
-        if is_due(&self.closing_warned) {
-            tracing::warn!(%client, "closing a ZooKeeper connection: {why}");
-        }
-    }
-
-    /// Tells the operator why a write was refused, since its client gets only a code.
-    pub(crate) fn warn_refused(&self, client: SocketAddr, why: impl Display) {
-        if is_due(&self.refusal_warned) {
-            tracing::warn!(%client, "refused a ZooKeeper client's write: {why}");
-        }
-    }
-}
-
-fn is_due(last_warning: &Mutex<Option<Instant>>) -> bool {
-    let mut last = last_warning.lock();
-    let is_due = last.is_none_or(|last| last.elapsed() >= WARNING_PAUSE);
-    if is_due {
-        *last = Some(Instant::now());
-    }
-    is_due
 }

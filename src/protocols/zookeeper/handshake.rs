@@ -3,9 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::{Buf as _, Bytes};
-use ringfence_core::{
-    Command, OpenSession, Refusal, Reply, Revision, SessionId, SessionKind, query::Session, tree::NodeCount,
-};
+use ringfence_core::{Command, OpenSession, Refusal, Reply, Revision, SessionId, SessionKind, tree::NodeCount};
 use ringfence_service::{Service, ServiceError, proposer::wall_ms, writes::random_session_id};
 use ringfence_zookeeper_wire::{ConnectRequest, ConnectResponse, peek_frame};
 use sha2::{Digest as _, Sha256};
@@ -85,7 +83,7 @@ pub async fn greet(door: &Door, service: &Service, socket: &mut Socket, address:
         Err(Denied::Expired) => (0, 0, Bytes::from_static(&[0; PASSWORD_BYTES]), false),
         Err(Denied::Unavailable) => return None,
         Err(Denied::Because(why)) => {
-            door.warn(address, why);
+            door.log.closing(address, why);
             return None;
         }
     };
@@ -102,7 +100,7 @@ async fn read_greeting(door: &Door, socket: &mut Socket, address: SocketAddr) ->
         }
         let Some(body) = peek_frame(&socket.input, GREETING_BYTES_MAX).transpose() else { continue };
         let Ok((request, bytes)) = body.and_then(|body| Ok((ConnectRequest::decode(body)?, body.len()))) else {
-            door.warn(address, "its first message isn't ZooKeeper's; TLS clients need zookeeper_tls_listen");
+            door.log.closing(address, "its first message isn't ZooKeeper's; TLS clients need zookeeper_tls_listen");
             return None;
         };
         socket.input.advance(4 + bytes);
@@ -151,7 +149,7 @@ async fn admit(
     } else {
         // This member has caught up, so a session that it doesn't know is gone. Saying so comes
         // before the zxid, or clients of a replaced cluster would try for ever.
-        if request.session != 0 && door.replica.read(&Session(client.session)).is_err() {
+        if request.session != 0 && door.replica.state().1.session_ref(client.session).is_none() {
             return Err(Denied::Expired);
         }
         if is_ahead {
@@ -170,7 +168,7 @@ async fn admit(
     }
     let client = Arc::new(client);
     door.replica.between_entries(|state, _| {
-        let has_session = state.read(&Session(client.session)).is_ok_and(|view| view.connection == client.connection);
+        let has_session = state.session_ref(client.session).is_some_and(|it| it.connection() == client.connection);
         if !has_session && !read_only {
             return Err(Denied::Unavailable);
         }

@@ -5,14 +5,20 @@ use std::net::Ipv4Addr;
 use bytes::BytesMut;
 use ringfence_core::{
     Command, Entry, OpenSession, Refusal, SessionId, State,
-    levels::LEVEL_TREE,
+    levels::LEVEL_LARGE_TREE,
+    limits::CONTAINER_END_MS,
     tree::{Action, Tree, TreeOp},
 };
 use ringfence_zookeeper_wire::{
-    ConnectRequest, ConnectResponse, FRAME_BYTES_MAX, Reply, Request, Response, take_frame,
+    ConnectRequest, ConnectResponse, FRAME_BYTES_MAX, Reply, Request, Response, code, take_frame,
 };
 
-use crate::{acl, reads::View, writes};
+use crate::{
+    login::{Login, Logins},
+    reads::View,
+    sasl::SaslUsers,
+    writes::{self, Writer},
+};
 
 const SESSION: SessionId = SessionId(1);
 
@@ -24,10 +30,14 @@ pub fn zookeeper_requests(bytes: &[u8]) {
     let mut state = State::default();
     let found = Tree { ops: vec![TreeOp { path: "/".into(), action: Action::Found }], ..Tree::default() };
     let session = OpenSession::new(SESSION, 10_000, "");
-    for command in [Command::RaiseLevel { level: LEVEL_TREE }, Command::OpenSession(session), Command::Tree(found)] {
+    for command in
+        [Command::RaiseLevel { level: LEVEL_LARGE_TREE }, Command::OpenSession(session), Command::Tree(found)]
+    {
         assert!(apply(&mut state, command).is_ok());
     }
-    let (mut input, mut ids) = (BytesMut::from(bytes), acl::identities(Ipv4Addr::LOCALHOST.into(), ""));
+    let _ = SaslUsers::from_jaas("", &String::from_utf8_lossy(bytes));
+    let logins = Logins { sasl_users: SaslUsers::from_jaas("", "Server { user_a=b }").ok(), ..Logins::default() };
+    let (mut input, mut login) = (BytesMut::from(bytes), Login::new(Ipv4Addr::LOCALHOST.into(), None, &logins));
     while let Ok(Some(body)) = take_frame(&mut input, FRAME_BYTES_MAX) {
         let _ = (ConnectRequest::decode(&body), ConnectResponse::decode(&body));
         // The import reads the replies of other servers.
@@ -38,11 +48,13 @@ pub fn zookeeper_requests(bytes: &[u8]) {
         assert_eq!(Request::decode(&encoded.split()[4..]), Ok((xid, Ok(request.clone()))));
         let result = match request {
             Request::Auth { scheme, credentials } => {
-                acl::authenticate(&mut ids, &scheme, &credentials).map(|()| Response::Empty)
+                login.authenticate(&scheme, &credentials, &logins).map(|()| Response::Empty).map_err(|why| why.code())
             }
-            write if writes::is_write(&write) => writes::translate(write, SESSION, &ids)
+            Request::Sasl { token } => login.sasl(&token, &logins).map(Response::Token).map_err(|_| code::AUTH_FAILED),
+            write if writes::is_write(&write) => Writer::new(SESSION, &login.ids, LEVEL_LARGE_TREE, CONTAINER_END_MS)
+                .translate(write, None)
                 .and_then(|(tree, form)| form.answer(apply(&mut state, Command::Tree(tree)).map_err(Into::into)).1),
-            read => View { state: &state, ids: &ids, session: Some(SESSION) }.answer(&read),
+            read => View { state: &state, ids: &login.ids, session: Some(SESSION) }.answer(&read),
         };
         let reply = Reply { xid: 1, zxid: 1, result };
         reply.encode(&mut encoded);

@@ -9,16 +9,20 @@
 //! - A read sees the writes that its connection sent before it, and none sent after it.
 //! - A reply follows all events up to its revision, and precedes all later ones.
 //! - A watch starts at the revision after the state that its read returns.
+//! - A client gets an event only if it could read the node at the moment of the change.
 //! - A connection closes rather than skip an event or guess a write's outcome.
 //!
 //! | files | job |
 //! |---|---|
-//! | `acl`, `reads`, `writes`, `quotas` | translate between the protocol and the core |
-//! | `client`, `watches`, `door` | the state that connections share |
+//! | `acl`, `reads`, `writes` | translate between the protocol and the core |
+//! | `login`, `sasl` | turn credentials into identities |
+//! | `client`, `watches`, `quotas`, `ancestors`, `door` | the state that connections share |
+//! | `limits`, `refusals`, `log` | the limits, and what the operator reads about them |
 //! | `socket`, `handshake`, `lease`, `connection` | one connection |
 //! | `words`, `traffic` | four-letter words and metrics |
 
 mod acl;
+mod ancestors;
 mod client;
 mod connection;
 mod door;
@@ -26,8 +30,12 @@ mod handshake;
 pub mod inlets;
 mod lease;
 mod limits;
+mod log;
+mod login;
 mod quotas;
 mod reads;
+mod refusals;
+mod sasl;
 mod socket;
 mod traffic;
 mod watches;
@@ -36,3 +44,6 @@ mod writes;
 
 pub use connection::serve;
 pub use door::{Door, Settings};
+pub use limits::{REQUEST_BYTES_DEFAULT, REQUEST_BYTES_MAX};
+pub use login::{Certificate, Logins};
+pub use sasl::SaslUsers;

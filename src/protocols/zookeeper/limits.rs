@@ -9,6 +9,13 @@ pub const GREETING_BYTES_MAX: usize = 1024;
 /// A member that reaches no majority for so long is read-only. Elections take less.
 pub const READ_ONLY_AFTER: Duration = Duration::from_secs(2);
 
+/// The default of `zookeeper_request_bytes_max`, which is that of ZooKeeper's `jute.maxbuffer`.
+pub const REQUEST_BYTES_DEFAULT: u64 = 0xf_ffff;
+/// Its greatest value. A request is one log entry, which must pass well within an election timeout.
+pub const REQUEST_BYTES_MAX: u64 = 4 << 20;
+/// A request may be so much longer than the setting, for the path and the ACL beside its data.
+pub const REQUEST_BYTES_EXTRA: usize = 1024;
+
 /// Unanswered requests of a connection. Beyond it the server stops reading from the socket.
 pub const QUEUE_REQUESTS_MAX: usize = 512;
 /// The same in bytes: a group in flight, and the next one.
@@ -38,5 +45,5 @@ pub const WATCH_BYTES_SHARED: usize = 4 * WATCH_BYTES_EACH;
 pub const MULTI_READ_BYTES_MAX: usize = 16 << 20;
 /// A read of more nodes runs on a blocking thread, since it would delay other connections.
 pub const NODES_MANY: u64 = 2000;
-/// Bytes of a user's name in `digest` credentials, which every write carries. More fail with -115.
+/// Bytes of a user's name in credentials, which every write carries. More fail with -115.
 pub const USER_BYTES_MAX: usize = 256;

@@ -2,8 +2,8 @@
 
 use ringfence_core::{
     SessionId, State,
-    limits::PATH_BYTES_MAX,
-    query::Session,
+    levels::LEVEL_NEWEST,
+    limits,
     tree::{self, Children, Descendants, Identity, Node, NodeView, path_of, permission},
 };
 use ringfence_service::authorization::{Guarded, Need};
@@ -22,20 +22,61 @@ pub type Answer = Result<Response, i32>;
 pub struct Read<'a>(pub &'a Request);
 
 impl Guarded for Read<'_> {
+    /// Has no wildcard, so that a new operation doesn't compile without a rule.
     fn needs(&self) -> Vec<Need> {
+        let node = |path: &str| Node(path.as_bytes()).needs();
+        let children = |path: &str| Children(path.as_bytes()).needs();
         match self.0 {
-            Request::Exists { path, .. }
-            | Request::GetData { path, .. }
-            | Request::GetAcl { path }
-            | Request::AddWatch { path, .. } => Node(path.as_bytes()).needs(),
+            Request::GetData { path, .. } => {
+                node(path).into_iter().chain(quotas::measured_by(path).into_iter().flat_map(children)).collect()
+            }
+            Request::Exists { path, .. } | Request::GetAcl { path } | Request::AddWatch { path, .. } => node(path),
             Request::GetChildren { path, .. }
             | Request::GetChildren2 { path, .. }
-            | Request::GetAllChildrenNumber { path } => Children(path.as_bytes()).needs(),
-            Request::MultiRead(parts) => parts.iter().flat_map(|part| Read(part).needs()).collect(),
-            _ => Vec::new(),
+            | Request::GetAllChildrenNumber { path } => children(path),
+            Request::MultiRead(parts) => parts.iter().flat_map(|part| Read(part).needs()).chain([Need::Role]).collect(),
+            Request::SetWatches(set) => {
+                let nodes = [&set.data, &set.exist, &set.persistent, &set.recursive].into_iter().flatten();
+                let below = set.child.iter().flat_map(|path| children(path));
+                nodes.flat_map(|path| node(path)).chain(below).chain([Need::Role]).collect()
+            }
+            // These tell only about the cluster's revision, and the caller's own watches and nodes.
+            Request::Sync { .. }
+            | Request::CheckWatches { .. }
+            | Request::RemoveWatches { .. }
+            | Request::GetEphemerals { .. } => vec![Need::Role],
+            // These concern only the connection.
+            Request::Ping | Request::Auth { .. } | Request::Sasl { .. } | Request::WhoAmI | Request::Unknown { .. } => {
+                Vec::new()
+            }
+            // Writes aren't answered from a state. The service checks their commands.
+            Request::Create(_)
+            | Request::Delete { .. }
+            | Request::SetData { .. }
+            | Request::SetAcl { .. }
+            | Request::Check { .. }
+            | Request::Multi(_)
+            | Request::CloseSession => vec![Need::Admin],
         }
     }
 }
+
+/// Returns the longest path that a read names.
+pub fn path_bytes(request: &Request) -> usize {
+    match request {
+        Request::Exists { path, .. }
+        | Request::GetData { path, .. }
+        | Request::GetAcl { path }
+        | Request::GetChildren { path, .. }
+        | Request::GetChildren2 { path, .. }
+        | Request::GetAllChildrenNumber { path } => path.len(),
+        Request::MultiRead(parts) => parts.iter().map(path_bytes).max().unwrap_or(0),
+        _ => 0,
+    }
+}
+
+/// The longest path of any level. No node has a longer one.
+pub const PATH_BYTES_MAX: usize = limits::at(LEVEL_NEWEST).path_bytes_max;
 
 /// A state, as one connection may see it.
 #[derive(Clone, Copy)]
@@ -54,7 +95,7 @@ impl View<'_> {
             Request::GetData { path, .. } => {
                 let mut node = self.readable(path)?;
                 if let Some(subtree) = quotas::measured_by(path) {
-                    let usage = quotas::Usage::of(self.state, subtree).to_string();
+                    let usage = quotas::Usage::of(self.state, subtree.as_bytes()).to_string();
                     (node.stat.data_bytes, node.data) = (usage.len() as u64, Some(usage.into()));
                 }
                 Response::Data(node.data, stat(&node.stat))
@@ -73,9 +114,8 @@ impl View<'_> {
                 Response::Number(count.try_into().unwrap_or(i32::MAX))
             }
             Request::GetEphemerals { prefix } => {
-                let session = self.state.read(&Session(self.session.ok_or(code::READ_ONLY)?));
-                let keys = session.map_err(|_| code::SESSION_EXPIRED)?.keys;
-                let paths = keys.iter().filter_map(|key| path_of(key));
+                let session = self.state.session_ref(self.session.ok_or(code::READ_ONLY)?);
+                let paths = session.ok_or(code::SESSION_EXPIRED)?.keys().filter_map(|key| path_of(key));
                 Response::Children(paths.filter(|path| path.starts_with(prefix.as_bytes())).map(text).collect())
             }
             Request::MultiRead(parts) => Response::Multi(self.answer_parts(parts)),
@@ -114,6 +154,9 @@ impl View<'_> {
             }
             Request::GetData { path, .. } if quotas::measured_by(path).is_some() => NODES_MANY,
             Request::GetAllChildrenNumber { .. } => NODES_MANY,
+            Request::GetEphemerals { .. } => {
+                self.session.and_then(|id| self.state.session_ref(id)).map_or(1, |session| session.key_count() as u64)
+            }
             Request::MultiRead(parts) => parts.iter().take(NODES_MANY as usize).map(|part| self.cost(part)).sum(),
             _ => 1,
         }

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use ringfence_service::metrics::{Outcome, ZOOKEEPER};
+use ringfence_service::{
+    metrics::{Outcome, ZOOKEEPER},
+    proposer::wall_ms,
+};
 use ringfence_zookeeper_wire::op;
 
 /// The counters of one connection, or the sum of several.
@@ -11,10 +14,38 @@ pub struct Traffic {
     pub received: u64,
     pub sent: u64,
     pub queued: usize,
+    /// Only a single connection has one.
+    pub last: LastReply,
     answered: u64,
     latency_sum: Duration,
     latency_min: Option<Duration>,
     latency_max: Duration,
+}
+
+/// A connection's last reply.
+#[derive(Clone, Copy, Default)]
+pub struct LastReply {
+    op: Option<i32>,
+    /// The last xid that the client has chosen itself.
+    pub xid: i32,
+    pub zxid: i64,
+    pub wall_ms: u64,
+    pub latency: Duration,
+}
+
+impl LastReply {
+    pub fn note(&mut self, op: i32, xid: i32, zxid: i64, latency: Duration) {
+        *self = Self { op: Some(op), xid: if xid < 0 { self.xid } else { xid }, zxid, wall_ms: wall_ms(), latency };
+    }
+
+    /// Returns ZooKeeper's short name for the operation.
+    pub fn operation(&self) -> String {
+        match self.op {
+            None => "SESS".to_owned(),
+            Some(op::PING) => "PING".to_owned(),
+            Some(op) => format!("{:.4}", method(op).to_ascii_uppercase()),
+        }
+    }
 }
 
 impl Traffic {
@@ -59,7 +90,7 @@ pub fn method(op: i32) -> &'static str {
         op::MULTI_READ => "multiRead",
         op::CHECK_WATCHES => "checkWatches",
         op::REMOVE_WATCHES => "removeWatches",
-        op::AUTH => "auth",
+        op::AUTH | op::SASL => "auth",
         op::SET_WATCHES | op::SET_WATCHES2 => "setWatches",
         op::GET_EPHEMERALS => "getEphemerals",
         op::GET_ALL_CHILDREN_NUMBER => "getAllChildrenNumber",

@@ -1,18 +1,17 @@
 //! The table of this member's clients and their watches, and the observer that fires them.
 //!
-//! A change costs a few hash lookups, plus one for each ancestor while recursive watches exist. It
-//! touches only the clients that get an event.
+//! A change costs a few lookups, however deep its path is. It touches only the clients that get an
+//! event.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    iter::successors,
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
 use parking_lot::Mutex;
 use ringfence_core::{
     Command, Entry, Event, EventKind, Outcome, Revision, SessionId, State,
-    tree::{parent_of, path_of},
+    tree::{Acl, NodeChange, parent_of, path_of},
 };
 use ringfence_replica::Observer;
 use ringfence_service::{
@@ -23,8 +22,10 @@ use ringfence_service::{
 use ringfence_zookeeper_wire::{code, event};
 
 use crate::{
+    ancestors::{Ancestors, PathMap},
     client::{Client, Closed, Notice},
     limits::{WATCH_BYTES, WATCH_BYTES_EACH, WATCH_BYTES_SHARED},
+    refusals::{Limit, Refused},
     traffic::Traffic,
 };
 
@@ -42,7 +43,10 @@ impl Kind {
 }
 
 /// A map from paths for each [`Kind`].
-type ByPath<T> = [HashMap<Arc<[u8]>, T>; Kind::ALL.len()];
+type ByPath<T> = [PathMap<T>; Kind::ALL.len()];
+
+/// The connections that watch a path.
+type Connections = BTreeSet<u64>;
 
 struct Watcher {
     client: Arc<Client>,
@@ -57,7 +61,7 @@ struct Watcher {
 pub struct Table {
     watchers: BTreeMap<u64, Watcher>,
     sessions: BTreeMap<SessionId, Arc<Client>>,
-    paths: ByPath<BTreeSet<u64>>,
+    paths: ByPath<Connections>,
     bytes: usize,
     events: u64,
     /// The traffic of the connections that have closed.
@@ -86,15 +90,18 @@ impl Table {
     }
 
     /// Sets a watch, and counts it for the caller of `service`. Fails if there are too many.
-    pub fn add(&mut self, connection: u64, kind: Kind, path: &[u8], service: &Service) -> Result<(), i32> {
+    pub fn add(&mut self, connection: u64, kind: Kind, path: &[u8], service: &Service) -> Result<(), Refused> {
         let watcher = self.watchers.get_mut(&connection).ok_or(code::SYSTEM)?;
         if watcher.watches[kind as usize].contains_key(path) {
             return Ok(());
         }
-        if watcher.bytes >= WATCH_BYTES_EACH || self.bytes >= WATCH_BYTES_SHARED {
-            return Err(code::SYSTEM);
+        if watcher.bytes >= WATCH_BYTES_EACH {
+            return Err(Limit::WatchesOfConnection.into());
         }
-        let place = service.count_watch().map_err(|_| code::SYSTEM)?.map(Box::new);
+        if self.bytes >= WATCH_BYTES_SHARED {
+            return Err(Limit::WatchesOfMember.into());
+        }
+        let place = service.count_watch().map_err(|_| Limit::WatchesOfUser)?.map(Box::new);
         let entry = self.paths[kind as usize].entry(path.into());
         watcher.watches[kind as usize].insert(entry.key().clone(), place);
         entry.or_default().insert(connection);
@@ -121,42 +128,67 @@ impl Table {
     /// Finishes removing a watch that is no longer in `paths`.
     fn release(&mut self, connection: u64, kind: Kind, path: &[u8]) {
         if let Some(watcher) = self.watchers.get_mut(&connection) {
-            let watches = &mut watcher.watches[kind as usize];
-            watches.remove(path);
-            if watches.capacity() > 64 + 8 * watches.len() {
-                watches.shrink_to_fit();
-            }
+            watcher.watches[kind as usize].remove(path);
             watcher.bytes -= WATCH_BYTES + path.len();
         }
         self.bytes -= WATCH_BYTES + path.len();
         ZOOKEEPER_WATCHES.take_one();
     }
 
-    fn key_changed(&mut self, revision: Revision, change: &Event) {
+    /// Fires the watches for an entry's changes.
+    fn fire_all(&mut self, outcome: &Outcome) {
+        let nodes: BTreeMap<_, _> = outcome.nodes.iter().map(|node| ((node.revision, &node.key[..]), node)).collect();
+        let open = NodeChange::default();
+        // Firing changes the table, but no recursive watch.
+        let recursive = std::mem::take(&mut self.paths[Kind::Recursive as usize]);
+        let mut above = Ancestors::new(&recursive);
+        for change in &outcome.changes {
+            for event in &change.events {
+                let acls = nodes.get(&(change.revision, event.key())).copied().unwrap_or(&open);
+                self.key_changed(change.revision, event, acls, &mut above);
+            }
+        }
+        self.paths[Kind::Recursive as usize] = recursive;
+    }
+
+    fn key_changed<'a>(
+        &mut self,
+        revision: Revision,
+        change: &'a Event,
+        acls: &NodeChange,
+        above: &mut Ancestors<'a, Connections>,
+    ) {
         let Some(path) = path_of(change.key()) else { return };
         let deletes = change.kind() == EventKind::Delete;
         // The root always exists, even when its key comes or goes.
         let Some(parent) = parent_of(path).filter(|_| deletes || change.creates()) else {
-            return self.fire(revision, event::DATA, path);
+            return self.fire(revision, event::DATA, path, &acls.after, above.of(path));
         };
         if deletes || change.prev().is_some() {
-            self.fire(revision, event::DELETED, path);
-            self.fire(revision, event::CHILDREN, parent);
+            self.fire(revision, event::DELETED, path, &acls.before, above.of(path));
+            self.fire(revision, event::CHILDREN, parent, &acls.parent, []);
         }
         if !deletes {
-            self.fire(revision, event::CREATED, path);
-            self.fire(revision, event::CHILDREN, parent);
+            self.fire(revision, event::CREATED, path, &acls.after, above.of(path));
+            self.fire(revision, event::CHILDREN, parent, &acls.parent, []);
         }
     }
 
-    fn fire(&mut self, revision: Revision, kind: i32, path: &[u8]) {
+    fn fire<'a>(
+        &mut self,
+        revision: Revision,
+        kind: i32,
+        path: &[u8],
+        acl: &Acl,
+        recursive: impl IntoIterator<Item = &'a Connections>,
+    ) {
         self.events += 1;
         let (number, mut shared) = (self.events, None::<Arc<[u8]>>);
-        let mut notify = |watcher: Option<&mut Watcher>, once| {
+        let mut notify = |watcher: Option<&mut Watcher>| {
             let Some(watcher) = watcher.filter(|watcher| watcher.last_event != number) else { return };
             watcher.last_event = number;
             let path = shared.get_or_insert_with(|| path.into()).clone();
-            watcher.client.notify(Notice { revision, kind, path, once });
+            watcher.client.notify(Notice { revision, kind, path, acl: acl.clone() });
         };
         let one_shot: &[Kind] = match kind {
             event::DELETED => &[Kind::Data, Kind::Children],
@@ -165,7 +197,7 @@ impl Table {
         };
         for &watch in one_shot {
             for connection in self.paths[watch as usize].remove(path).unwrap_or_default() {
-                notify(self.watchers.get_mut(&connection), true);
+                notify(self.watchers.get_mut(&connection));
                 #[cfg(madsim)]
                 if ringfence_probes::on(ringfence_probes::Bug::ZkWatchStays) {
                     self.paths[watch as usize].entry(path.into()).or_default().insert(connection);
@@ -174,11 +206,11 @@ impl Table {
                 self.release(connection, watch, path);
             }
         }
-        let [_, _, persistent, recursive] = &self.paths;
-        let lowest = (kind != event::CHILDREN && !recursive.is_empty()).then_some(path);
-        let above = successors(lowest, |path| parent_of(path)).filter_map(|path| recursive.get(path));
-        for connection in persistent.get(path).into_iter().chain(above).flatten() {
-            notify(self.watchers.get_mut(connection), false);
+        for connection in self.paths[Kind::Persistent as usize].get(path).into_iter().flatten() {
+            notify(self.watchers.get_mut(connection));
+        }
+        for connection in recursive.into_iter().flatten() {
+            notify(self.watchers.get_mut(connection));
         }
     }
 
@@ -196,8 +228,8 @@ impl Table {
     /// Counts the clients with watches, the watched paths of each kind, and the watches.
     pub fn counts(&self) -> (usize, usize, usize) {
         let clients = self.watchers.values().filter(|watcher| watcher.bytes > 0).count();
-        let watches = self.watchers.values().flat_map(|watcher| &watcher.watches).map(HashMap::len).sum();
-        (clients, self.paths.iter().map(HashMap::len).sum(), watches)
+        let watches = self.watchers.values().flat_map(|watcher| &watcher.watches).map(PathMap::len).sum();
+        (clients, self.paths.iter().map(PathMap::len).sum(), watches)
     }
 }
 
@@ -235,9 +267,7 @@ impl Observer for Watches {
             }
         }
         if table.bytes > 0 {
-            for change in &outcome.changes {
-                change.events.iter().for_each(|event| table.key_changed(change.revision, event));
-            }
+            table.fire_all(outcome);
         }
     }
 

@@ -2,7 +2,6 @@
 
 use ringfence_core::{
     SessionKind, State,
-    query::Sessions,
     tree::{Children, NodeCount},
 };
 use ringfence_service::{
@@ -11,10 +10,13 @@ use ringfence_service::{
 };
 use tokio::time::timeout;
 
-use crate::{client::Client, door::Door, limits::READ_ONLY_AFTER};
+use crate::{client::Client, door::Door, limits::READ_ONLY_AFTER, traffic::LastReply};
 
 /// The release whose behaviour clients can expect. Some clients need the date to parse the line.
 const VERSION: &str = "3.8.4-ringfence, built on 01/01/1970 00:00 UTC";
+
+/// Probes take a member for ready unless it says this.
+const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// Returns the answer to a word in lower case.
 pub async fn answer(word: &str, door: &Door, service: &Service) -> String {
@@ -22,10 +24,11 @@ pub async fn answer(word: &str, door: &Door, service: &Service) -> String {
     match word {
         "ruok" => "imok".to_owned(),
         "isro" => if has_majority().await { "rw" } else { "ro" }.to_owned(),
-        "srvr" => summary(door, has_majority().await, ""),
-        "stat" => summary(door, has_majority().await, &format!("Clients:\n{}", clients(door, service, false))),
+        "srvr" | "stat" | "mntr" if door.readiness.check().is_err() || !has_majority().await => NOT_SERVING.to_owned(),
+        "srvr" => summary(door, ""),
+        "stat" => summary(door, &format!("Clients:\n{}", clients(door, service, false))),
         "cons" => clients(door, service, true),
-        "mntr" => monitor(door, service, has_majority().await).await,
+        "mntr" => monitor(door, service).await,
         "conf" => configuration(door, service),
         "envi" => format!(
             "Environment:\nzookeeper.version={VERSION}\nringfence.version={}\nos.name={}\nos.arch={}\n",
@@ -41,10 +44,8 @@ pub async fn answer(word: &str, door: &Door, service: &Service) -> String {
     }
 }
 
-fn mode(door: &Door, has_majority: bool) -> &'static str {
-    if !has_majority {
-        "read-only"
-    } else if door.members.all().len() == 1 {
+fn mode(door: &Door) -> &'static str {
+    if door.members.all().len() == 1 {
         "standalone"
     } else if door.members.leadership().is_me {
         "leader"
@@ -60,8 +61,8 @@ fn node_count(door: &Door) -> u64 {
     door.replica.read(&NodeCount).unwrap_or_default().max(4)
 }
 
-fn summary(door: &Door, has_majority: bool, clients: &str) -> String {
-    let (zxid, mode, nodes) = (door.replica.revision(), mode(door, has_majority), node_count(door));
+fn summary(door: &Door, clients: &str) -> String {
+    let (zxid, mode, nodes) = (door.replica.revision(), mode(door), node_count(door));
     let table = door.watches.0.lock();
     let (traffic, connections) = (table.traffic(), table.clients().len());
     let (min, mean, max) = traffic.latency_ms();
@@ -80,7 +81,12 @@ fn clients(door: &Door, service: &Service, with_sessions: bool) -> String {
         if with_sessions {
             let (id, since, timeout) = (client.session.0, client.since_wall_ms, client.timeout.as_millis());
             let (min, mean, max) = traffic.latency_ms();
-            fields += &format!(",sid={id:#x},est={since},to={timeout},minlat={min},avglat={mean:.0},maxlat={max}");
+            let (LastReply { xid, zxid, wall_ms, latency, .. }, op) = (traffic.last, traffic.last.operation());
+            fields += &format!(
+                ",sid={id:#x},lop={op},est={since},to={timeout},lcxid={xid:#x},lzxid={zxid:#x},lresp={wall_ms},\
+                 llat={},minlat={min},avglat={mean:.0},maxlat={max}",
+                latency.as_millis()
+            );
         }
         format!(" /{}[1]({fields})\n", client.address)
     };
@@ -89,16 +95,22 @@ fn clients(door: &Door, service: &Service, with_sessions: bool) -> String {
     clients.iter().map(|client| line(client)).collect::<String>() + "\n"
 }
 
-async fn monitor(door: &Door, service: &Service, has_majority: bool) -> String {
-    let (status, mode) = (door.members.own_status(), mode(door, has_majority));
+async fn monitor(door: &Door, service: &Service) -> String {
+    let (status, mode) = (door.members.own_status(), mode(door));
     let (traffic, connections, (_, _, watches)) = {
         let table = door.watches.0.lock();
         (table.traffic(), table.clients().len(), table.counts())
     };
     let (min, mean, max) = traffic.latency_ms();
+    let role = match mode {
+        "follower" => "following",
+        "observer" => "observing",
+        _ => "leading",
+    };
     let mut lines = vec![
         ("version", VERSION.to_owned()),
         ("server_state", mode.to_owned()),
+        ("peer_state", format!("{role} - broadcast")),
         ("avg_latency", format!("{mean:.4}")),
         ("max_latency", max.to_string()),
         ("min_latency", min.to_string()),
@@ -125,16 +137,9 @@ async fn monitor(door: &Door, service: &Service, has_majority: bool) -> String {
 
 /// Returns the figures that visit every session or every open file.
 fn slow_figures(state: &State) -> Vec<(&'static str, String)> {
-    let (mut after, mut sessions, mut ephemerals) = (0, 0, 0);
-    while let Ok(page) = state.read(&Sessions { after, limit: 100 })
-        && let Some(last) = page.last()
-    {
-        after = last.id.0;
-        for session in page.iter().filter(|session| session.kind == SessionKind::Attached) {
-            sessions += 1;
-            ephemerals += session.keys.len();
-        }
-    }
+    let attached = state.session_refs().filter(|session| session.kind() == SessionKind::Attached);
+    let (sessions, ephemerals) =
+        attached.fold((0_usize, 0), |(sessions, keys), session| (sessions + 1, keys + session.key_count()));
     let mut metrics = Text::of_full_names();
     process::write(&mut metrics);
     let metrics = metrics.finish();

@@ -5,7 +5,8 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 use ringfence_core::{
     Reply, Revision, SessionId,
-    limits::{REQUEST_BYTES_MAX, TREE_OPS_MAX},
+    levels::LEVEL_LARGE_TREE,
+    limits::{self, CONTAINER_END_MS, LevelLimits},
     tree::{Acl, AclEntry, Action, Done, Failure, Identity, Lifetime, NodeError, Tree, TreeOp, TreeReply, permission},
 };
 use ringfence_service::ServiceError;
@@ -14,10 +15,13 @@ use ringfence_zookeeper_wire::{Create, Request, Response, code, flags, op};
 use crate::{
     acl, quotas,
     reads::{Answer, stat, text},
+    refusals::{Limit, Refused},
 };
 
 /// ZooKeeper's longest TTL, about 35 years.
 const TTL_MS_MAX: i64 = (1 << 40) - 1;
+/// The number at the end of a sequential node's name.
+const SEQUENCE_DIGITS: usize = 10;
 const CONFIG: &str = "/zookeeper/config";
 const SYSTEM_PATHS: [&str; 3] = ["/zookeeper", CONFIG, quotas::ROOT];
 
@@ -43,73 +47,113 @@ pub fn is_write(request: &Request) -> bool {
 }
 
 /// The parts of a write that its reply depends on.
-pub enum Form {
-    Single {
-        op: i32,
-    },
-    /// `invalid` has the index and the code of an operation that the core doesn't get to see.
-    Multi {
-        ops: Vec<i32>,
-        invalid: Option<(usize, i32)>,
-    },
+pub struct Form {
+    ops: Ops,
+    stop: Option<Stop>,
 }
 
-/// Translates a write to nodes, or refuses it with a code.
-pub fn translate(request: Request, session: SessionId, ids: &[Identity]) -> Result<(Tree, Form), i32> {
-    let tree = |ops| Tree { session: Some(session), ids: ids.to_vec(), ops };
-    let Request::Multi(parts) = request else {
-        let form = Form::Single { op: request.op() };
-        return Ok((tree(vec![operation(request, ids)?]), form));
-    };
-    if parts.len() > TREE_OPS_MAX {
-        return Err(code::SYSTEM);
+enum Ops {
+    Single(i32),
+    Multi(Vec<i32>),
+}
+
+/// An operation that this member refuses. A check of roles, ACLs or versions may fail first. So the
+/// command ends with an operation that always fails, whose failure stands for the refusal.
+#[derive(Clone, Copy)]
+struct Stop {
+    /// The index of the operation that always fails.
+    at: usize,
+    /// The index of the refused operation.
+    refused: usize,
+    code: i32,
+}
+
+/// Translates the writes of a connection.
+pub struct Writer<'a> {
+    pub session: SessionId,
+    ids: &'a [Identity],
+    limits: LevelLimits,
+    container: Lifetime,
+    /// The limits that writes have passed, for the log.
+    pub exceeded: Vec<Limit>,
+}
+
+impl<'a> Writer<'a> {
+    pub fn new(session: SessionId, ids: &'a [Identity], level: u32, container_ms: u64) -> Self {
+        let is_default = container_ms == CONTAINER_END_MS || level < LEVEL_LARGE_TREE;
+        let container = if is_default { Lifetime::Container } else { Lifetime::ContainerMs(container_ms) };
+        Self { session, ids, limits: limits::at(level), container, exceeded: Vec::new() }
     }
-    let kinds = parts.iter().map(Request::op).collect();
-    let (mut ops, mut invalid, mut acl_entries) = (Vec::with_capacity(parts.len()), None, 0);
-    for part in parts {
-        match operation(part, ids) {
-            Ok(op) => {
-                // `auth` expands, so a short request could otherwise take much memory.
-                if let Action::Create { acl, .. } = &op.action {
-                    acl_entries += acl.entries().len();
+
+    /// Translates a write to nodes, or refuses it with a code. `over_quota` has the index of an
+    /// operation that would pass a hard quota.
+    pub fn translate(&mut self, write: Request, over_quota: Option<(usize, Limit)>) -> Result<(Tree, Form), i32> {
+        let (kinds, parts) = match write {
+            Request::Multi(parts) => (Ops::Multi(parts.iter().map(Request::op).collect()), parts),
+            single => (Ops::Single(single.op()), vec![single]),
+        };
+        if parts.len() > self.limits.tree_ops_max {
+            return Err(self.refuse(Limit::Operations(self.limits.tree_ops_max).into()));
+        }
+        let (mut ops, mut stop, mut acl_bytes) = (Vec::with_capacity(parts.len()), None, 0);
+        for (index, part) in parts.into_iter().enumerate() {
+            let refused = match self.operation(part) {
+                Ok(op) => {
+                    acl_bytes += op.action.acl().map_or(0, Acl::bytes);
+                    ops.push(op);
+                    over_quota.as_ref().filter(|(at, _)| *at == index).map(|(_, limit)| limit.clone().into())
                 }
-                if acl_entries * size_of::<AclEntry>() > REQUEST_BYTES_MAX {
-                    return Err(code::SYSTEM);
-                }
-                ops.push(op);
+                Err(refused) if matches!(kinds, Ops::Single(_)) => return Err(self.refuse(refused)),
+                Err(refused) => Some(refused),
+            };
+            // `auth` expands, so a short request could otherwise take much memory.
+            if acl_bytes > self.limits.tree_bytes_max {
+                return Err(self.refuse(Limit::AclBytesOfMulti(self.limits.tree_bytes_max).into()));
             }
-            Err(code) => {
-                // An earlier operation may fail first. So they run, and then one that always fails.
-                invalid = Some((ops.len(), code));
+            if let Some(refused) = refused {
+                stop = Some(Stop { at: ops.len(), refused: index, code: self.refuse(refused) });
                 ops.push(TreeOp { path: Bytes::new(), action: Action::Check { version: None } });
                 break;
             }
         }
+        Ok((Tree { session: Some(self.session), ids: self.ids.to_vec(), ops }, Form { ops: kinds, stop }))
     }
-    Ok((tree(ops), Form::Multi { ops: kinds, invalid }))
-}
 
-fn operation(request: Request, ids: &[Identity]) -> Result<TreeOp, i32> {
-    let expected = |version: i32| (version != -1).then_some(version.cast_unsigned());
-    let (path, action) = match request {
-        Request::Create(create) => {
-            let (lifetime, sequential) = mode(&create)?;
-            let Create { path, data, acl, .. } = create;
-            if !path.contains('/') || path.contains('\0') {
-                return Err(code::BAD_ARGUMENTS);
+    fn refuse(&mut self, refused: Refused) -> i32 {
+        let code = refused.code();
+        if let Refused::Over(limit) = refused {
+            self.exceeded.push(limit);
+        }
+        code
+    }
+
+    fn operation(&self, request: Request) -> Result<TreeOp, Refused> {
+        let expected = |version: i32| (version != -1).then_some(version.cast_unsigned());
+        let (path, action) = match request {
+            Request::Create(create) => {
+                let (lifetime, sequential) = mode(&create)?;
+                let lifetime = if lifetime == Lifetime::Container { self.container } else { lifetime };
+                let Create { path, data, acl, .. } = create;
+                if !path.contains('/') || path.contains('\0') {
+                    return Err(code::BAD_ARGUMENTS.into());
+                }
+                (path, Action::Create { data, acl: acl::from_wire(&acl, self.ids)?, lifetime, sequential })
             }
-            (path, Action::Create { data, acl: acl::from_wire(&acl, ids)?, lifetime, sequential })
+            Request::Delete { path, .. } if SYSTEM_PATHS.contains(&&*path) => return Err(code::BAD_ARGUMENTS.into()),
+            Request::Delete { path, version } => (path, Action::Delete { version: expected(version) }),
+            Request::SetData { path, data, version } => (path, Action::SetData { data, version: expected(version) }),
+            Request::SetAcl { path, acl, version } => {
+                (path, Action::SetAcl { acl: acl::from_wire(&acl, self.ids)?, version: expected(version) })
+            }
+            Request::Check { path, version } => (path, Action::Check { version: expected(version) }),
+            _ => return Err(code::UNIMPLEMENTED.into()),
+        };
+        let digits = if matches!(action, Action::Create { sequential: true, .. }) { SEQUENCE_DIGITS } else { 0 };
+        if path.len() + digits > self.limits.path_bytes_max {
+            return Err(Limit::PathBytes(self.limits.path_bytes_max).into());
         }
-        Request::Delete { path, .. } if SYSTEM_PATHS.contains(&&*path) => return Err(code::BAD_ARGUMENTS),
-        Request::Delete { path, version } => (path, Action::Delete { version: expected(version) }),
-        Request::SetData { path, data, version } => (path, Action::SetData { data, version: expected(version) }),
-        Request::SetAcl { path, acl, version } => {
-            (path, Action::SetAcl { acl: acl::from_wire(&acl, ids)?, version: expected(version) })
-        }
-        Request::Check { path, version } => (path, Action::Check { version: expected(version) }),
-        _ => return Err(code::UNIMPLEMENTED),
-    };
-    Ok(TreeOp { path: path.into(), action })
+        Ok(TreeOp { path: path.into(), action })
+    }
 }
 
 /// Returns how a new node ends, and whether it is sequential.
@@ -128,6 +172,11 @@ pub fn mode(create: &Create) -> Result<(Lifetime, bool), i32> {
 }
 
 impl Form {
+    /// The form of a write that isn't a multi.
+    pub fn single(op: i32) -> Self {
+        Self { ops: Ops::Single(op), stop: None }
+    }
+
     /// Translates the reply, and returns it with the revision at which it was decided, or 0.
     pub fn answer(&self, reply: Result<Reply, ServiceError>) -> (Revision, Answer) {
         let TreeReply { revision, results } = match reply {
@@ -137,14 +186,17 @@ impl Form {
             // Java clients throw on codes that they don't know, such as that for quotas.
             Err(_) => return (0, Err(code::SYSTEM)),
         };
-        let answer = match (self, results) {
-            (Self::Single { op }, Ok(done)) => done.first().map(|done| response(*op, done).1).ok_or(code::SYSTEM),
-            (Self::Single { .. }, Err(failure)) => Err(code_of(failure.error)),
-            (Self::Multi { ops, .. }, Ok(done)) => {
+        let results = results.map_err(|Failure { op, error }| match self.stop {
+            Some(Stop { at, refused, code }) if at == op => (refused, code),
+            _ => (op, code_of(error)),
+        });
+        let answer = match (&self.ops, results) {
+            (Ops::Single(op), Ok(done)) => done.first().map(|done| response(*op, done).1).ok_or(code::SYSTEM),
+            (Ops::Single(_), Err((_, cause))) => Err(cause),
+            (Ops::Multi(ops), Ok(done)) => {
                 Ok(Response::Multi(ops.iter().zip(&done).map(|(op, done)| Ok(response(*op, done))).collect()))
             }
-            (Self::Multi { ops, invalid }, Err(Failure { op: failed, error })) => {
-                let cause = invalid.filter(|(index, _)| *index == failed).map_or(code_of(error), |(_, code)| code);
+            (Ops::Multi(ops), Err((failed, cause))) => {
                 let codes = (0..ops.len()).map(|index| match index.cmp(&failed) {
                     Ordering::Less => code::OK,
                     Ordering::Equal => cause,

@@ -10,14 +10,19 @@ use crate::port::Backend;
 #[cfg(not(madsim))]
 pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
     use futures::StreamExt as _;
+    use ringfence_zookeeper::Certificate;
 
     let (door, callers) = (backend.zookeeper.clone(), backend.callers.clone());
     let accept = move |connection: std::io::Result<ringfence_listen::Connection>| {
         if let Ok(connection) = connection
             && let Ok(address) = connection.tcp().peer_addr()
         {
-            let service = callers.identify(None, connection.certificate_name().as_ref().map(|name| &*name.0), None);
-            tokio::spawn(ringfence_zookeeper::serve(door.clone(), service, connection, address));
+            let name = connection.certificate_name();
+            let name = name.as_ref().map(|name| &*name.0);
+            let subject = connection.certificate_subject();
+            let certificate = subject.map(|subject| Certificate { subject, name: name.unwrap_or_default().to_owned() });
+            let service = callers.identify(None, name, None);
+            tokio::spawn(ringfence_zookeeper::serve(door.clone(), service, connection, address, certificate.as_ref()));
         }
         std::future::ready(())
     };
@@ -29,6 +34,7 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
 pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
     let (door, service) = (backend.zookeeper.clone(), backend.callers.anonymous().clone());
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
-    let serve = move |connection, _| ringfence_zookeeper::serve(door.clone(), service.clone(), connection, address);
+    let serve =
+        move |connection, _| ringfence_zookeeper::serve(door.clone(), service.clone(), connection, address, None);
     incoming.serve(serve, closing).boxed()
 }

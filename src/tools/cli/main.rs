@@ -57,6 +57,7 @@ mod upstream;
 mod values;
 mod waiting;
 mod watch;
+mod zookeeper;
 
 use std::process::ExitCode;
 
@@ -147,6 +148,7 @@ async fn command(context: &Context, command: Command) -> Done {
         Command::Whoami => access::who_am_i(context).await,
         Command::Can(args) => access::can(context, args).await,
         Command::Backup(args) => backup::run(context, args).await,
+        Command::Zookeeper(command) => zookeeper::run(context, command).await,
         Command::Import(command) => import::run(context, command).await,
         Command::Bench(args) => bench::run(context, args).await,
         // These need no cluster and were done before.

@@ -155,7 +155,7 @@ def moves_while_written(old: Any, new: Any, proxy: Proxy) -> None:
         until("a comparison finds the changes", lambda: is_copied(old, new))
         expect(switch(f"{proxy.address}/app")[-1]["error"], "IMPORT_RUNNING")
         old.set_acls("/app/queue", [ALICE])
-        *_, copied, last = switch(proxy.address, *LOGIN)
+        *_, copied, last = switch(proxy.address, *LOGIN, "--allow-ephemeral")
         expect((copied["ephemeral"], copied["refused"], last["event"]), (1, 0, "switched"))
         reported("replaced")
     proxy.is_old = False
@@ -170,7 +170,7 @@ def moves_while_written(old: Any, new: Any, proxy: Proxy) -> None:
 
 
 def reports_and_protects(old: Any, new: Any, proxy: Proxy) -> None:
-    source, too_long = f"{proxy.address}/teams/b", "/teams/b/" + "n" * 5000
+    source, too_long = f"{proxy.address}/teams/b", "/teams/b/" + "n" * 70000
     for path in (too_long, "/teams/b/plain", "/teams/b-2"):
         old.ensure_path(path)
     old.create("/teams/b/private", acl=[make_digest_acl("bob", "builder", all=True)])
@@ -179,7 +179,7 @@ def reports_and_protects(old: Any, new: Any, proxy: Proxy) -> None:
     expect(switch(sys.argv[3], "--replace")[-1]["error"], "USAGE")
     *events, failure = switch(source)
     refused = {event["key"] for event in events if event["event"] == "refused"}
-    expect(refused, {too_long, "/teams/b/private", "/teams/b/sasl"})
+    expect(refused, {too_long, "/teams/b/private"})
     expect(failure["error"], "INCOMPLETE")
 
     with following(source):

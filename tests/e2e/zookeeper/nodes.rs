@@ -18,15 +18,15 @@ use tokio::io::AsyncWriteExt as _;
 
 use super::sessions::cluster;
 
-fn watch_all() -> Request {
+pub fn watch_all() -> Request {
     Request::AddWatch { path: "/".into(), mode: watch_mode::RECURSIVE }
 }
 
-async fn logged(world: &TestCluster, words: &str) {
+pub async fn logged(world: &TestCluster, words: &str) {
     until(words, async || world.node(1).log_tail(100).contains(words).then_some(()).ok_or("not logged")).await;
 }
 
-async fn watches_are(world: &TestCluster, count: usize) {
+pub async fn watches_are(world: &TestCluster, count: usize) {
     until("the number of watches", async || {
         let answer = word(world, 1, "wchs").await;
         if answer.ends_with(&format!("Total watches:{count}\n")) { Ok(()) } else { Err(answer) }
@@ -190,7 +190,7 @@ async fn bad_input_changes_nothing() {
         let reply = Reply::decode(&zk.frame().await.unwrap(), op::CREATE).unwrap();
         assert_eq!((reply.xid, reply.result), (7, Err(code::MARSHALLING)));
     }
-    let long = format!("/{}", "n".repeat(4094));
+    let long = format!("/{}", "n".repeat(65_533));
     let paths = ["", "a", "/a\0", "/..", "/\u{1}", &long].map(|path| create(path, "", PERSISTENT));
     assert_eq!(zk.codes(paths).await, [code::BAD_ARGUMENTS; 6]);
     assert_eq!(zk.call(Request::Exists { path: "/a\0".into(), watch: true }).await, Err(code::BAD_ARGUMENTS));

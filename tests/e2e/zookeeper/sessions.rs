@@ -84,6 +84,8 @@ async fn a_member_without_a_majority_serves_only_read_only_clients() {
         tokio::join!(Zk::try_connect(&world, 1, &ordinary), Zk::connect(&world, 1, &tolerant), word(&world, 1, "isro"));
     assert_eq!((refused.is_none(), reader.session.read_only, &*mode), (true, Some(true), "ro"));
     assert_eq!(reader.call(set("/a", "new")).await, Err(code::READ_ONLY));
+    let probes = futures::future::join_all(["srvr", "stat", "mntr"].map(|probe| word(&world, 1, probe))).await;
+    assert_eq!(probes, ["This ZooKeeper instance is not currently serving requests\n"; 3]);
     assert_eq!(reader.node("/a").await.0, "known");
 
     world.revive(2).await;

@@ -101,7 +101,6 @@ fn check_compare(compare: &Compare, level: u32) -> Result<usize, Refusal> {
         (Target::Holds(_), _) => {
             return Err(Refusal::InvalidArgument("a token belongs to one name, not to a range".to_owned()));
         }
-        (_, Span::Key(key)) => check_key(key)?,
         (_, span) => check_span(span, level)?,
     }
     let Target::Value(value) = &compare.target else {

@@ -9,14 +9,14 @@ use crate::claims::split_claim_key;
 use crate::command::{Delete, Op, Put, PutClaim, PutEnd, SessionId, SetEnd, Span};
 use crate::keyspace::{PackedVersion, name as readable};
 use crate::limits::{
-    self, CLAIM_VALUE_BYTES_MAX, DELETE_KEYS_MAX, KEY_BYTES_MAX, RANGE_BYTES_MAX, RANGE_ENTRIES_MAX, SESSION_KEYS_MAX,
-    TXN_OPS_MAX,
+    self, CLAIM_VALUE_BYTES_MAX, DELETE_KEYS_MAX, RANGE_BYTES_MAX, RANGE_ENTRIES_MAX, SESSION_KEYS_MAX, TXN_OPS_MAX,
 };
 use crate::query::{Range, Select};
 use crate::range::check_sortable;
 use crate::refusal::Refusal;
 use crate::span::{Interval, IntervalSet};
 use crate::state::State;
+use crate::tree::path::ROOT_KEY;
 
 /// Operations that can be done.
 #[derive(Debug)]
@@ -121,7 +121,9 @@ impl Plan<'_> {
         if !ranges().any(|range| range.whole) {
             return false;
         }
-        let largest = KEY_BYTES_MAX + limits::at(state.level).value_bytes_max;
+        // Nodes have the longest keys and values.
+        let limits = limits::at(state.level);
+        let largest = ROOT_KEY.len() + limits.path_bytes_max + limits.node_data_bytes_max;
         let put = self.ops.iter().filter_map(|op| if let Planned::Put(put) = op { Some(put) } else { None });
         let put: Vec<usize> = put.map(|put| put.key.len() + put.value().len()).collect();
         let (mut bytes, mut entries) = (0, 0);

@@ -3,6 +3,10 @@
 use core::net::IpAddr;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
+use crate::ids::Revision;
+
 /// The bits of [`AclEntry::permissions`].
 pub mod permission {
     /// Read the node's data and list its children.
@@ -28,6 +32,8 @@ pub enum Identity {
     Network(IpAddr, Option<u8>),
     /// A name with its scheme, such as `digest:alice:HASH`. It matches only itself.
     Named(String),
+    /// A caller that passes every ACL.
+    Superuser,
 }
 
 impl Identity {
@@ -39,6 +45,12 @@ impl Identity {
             _ => return false,
         };
         common >= bits.map_or(all, u32::from)
+    }
+
+    /// Bytes of a name without its scheme.
+    pub fn id_bytes(&self) -> usize {
+        let Self::Named(name) = self else { return 0 };
+        name.split_once(':').map_or(name.len(), |(_, id)| id.len())
     }
 
     /// Approximate bytes in memory, the same on every machine.
@@ -83,9 +95,27 @@ impl Acl {
     pub fn allows(&self, ids: &[Identity], permissions: u32) -> bool {
         let mut granting = self.entries().iter().filter(|entry| entry.permissions & permissions != 0);
         granting.any(|entry| entry.identity == Identity::Anyone || ids.iter().any(|id| entry.identity.includes(id)))
+            || ids.contains(&Identity::Superuser)
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    /// Approximate bytes in memory, the same on every machine. The open ACL has none.
+    pub fn bytes(&self) -> usize {
         self.0.iter().flat_map(|entries| entries.iter()).map(|entry| entry.identity.bytes()).sum()
     }
+}
+
+/// The ACLs around a change of one node. They decide who may hear of it, and count in quotas.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeChange {
+    /// The revision that created, set or deleted the node, or set its ACL.
+    pub revision: Revision,
+    /// The node's key.
+    pub key: Bytes,
+    /// Its ACL before the revision; open if it didn't exist.
+    pub before: Acl,
+    /// Its ACL after the revision; open if it doesn't exist.
+    pub after: Acl,
+    /// The parent's ACL when the node was created or deleted. It has no entries if the revision
+    /// deleted the parent first.
+    pub parent: Acl,
 }

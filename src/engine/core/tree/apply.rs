@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::acl::{Acl, NodeChange};
 use super::command::{Tree, TreeReply};
 use super::path::{ROOT_KEY, before_last_slash};
 use super::plan::{Plan, Planned};
 use super::query::NodeView;
 use super::records::{Counted, NodeRecord};
 use crate::check::check_limit;
+use crate::command::SessionKind;
 use crate::ids::Revision;
 use crate::keyspace::{KeyWrite, PackedVersion, name as readable};
-use crate::limits::SESSION_KEYS_MAX;
+use crate::limits::{self, SESSION_KEYS_MAX};
 use crate::outcome::Reply;
 use crate::refusal::Refusal;
 use crate::state::State;
@@ -28,9 +30,12 @@ impl Step<'_> {
     pub fn tree(&mut self, tree: &Tree) -> Result<Reply, Refusal> {
         let session = tree.session.map(|id| self.state.sessions.alive(id, self.state.clock_ms)).transpose()?;
         let results = match Plan::of(self.state, tree, self.wall_ms) {
-            Ok(Plan { nodes, results, owned }) => {
-                let keys = session.map_or(0, |session| session.keys.len());
-                check_limit("session keys", keys.saturating_add_signed(owned), SESSION_KEYS_MAX)?;
+            Ok(Plan { nodes, results, owned, acl_bytes }) => {
+                let limits = limits::at(self.state.level);
+                check_limit("bytes of ACLs to check", acl_bytes, limits.tree_acl_bytes_max)?;
+                let is_attached = session.is_some_and(|session| session.kind == SessionKind::Attached);
+                let keys = session.map_or(0, |session| session.keys.len()).saturating_add_signed(owned);
+                check_limit("session keys", keys, if is_attached { limits.ephemerals_max } else { SESSION_KEYS_MAX })?;
                 self.write_nodes(nodes);
                 Ok(results)
             }
@@ -55,10 +60,18 @@ impl Step<'_> {
         // Without a revision, a client couldn't tell whether a member has applied its write.
         self.advance_revision(revision);
         // Records come last, since deletions change those of parents.
-        for Planned { key, node, restarts_end, .. } in nodes {
-            if let Some(node) = node {
-                self.write_record(&key, node, restarts_end);
+        for Planned { key, node, written_by, restarts_end, acl_before, parent_acl } in nodes {
+            let Some(node) = node else { continue };
+            if written_by.is_some() || node.acl != acl_before {
+                self.note_acls(revision, &key, acl_before, node.acl.clone(), parent_acl);
             }
+            self.write_record(&key, node, restarts_end);
+        }
+    }
+
+    fn note_acls(&mut self, revision: Revision, key: &[u8], before: Acl, after: Acl, parent: Acl) {
+        if !(before.is_open() && after.is_open() && parent.is_open()) {
+            self.outcome.nodes.push(NodeChange { revision, key: Bytes::copy_from_slice(key), before, after, parent });
         }
     }
 
@@ -82,18 +95,24 @@ impl Step<'_> {
         }
         if self.state.nodes.get(key) != (!is_implied).then_some(&counted) {
             self.digest.tag(tag::NODE).bytes(key).number(counted.children).node(&counted.record);
-            if is_implied { self.state.nodes.remove(key) } else { self.state.nodes.set(key, counted) }
+            if is_implied { drop(self.state.nodes.remove(key)) } else { self.state.nodes.set(key, counted) }
         }
     }
 
     /// Updates the records after a node's key was deleted. The root only loses its data.
     pub fn node_deleted(&mut self, key: &[u8], revision: Revision) {
-        let Some(parent) = before_last_slash(key) else { return };
-        self.state.nodes.remove(key);
-        let Some(counted) = self.state.nodes.child_deleted(parent, revision) else { return };
+        let Some(parent) = before_last_slash(key) else {
+            let acl = self.state.nodes.get(key).map(|root| root.record.acl.clone()).unwrap_or_default();
+            return self.note_acls(revision, key, acl.clone(), acl, Acl::default());
+        };
+        let before = self.state.nodes.remove(key);
+        let Some(counted) = self.state.nodes.child_deleted(parent, revision) else {
+            return self.note_acls(revision, key, before, Acl::default(), Vec::new().into());
+        };
         self.digest.tag(tag::CHILD_DELETED).number(counted.children);
-        let after_ms = counted.ends_after_ms();
+        let (after_ms, parent_acl) = (counted.ends_after_ms(), counted.record.acl.clone());
         self.set_end(parent, after_ms);
+        self.note_acls(revision, key, before, Acl::default(), parent_acl);
     }
 }
 

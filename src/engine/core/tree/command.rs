@@ -17,6 +17,11 @@ pub struct Tree {
 }
 
 impl Tree {
+    /// Whether an admin passes the ACLs. A superuser among the tree's own clients has a session.
+    pub fn is_repair(&self) -> bool {
+        self.session.is_none() && self.ids.contains(&Identity::Superuser)
+    }
+
     /// Approximate bytes of paths, data, identities and ACLs.
     pub fn bytes(&self) -> usize {
         let op_bytes = |op: &TreeOp| {
@@ -91,7 +96,17 @@ impl Action {
         }
     }
 
-    pub(crate) fn acl(&self) -> Option<&Acl> {
+    /// Returns how the node that the action creates ends.
+    pub(crate) fn lifetime(&self) -> Option<Lifetime> {
+        match self {
+            Self::Create { lifetime, .. } => Some(*lifetime),
+            Self::Import(node) => Some(node.lifetime),
+            Self::Found | Self::Delete { .. } | Self::SetData { .. } | Self::SetAcl { .. } | Self::Check { .. } => None,
+        }
+    }
+
+    /// Returns the ACL that the action writes.
+    pub fn acl(&self) -> Option<&Acl> {
         match self {
             Self::Create { acl, .. } | Self::SetAcl { acl, .. } => Some(acl),
             Self::Import(node) => Some(&node.acl),
@@ -110,6 +125,8 @@ pub enum Lifetime {
     Ephemeral,
     /// [`crate::limits::CONTAINER_END_MS`] after its last child.
     Container,
+    /// So many milliseconds after its last child.
+    ContainerMs(u64),
     /// After so many milliseconds without children and without new data.
     TtlMs(u64),
 }

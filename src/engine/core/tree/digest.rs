@@ -62,6 +62,7 @@ impl Digest {
     fn identity(&mut self, identity: &Identity) -> &mut Self {
         match identity {
             Identity::Anyone => self.tag(0),
+            Identity::Superuser => self.tag(4),
             Identity::Named(name) => self.tag(1).bytes(name.as_bytes()),
             Identity::Network(IpAddr::V4(address), bits) => self.tag(2).bytes(&address.octets()).bytes(bits.as_slice()),
             Identity::Network(IpAddr::V6(address), bits) => self.tag(3).bytes(&address.octets()).bytes(bits.as_slice()),
@@ -74,6 +75,7 @@ impl Digest {
             Lifetime::Ephemeral => self.tag(1),
             Lifetime::Container => self.tag(2),
             Lifetime::TtlMs(ttl_ms) => self.tag(3).number(ttl_ms),
+            Lifetime::ContainerMs(after_ms) => self.tag(4).number(after_ms),
         }
     }
 }

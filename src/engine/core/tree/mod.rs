@@ -22,7 +22,7 @@ mod plan;
 mod query;
 pub(crate) mod records;
 
-pub use acl::{Acl, AclEntry, Identity, permission};
+pub use acl::{Acl, AclEntry, Identity, NodeChange, permission};
 pub use command::{Action, Done, Failure, Imported, Lifetime, NodeError, Stat, Tree, TreeOp, TreeReply};
 pub use path::{ROOT_KEY, is_valid_path, key_of, parent_of, path_of};
 pub use query::{Children, Descendants, Names, Node, NodeCount, NodeView};

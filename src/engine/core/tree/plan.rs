@@ -11,7 +11,7 @@ use super::command::{Action, Done, Failure, Imported, Lifetime, NodeError, Stat,
 use super::path::{ROOT_KEY, before_last_slash, is_valid_path, key_of};
 use super::query::NodeView;
 use crate::ids::{Revision, SessionId};
-use crate::limits::PATH_BYTES_MAX;
+use crate::limits;
 use crate::span::below;
 use crate::state::State;
 
@@ -25,6 +25,10 @@ pub(super) struct Planned {
     pub written_by: Option<usize>,
     /// The time until a container or TTL node ends starts again.
     pub restarts_end: bool,
+    /// The node's ACL in the state.
+    pub acl_before: Acl,
+    /// The parent's ACL at the node's creation, if the plan creates it.
+    pub parent_acl: Acl,
 }
 
 /// The net effect of operations that all succeed.
@@ -33,6 +37,9 @@ pub(super) struct Plan {
     pub results: Vec<Done>,
     /// How many more nodes the command's session owns afterwards.
     pub owned: isize,
+    /// Bytes of the ACLs that the operations checked or deleted. Above its limit, the plan is
+    /// incomplete and must be refused.
+    pub acl_bytes: usize,
 }
 
 struct Overlay<'a> {
@@ -40,6 +47,7 @@ struct Overlay<'a> {
     tree: &'a Tree,
     revision: Revision,
     wall_ms: u64,
+    path_bytes_max: usize,
     /// The index of each key in the plan's nodes.
     places: BTreeMap<Bytes, usize>,
     plan: Plan,
@@ -48,12 +56,17 @@ struct Overlay<'a> {
 impl Plan {
     pub fn of(state: &State, tree: &Tree, wall_ms: u64) -> Result<Self, Failure> {
         let count = tree.ops.len();
-        let plan = Self { nodes: Vec::with_capacity(count + 1), results: Vec::with_capacity(count), owned: 0 };
+        let (nodes, results) = (Vec::with_capacity(count + 1), Vec::with_capacity(count));
+        let plan = Self { nodes, results, owned: 0, acl_bytes: 0 };
+        let limits::LevelLimits { path_bytes_max, tree_acl_bytes_max, .. } = limits::at(state.level);
         let revision = state.keyspace.revision + 1;
-        let mut overlay = Overlay { state, tree, revision, wall_ms, places: BTreeMap::new(), plan };
+        let mut overlay = Overlay { state, tree, revision, wall_ms, path_bytes_max, places: BTreeMap::new(), plan };
         for (index, op) in tree.ops.iter().enumerate() {
             let done = overlay.run(op).map_err(|error| Failure { op: index, error })?;
             overlay.plan.results.push(done);
+            if overlay.plan.acl_bytes > tree_acl_bytes_max {
+                break;
+            }
         }
         Ok(overlay.plan)
     }
@@ -67,13 +80,13 @@ fn require_version(actual: u32, expected: Option<u32>) -> Result<(), NodeError> 
     require(expected.is_none_or(|expected| expected == actual), NodeError::BadVersion)
 }
 
-fn valid_key(path: &[u8]) -> Result<Bytes, NodeError> {
-    require(path.len() <= PATH_BYTES_MAX && is_valid_path(path), NodeError::BadPath).map(|()| key_of(path))
-}
-
 impl Overlay<'_> {
+    fn valid_key(&self, path: &[u8]) -> Result<Bytes, NodeError> {
+        require(path.len() <= self.path_bytes_max && is_valid_path(path), NodeError::BadPath).map(|()| key_of(path))
+    }
+
     fn run(&mut self, TreeOp { path, action }: &TreeOp) -> Result<Done, NodeError> {
-        require(path.starts_with(b"/") && !path.contains(&0) && path.len() <= PATH_BYTES_MAX, NodeError::BadPath)?;
+        require(path.starts_with(b"/") && !path.contains(&0) && path.len() <= self.path_bytes_max, NodeError::BadPath)?;
         let mut done = Done::default();
         match action {
             Action::Found => self.found(path)?,
@@ -82,21 +95,21 @@ impl Overlay<'_> {
             }
             Action::Delete { version } => self.delete(path, *version)?,
             Action::SetData { data, version } => {
-                let place = self.place(valid_key(path)?);
+                let place = self.place(self.valid_key(path)?);
                 let stat = &mut self.permitted(place, permission::WRITE)?.stat;
                 require_version(stat.version, *version)?;
                 stat.version = stat.version.wrapping_add(1);
                 done.stat = self.write(place, data)?.stat;
             }
             Action::SetAcl { acl, version } => {
-                let place = self.place(valid_key(path)?);
+                let place = self.place(self.valid_key(path)?);
                 let node = self.permitted(place, permission::ADMIN)?;
                 require_version(node.stat.acl_version, *version)?;
                 (node.acl, node.stat.acl_version) = (acl.clone(), node.stat.acl_version.wrapping_add(1));
                 done.stat = node.stat;
             }
             Action::Check { version } => {
-                let place = self.place(valid_key(path)?);
+                let place = self.place(self.valid_key(path)?);
                 require_version(self.permitted(place, permission::READ)?.stat.version, *version)?;
             }
             Action::Import(imported) => self.import(path, imported)?,
@@ -124,12 +137,12 @@ impl Overlay<'_> {
         sequential: bool,
     ) -> Result<Done, NodeError> {
         let parent = self.parent(path);
-        let creates = &mut self.permitted(parent, permission::CREATE)?.stat.creates;
+        let creates = self.permitted(parent, permission::CREATE)?.stat.creates;
         let key = match sequential {
-            true => valid_key(&[path, format!("{creates:010}").as_bytes()].concat())?,
-            false => valid_key(path)?,
+            true => self.valid_key(&[path, format!("{creates:010}").as_bytes()].concat())?,
+            false => self.valid_key(path)?,
         };
-        *creates = creates.saturating_add(1);
+        self.node(parent)?.stat.creates = creates.saturating_add(1);
         let place = self.place(key.clone());
         self.insert(parent, place, self.tree.session.filter(|_| lifetime == Lifetime::Ephemeral))?;
         let node = self.write(place, data)?;
@@ -142,6 +155,7 @@ impl Overlay<'_> {
         let (parent, place) = (self.parent(path), self.place(key_of(path)));
         self.permitted(parent, permission::DELETE)?;
         let stat = self.node(place)?.stat;
+        self.plan.acl_bytes += self.node(place)?.acl.bytes();
         require_version(stat.version, version)?;
         require(stat.children == 0, NodeError::HasChildren)?;
         self.plan.owned -= isize::from(stat.session.is_some() && stat.session == self.tree.session);
@@ -149,7 +163,7 @@ impl Overlay<'_> {
     }
 
     fn import(&mut self, path: &[u8], imported: &Imported) -> Result<(), NodeError> {
-        let place = self.place(valid_key(path)?);
+        let place = self.place(self.valid_key(path)?);
         let is_new = self.node(place).is_err();
         if is_new {
             let parent = self.parent(path);
@@ -180,12 +194,13 @@ impl Overlay<'_> {
 
     fn set_child(&mut self, parent: usize, place: usize, child: Option<NodeView>) -> Result<(), NodeError> {
         let revision = self.revision;
-        let stat = &mut self.node(parent)?.stat;
+        let NodeView { stat, acl, .. } = self.node(parent)?;
+        let parent_acl = acl.clone();
         stat.children = if child.is_some() { stat.children + 1 } else { stat.children - 1 };
         stat.children_revision = revision;
         self.plan.nodes[parent].restarts_end = true;
         let planned = &mut self.plan.nodes[place];
-        (planned.node, planned.written_by) = (child, Some(self.plan.results.len()));
+        (planned.node, planned.written_by, planned.parent_acl) = (child, Some(self.plan.results.len()), parent_acl);
         Ok(())
     }
 
@@ -193,7 +208,7 @@ impl Overlay<'_> {
         let planned = &mut self.plan.nodes[place];
         let node = planned.node.as_mut().ok_or(NodeError::Missing)?;
         planned.written_by.get_or_insert(self.plan.results.len());
-        planned.restarts_end |= node.lifetime != Lifetime::Container;
+        planned.restarts_end |= !matches!(node.lifetime, Lifetime::Container | Lifetime::ContainerMs(_));
         node.data.clone_from(data);
         node.stat.data_bytes = data.as_ref().map_or(0, |data| data.len() as u64);
         (node.stat.mod_revision, node.stat.modified_wall_ms) = (self.revision, self.wall_ms);
@@ -204,7 +219,9 @@ impl Overlay<'_> {
     fn place(&mut self, key: Bytes) -> usize {
         *self.places.entry(key).or_insert_with_key(|key| {
             let node = self.state.node(key);
-            self.plan.nodes.push(Planned { key: key.clone(), node, written_by: None, restarts_end: false });
+            let (key, acl_before) = (key.clone(), node.as_ref().map(|node| node.acl.clone()).unwrap_or_default());
+            let parent_acl = Acl::default();
+            self.plan.nodes.push(Planned { key, node, written_by: None, restarts_end: false, acl_before, parent_acl });
             self.plan.nodes.len() - 1
         })
     }
@@ -220,6 +237,7 @@ impl Overlay<'_> {
 
     fn permitted(&mut self, place: usize, permission: u32) -> Result<&mut NodeView, NodeError> {
         let ids = &self.tree.ids;
+        self.plan.acl_bytes += self.node(place)?.acl.bytes();
         let node = self.node(place)?;
         require(node.acl.allows(ids, permission), NodeError::Forbidden).map(|()| node)
     }

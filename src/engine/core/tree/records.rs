@@ -62,6 +62,7 @@ impl Counted {
         match self.record.lifetime {
             _ if self.children > 0 => None,
             Lifetime::Container if self.record.creates > 0 => Some(CONTAINER_END_MS),
+            Lifetime::ContainerMs(after_ms) if self.record.creates > 0 => Some(after_ms),
             Lifetime::TtlMs(ttl_ms) => Some(ttl_ms),
             _ => None,
         }
@@ -76,7 +77,7 @@ pub(crate) struct Records {
     acls: OrdMap<Acl, u64>,
     /// All nodes but the root.
     pub descendants: u64,
-    /// Approximate bytes.
+    /// Approximate bytes. A shared ACL counts for each record, since snapshots repeat it.
     pub memory: u64,
 }
 
@@ -111,11 +112,12 @@ impl Records {
         }
     }
 
-    pub fn remove(&mut self, key: &[u8]) {
-        if let Some(before) = self.by_key.remove(key) {
-            self.memory -= (RECORD_BYTES + key.len()) as u64;
-            self.release(&before);
-        }
+    /// Removes a record, and returns its ACL.
+    pub fn remove(&mut self, key: &[u8]) -> Acl {
+        let Some(before) = self.by_key.remove(key) else { return Acl::default() };
+        self.memory -= (RECORD_BYTES + key.len()) as u64;
+        self.release(&before);
+        before.record.acl.clone()
     }
 
     /// Counts a deleted child. Returns `None` if the parent was deleted first.
@@ -133,8 +135,9 @@ impl Records {
         }
         match self.acls.get_key_value(acl) {
             Some((shared, _)) => *acl = shared.clone(),
-            None => self.memory += (RECORD_BYTES + acl.bytes()) as u64,
+            None => self.memory += RECORD_BYTES as u64,
         }
+        self.memory += acl.bytes() as u64;
         *self.acls.entry(acl.clone()).or_insert(0) += 1;
     }
 
@@ -142,9 +145,10 @@ impl Records {
         self.descendants -= children;
         let Some(users) = self.acls.get_mut(&record.acl) else { return };
         *users -= 1;
+        self.memory -= record.acl.bytes() as u64;
         if *users == 0 {
             self.acls.remove(&record.acl);
-            self.memory -= (RECORD_BYTES + record.acl.bytes()) as u64;
+            self.memory -= RECORD_BYTES as u64;
         }
     }
 

@@ -118,6 +118,10 @@ fn of_command(command: &Command) -> Option<Event> {
             Event { event: "history.compacted", what, ..Event::default() }
         }
         Command::ChangeAccess(change) => of_access(change),
+        Command::Tree(tree) if tree.is_repair() => {
+            let name = tree.ops.first().map(|op| format!("{:.200}", String::from_utf8_lossy(&op.path)));
+            Event { event: "node.acl", name, what: Some(format!("{} in all", tree.ops.len())), ..Event::default() }
+        }
         Command::Txn(_)
         | Command::Tree(_)
         | Command::OpenSession(_)

@@ -80,7 +80,7 @@ impl fmt::Display for Need {
             Self::Lock(names) => ("lock", names),
             Self::See(names) => ("read or lock", names),
             Self::Login => return write!(f, "use sessions without a login"),
-            Self::Role => return write!(f, "open sessions without a role"),
+            Self::Role => return write!(f, "use the cluster without a role"),
             Self::Admin => return write!(f, "administer the cluster"),
         };
         let text = |bytes: &Bytes| bytes.escape_ascii().to_string();
@@ -104,8 +104,11 @@ impl Guarded for Command {
                 txn_needs(txn, &mut needs);
                 needs
             }
-            // An operation without a path fails in every state.
-            Self::Tree(tree) => tree.ops.iter().filter(|op| !op.path.is_empty()).map(node_need).collect(),
+            Self::Tree(tree) if tree.is_repair() => vec![Need::Admin],
+            // An operation without a path fails in every state. Even none at all makes a revision.
+            Self::Tree(tree) => {
+                tree.ops.iter().filter(|op| !op.path.is_empty()).map(node_need).chain([Need::Role]).collect()
+            }
             // Its client authenticates after it has connected.
             Self::OpenSession(session) if session.kind == SessionKind::Attached => Vec::new(),
             Self::OpenSession(_) => vec![Need::Role],

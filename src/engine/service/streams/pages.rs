@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringfence_core::{
     KeyVersion, Refusal, Span, State,
-    limits::{KEY_BYTES_MAX, RANGE_ENTRIES_MAX},
+    limits::{RANGE_ENTRIES_MAX, key_bytes_max},
     query::{Filter, Page, Query, Range, RangeAnswer, Select, Stats},
 };
 use ringfence_replica::Replica;
@@ -181,6 +181,6 @@ fn beyond(span: &Span, last: &Bytes, descending: bool) -> Span {
 
 /// The least key that there can be above this one.
 fn after(key: &Bytes) -> Bytes {
-    let longest = if key.len() < KEY_BYTES_MAX { None } else { Span::end_of_prefix(key) };
+    let longest = if key.len() < key_bytes_max(key) { None } else { Span::end_of_prefix(key) };
     longest.unwrap_or_else(|| [key, &b"\0"[..]].concat().into())
 }

@@ -307,7 +307,7 @@ fn rest(span: &Span, after: Option<Bytes>) -> Option<Span> {
         return Some(span.clone());
     };
     // Nothing can follow the longest key but what begins otherwise.
-    let start = if after.len() < limits::KEY_BYTES_MAX {
+    let start = if after.len() < limits::key_bytes_max(&after) {
         [after.as_ref(), &[0]].concat().into()
     } else {
         Span::end_of_prefix(&after)?

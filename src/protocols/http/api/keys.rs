@@ -7,7 +7,7 @@ use axum::http::{
 use bytes::Bytes;
 use ringfence_core::{
     Compare, Delete, KeyVersion, Put, Refusal, Relation, Span, Target,
-    limits::{HISTORY_VERSIONS_MAX, KEY_BYTES_MAX, RANGE_BYTES_MAX},
+    limits::{HISTORY_VERSIONS_MAX, RANGE_BYTES_MAX, key_bytes_max},
     query::{KeyHistory, Page, Range, Select},
 };
 use ringfence_service::writes::{self, If};
@@ -253,7 +253,7 @@ async fn list(ask: Ask) -> Answer {
 /// The keys that begin so, above one of them.
 fn above(prefix: Bytes, after: Option<Bytes>) -> Span {
     let Some(after) = after.filter(|after| *after >= prefix) else { return Span::Prefix(prefix) };
-    let start = if after.len() < KEY_BYTES_MAX {
+    let start = if after.len() < key_bytes_max(&after) {
         Some([&after, &b"\0"[..]].concat().into())
     } else {
         Span::end_of_prefix(&after)
@@ -371,9 +371,9 @@ mod tests {
         assert_eq!(above(bytes(b"a/"), Some(bytes(b"a/b"))), between(b"a/b\0", b"a0"));
         assert_eq!(above(bytes(b"a/"), Some(bytes(b"Z"))), Span::Prefix(bytes(b"a/")), "from before");
         assert_eq!(above(bytes(b""), Some(bytes(b"b"))), Span::From(bytes(b"b\0")));
-        let longest = Bytes::from(vec![b'a'; KEY_BYTES_MAX]);
+        let longest = Bytes::from(vec![b'a'; key_bytes_max(b"a")]);
         let Span::From(start) = above(Bytes::new(), Some(longest.clone())) else { panic!("there is no end") };
-        assert!(start > longest && start.len() <= KEY_BYTES_MAX);
+        assert!(start > longest && start.len() <= longest.len());
     }
 
     #[test]

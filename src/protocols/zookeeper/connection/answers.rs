@@ -1,7 +1,6 @@
 //! Answers the requests at the head of the queue, and puts events between the replies.
 
 use std::{
-    iter::successors,
     task::{Context, Poll},
     time::Duration,
 };
@@ -9,7 +8,7 @@ use std::{
 use futures::FutureExt as _;
 use ringfence_core::{
     Revision, State,
-    tree::{Children, Node, parent_of},
+    tree::{Children, Node, permission},
 };
 use ringfence_service::{ServiceError, metrics::Outcome};
 use ringfence_zookeeper_wire::{Event, Reply, Request, Response, code, event, op};
@@ -21,10 +20,10 @@ use super::{
     unavailable,
 };
 use crate::{
-    acl,
     client::{Closed, Notice},
     limits::NODES_MANY,
-    reads::{Answer, Read, View},
+    reads::{Answer, PATH_BYTES_MAX, Read, View, path_bytes},
+    refusals::{Limit, Refused},
 };
 
 /// The end of a wait at the head of the queue.
@@ -63,8 +62,8 @@ impl Connection<'_> {
                         self.reply();
                         continue;
                     }
-                    let (state, applied) = self.observed();
-                    self.send_events(&state, if op == op::CLOSE_SESSION { applied } else { revision })?;
+                    let applied = self.observed();
+                    self.send_events(if op == op::CLOSE_SESSION { applied } else { revision })?;
                     self.reply();
                 }
                 _ => break,
@@ -74,26 +73,26 @@ impl Connection<'_> {
             return Ok(());
         }
         if self.client.notice_bytes()? > 0 && !self.queue.holds_events() {
-            let (state, applied) = self.observed();
-            self.send_events(&state, applied)?;
+            self.send_events(self.observed())?;
         }
         if self.lease.is_fresh() {
             for xid in self.pings.drain(..) {
                 Reply { xid, zxid: self.seen.cast_signed(), result: Ok(Response::Empty) }
                     .encode(&mut self.socket.output);
                 self.traffic.sent += 1;
+                self.traffic.last.note(op::PING, xid, self.seen.cast_signed(), Duration::ZERO);
             }
         }
         Ok(())
     }
 
-    /// Returns the applied state. All events up to its revision are in the mailbox.
-    fn observed(&self) -> (State, Revision) {
-        self.door.replica.between_entries(|state, revision| (state, revision))
+    /// Returns the applied revision. All events up to it are in the mailbox.
+    fn observed(&self) -> Revision {
+        self.door.replica.between_entries(|_, revision| revision)
     }
 
     pub(super) fn view<'a>(&'a self, state: &'a State) -> View<'a> {
-        View { state, ids: &self.ids, session: (!self.client.read_only).then_some(self.client.session) }
+        View { state, ids: &self.login.ids, session: (!self.client.read_only).then_some(self.client.session) }
     }
 
     /// Runs the read at the head of the queue, or starts the wait that it needs.
@@ -101,11 +100,9 @@ impl Connection<'_> {
         let Some(Slot { stage: Stage::Read(request), number, op, .. }) = self.queue.slots().front() else {
             return Ok(());
         };
-        let service = self.service;
-        if let Request::Auth { scheme, credentials } = request {
-            let answer = acl::authenticate(&mut self.ids, scheme, credentials).map(|()| Response::Empty);
-            self.queue.set_head(Stage::Done(0, answer));
-            return Ok(());
+        let (service, log, address) = (self.service, &self.door.log, self.client.address);
+        if matches!(request, Request::Auth { .. } | Request::Sasl { .. }) {
+            return self.log_in(&request.clone());
         }
         // A missing permission may be too new for this member, so it catches up before it refuses.
         let needs_sync =
@@ -115,33 +112,72 @@ impl Connection<'_> {
             self.wait = Some(Box::pin(async move { service.catch_up().await.map(|()| Waited::Synced(newest)) }));
             return Ok(());
         }
-        let (watched, state, revision) = self.door.replica.between_entries(|state, revision| {
-            let watched = service.admit_read(&Read(request)).map(|()| self.change_watches(request, &state, revision));
-            (watched, state, revision)
+        let admitted = service.admit_read(&Read(request));
+        // A client ignores the reply to this request, so it keeps the watches that it may have.
+        let restores = matches!((request, &admitted), (Request::SetWatches(_), Err(ServiceError::Forbidden { .. })));
+        let (changed, state, revision) = self.door.replica.between_entries(|state, revision| {
+            let changed =
+                if admitted.is_ok() || restores { self.change_watches(request, &state, revision) } else { Ok(()) };
+            (changed, state, revision)
         });
+        // Again, by rules that are as new as the state.
+        let is_allowed = admitted.is_ok() && service.is_allowed(&Read(request));
+        if path_bytes(request) > PATH_BYTES_MAX {
+            log.limit(address, &Limit::PathBytes(PATH_BYTES_MAX));
+        }
         let view = self.view(&state);
-        let answer = match watched {
-            Ok(Ok(())) if view.cost(request) < NODES_MANY => view.answer(request),
-            Ok(Ok(())) => {
-                let (request, ids, session) = (request.clone(), self.ids.clone(), view.session);
+        let answer = match (admitted, changed.map_err(|refused: Refused| log.refused(address, &refused))) {
+            // The client would wait for events that never come.
+            (_, Err(_)) if matches!(request, Request::SetWatches(_)) => return Err(Closed::Overflow),
+            (_, Err(code)) => Err(code),
+            (Ok(()), _) if is_allowed && view.cost(request) < NODES_MANY => view.answer(request),
+            (Ok(()), _) if is_allowed => {
+                let (request, ids, session) = (request.clone(), self.login.ids.clone(), view.session);
                 let read = move || Waited::Read(revision, View { state: &state, ids: &ids, session }.answer(&request));
                 self.wait = Some(service.read_long(read).boxed());
                 self.queue.set_head(Stage::Reading);
                 return Ok(());
             }
-            // Clients ignore this reply, and would wait for events that never come.
-            Ok(Err(_)) if matches!(request, Request::SetWatches(_)) => return Err(Closed::Overflow),
-            Ok(Err(code)) => Err(code),
-            Err(ServiceError::Bounded { retry_after_ms, .. }) => {
+            (Err(ServiceError::Bounded { retry_after_ms, .. }), _) => {
                 self.wait =
                     Some(sleep(Duration::from_millis(retry_after_ms.max(1))).map(|()| Ok(Waited::Rested)).boxed());
                 return Ok(());
             }
-            Err(_) => Err(code::NO_AUTH),
+            _ => Err(code::NO_AUTH),
         };
         self.queue.set_head(Stage::Done(revision, answer));
-        self.send_events(&state, revision)?;
+        self.send_events(revision)?;
         self.reply();
+        Ok(())
+    }
+
+    /// Answers the `addAuth` or the step of a SASL login at the head of the queue.
+    fn log_in(&mut self, request: &Request) -> Result<(), Closed> {
+        let (settings, log, address) = (&self.door.settings.logins, &self.door.log, self.client.address);
+        let answer = match request {
+            // Without an answer, the client tries its other hosts.
+            Request::Auth { scheme, credentials } if scheme == "ensemble" && !settings.is_ensemble(credentials) => {
+                log.closing(address, "it expects an ensemble that isn't in zookeeper_ensemble_names");
+                return Err(Closed::ByClient);
+            }
+            Request::Auth { scheme, credentials } => match self.login.authenticate(scheme, credentials, settings) {
+                Ok(()) => Ok(Response::Empty),
+                Err(Refused::Code(code)) => {
+                    log.failed_login(
+                        address,
+                        format_args!("addAuth can't use the scheme {:.50}", format!("{scheme:?}")),
+                    );
+                    Err(code)
+                }
+                Err(refused) => Err(log.refused(address, &refused)),
+            },
+            Request::Sasl { token } => self.login.sasl(token, settings).map(Response::Token).map_err(|failure| {
+                log.failed_login(address, failure);
+                code::AUTH_FAILED
+            }),
+            _ => Err(code::UNIMPLEMENTED),
+        };
+        self.queue.set_head(Stage::Done(0, answer));
         Ok(())
     }
 
@@ -156,19 +192,29 @@ impl Connection<'_> {
         if matches!(result, Err(code::AUTH_FAILED)) {
             (self.input_ended, self.queue) = (true, Queue::default());
         }
-        Reply { xid, zxid: self.seen.cast_signed(), result }.encode(&mut self.socket.output);
+        if op == op::MULTI_READ
+            && matches!(&result, Ok(Response::Multi(parts)) if parts.last() == Some(&Err(code::SYSTEM)))
+        {
+            self.door.log.limit(self.client.address, &Limit::MultiReadBytes);
+        }
+        let zxid = self.seen.cast_signed();
+        match result {
+            Err(code::AUTH_FAILED) if op == op::SASL => Reply::encode_sasl_failure(xid, zxid, &mut self.socket.output),
+            result => Reply { xid, zxid, result }.encode(&mut self.socket.output),
+        }
         self.traffic.reply(op, outcome, came.elapsed());
+        self.traffic.last.note(op, xid, zxid, came.elapsed());
     }
 
-    /// Moves the events up to a revision to the output. `state` is at least as new.
-    fn send_events(&mut self, state: &State, up_to: Revision) -> Result<(), Closed> {
+    /// Moves the events up to a revision to the output.
+    fn send_events(&mut self, up_to: Revision) -> Result<(), Closed> {
         #[cfg(madsim)]
         if ringfence_probes::on(ringfence_probes::Bug::ZkOwnZxid) {
             self.seen = up_to;
         }
         self.seen = self.seen.max(up_to);
         while let Some(notice) = self.client.next_notice(self.seen)? {
-            if self.may_see(&notice, state) {
+            if self.may_see(&notice) {
                 Event::encode(notice.kind, &notice.path, &mut self.socket.output);
                 self.traffic.sent += 1;
             }
@@ -176,17 +222,13 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// Checks roles and ACLs. If the node is gone, the nearest ancestor's ACL decides, except for
-    /// a one-shot watch, whose read was checked.
-    fn may_see(&self, Notice { kind, path, once, .. }: &Notice, state: &State) -> bool {
+    /// Checks the roles, and the ACL that the node had when it changed.
+    fn may_see(&self, Notice { kind, path, acl, .. }: &Notice) -> bool {
         let has_role = match *kind {
             event::CHILDREN => self.service.is_allowed(&Children(path)),
             event::DELETED => self.service.is_allowed(&Node(path)) || self.service.is_allowed(&Children(path)),
             _ => self.service.is_allowed(&Node(path)),
         };
-        let upwards = successors(Some(&**path), |path| parent_of(path).filter(|_| !once));
-        let mut errors =
-            upwards.skip(usize::from(*kind == event::DELETED)).map(|path| self.view(state).readable(path).err());
-        has_role && errors.find(|error| *error != Some(code::NO_NODE)).flatten().is_none()
+        has_role && acl.allows(&self.login.ids, permission::READ)
     }
 }

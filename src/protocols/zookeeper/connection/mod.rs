@@ -4,6 +4,7 @@
 //! answer from the head of the queue, start the next group, and send all output in one write.
 
 mod answers;
+mod groups;
 mod queue;
 mod watching;
 
@@ -17,12 +18,12 @@ use std::{
 
 use bytes::Buf as _;
 use futures::{FutureExt as _, future::BoxFuture};
-use ringfence_core::{Command, RequestId, Revision, tree::Identity};
+use ringfence_core::Revision;
 use ringfence_service::{
     InOrder, Service, ServiceError,
     metrics::{Outcome, ZOOKEEPER},
 };
-use ringfence_zookeeper_wire::{FRAME_BYTES_MAX, Malformed, Request, peek_frame};
+use ringfence_zookeeper_wire::{Malformed, Request, op, peek_frame};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     time::{Instant, sleep},
@@ -30,12 +31,13 @@ use tokio::{
 
 use self::{answers::Waited, queue::Queue};
 use crate::{
-    acl,
     client::{Client, Closed},
     door::Door,
     handshake::{self, Admitted},
     lease::Lease,
-    limits::{BUFFER_BYTES_FREE, BUFFER_BYTES_SHARED, OUTPUT_BYTES_MAX, QUEUE_REQUESTS_MAX},
+    limits::{BUFFER_BYTES_FREE, BUFFER_BYTES_SHARED, OUTPUT_BYTES_MAX, QUEUE_REQUESTS_MAX, REQUEST_BYTES_EXTRA},
+    login::{Certificate, Login},
+    refusals::Limit,
     socket::Socket,
     traffic::{Traffic, method},
 };
@@ -50,17 +52,25 @@ pub fn serve(
     service: Service,
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     address: SocketAddr,
+    certificate: Option<&Certificate>,
 ) -> BoxFuture<'static, ()> {
     let stopping = service.stopping();
-    futures::future::select(stopping, run(door, service, Socket::new(Box::new(stream)), address)).map(drop).boxed()
+    let (socket, login) = (Socket::new(Box::new(stream)), Login::new(address.ip(), certificate, &door.settings.logins));
+    futures::future::select(stopping, run(door, service, socket, address, login)).map(drop).boxed()
 }
 
-fn run(door: Arc<Door>, service: Service, mut socket: Socket, address: SocketAddr) -> BoxFuture<'static, ()> {
+fn run(
+    door: Arc<Door>,
+    service: Service,
+    mut socket: Socket,
+    address: SocketAddr,
+    login: Login,
+) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let Some(admitted) = Box::pin(handshake::greet(&door, &service, &mut socket, address)).await else {
             return socket.finish().await;
         };
-        let mut connection = Connection::new(&door, &service, &mut socket, admitted);
+        let mut connection = Connection::new(&door, &service, &mut socket, admitted, login);
         let why = poll_fn(|context| connection.turn(context).err().map_or(Poll::Pending, Poll::Ready)).await;
         connection.report(why);
         let keeps_session = !connection.closes_session && !matches!(why, Closed::SessionGone | Closed::Silent);
@@ -79,7 +89,7 @@ struct Connection<'a> {
     service: &'a Service,
     socket: &'a mut Socket,
     client: Arc<Client>,
-    ids: Vec<Identity>,
+    login: Login,
     lease: Lease,
     /// Resolves when the member's contact with a majority changes.
     contact: BoxFuture<'a, Closed>,
@@ -88,6 +98,8 @@ struct Connection<'a> {
     pings: Vec<i32>,
     /// The writes in flight.
     group: Option<BoxFuture<'a, Result<InOrder, ServiceError>>>,
+    /// The next group waits for this count of a subtree with a quota.
+    counting: Option<BoxFuture<'a, Result<(), ServiceError>>>,
     /// The number of the next write.
     sequence: u64,
     /// The head of the queue waits for this.
@@ -105,7 +117,7 @@ struct Connection<'a> {
 }
 
 impl<'a> Connection<'a> {
-    fn new(door: &'a Door, service: &'a Service, socket: &'a mut Socket, admitted: Admitted) -> Self {
+    fn new(door: &'a Door, service: &'a Service, socket: &'a mut Socket, admitted: Admitted, login: Login) -> Self {
         let Admitted { client, sequence, seen, renewed } = admitted;
         let contact = match client.read_only {
             true => majority_returns(service).boxed(),
@@ -115,13 +127,14 @@ impl<'a> Connection<'a> {
             door,
             service,
             socket,
-            ids: acl::identities(client.address.ip(), service.principal().name()),
+            login,
             lease: Lease::new(service.clone(), client.clone(), renewed),
             client,
             contact,
             queue: Queue::default(),
             pings: Vec::new(),
             group: None,
+            counting: None,
             sequence,
             wait: None,
             synced: 0,
@@ -140,7 +153,11 @@ impl<'a> Connection<'a> {
         }
         let now = Instant::now();
         if let Err(malformed) = self.receive(context, now) {
-            self.door.warn(self.client.address, malformed);
+            let (log, address) = (&self.door.log, self.client.address);
+            match malformed {
+                Malformed::TOO_LONG => log.limit(address, &Limit::RequestBytes(self.door.settings.request_bytes_max)),
+                _ => log.closing(address, malformed),
+            }
             self.input_ended = true;
         }
         let input_was_full = self.is_input_full();
@@ -152,7 +169,7 @@ impl<'a> Connection<'a> {
         loop {
             self.collect_group(context)?;
             self.answer(context)?;
-            if !self.start_group() {
+            if !self.start_group(context)? {
                 break;
             }
         }
@@ -179,8 +196,9 @@ impl<'a> Connection<'a> {
 
     /// Reads requests until the socket has no more or the queue is full.
     fn receive(&mut self, context: &mut Context<'_>, now: Instant) -> Result<(), Malformed> {
+        let bytes_max = self.door.settings.request_bytes_max as usize + REQUEST_BYTES_EXTRA;
         while !self.input_ended && !self.is_input_full() {
-            let Some(body) = peek_frame(&self.socket.input, FRAME_BYTES_MAX)? else {
+            let Some(body) = peek_frame(&self.socket.input, bytes_max)? else {
                 let Poll::Ready(received) = self.socket.poll_receive(context) else { break };
                 self.input_ended = received.is_err();
                 continue;
@@ -189,47 +207,20 @@ impl<'a> Connection<'a> {
             self.socket.input.advance(4 + bytes);
             self.traffic.received += 1;
             self.lease.heard = true;
-            if matches!(request, Ok(Request::CloseSession)) {
-                (self.closes_session, self.input_ended) = (true, true);
+            match request {
+                Ok(Request::CloseSession) => (self.closes_session, self.input_ended) = (true, true),
+                // As ZooKeeper does, the server answers an unknown operation and closes.
+                Ok(Request::Unknown { op }) if op != op::RECONFIG => {
+                    self.door.log.closing(self.client.address, format_args!("its operation {op} is unknown"));
+                    self.input_ended = true;
+                }
+                _ => {}
             }
             match request {
                 Ok(Request::Ping) => self.pings.push(xid),
                 request => self.queue.push(xid, request, bytes, now, self.client.read_only),
             }
         }
-        Ok(())
-    }
-
-    /// Sends the writes that may leave now. Returns whether the queue has changed.
-    fn start_group(&mut self) -> bool {
-        if self.group.is_some() {
-            return false;
-        }
-        let Some(commands) = self.queue.next_group(self.client.session, &self.ids) else { return false };
-        let (service, closes) = (self.service, matches!(commands[..], [Command::CloseSession { .. }]));
-        let first = RequestId { session: self.client.session, sequence: self.sequence };
-        let written = service.write_in_order(commands, first, self.client.connection);
-        self.group = Some(if closes {
-            // The reply has no revision to wait for, and must follow the deletions' events.
-            Box::pin(async move {
-                let done = written.await?;
-                service.catch_up().await.map(|()| done)
-            })
-        } else {
-            written
-        });
-        true
-    }
-
-    fn collect_group(&mut self, context: &mut Context<'_>) -> Result<(), Closed> {
-        let Some(Poll::Ready(done)) = self.group.as_mut().map(|group| group.poll_unpin(context)) else { return Ok(()) };
-        let InOrder { replies, next } = done.map_err(unavailable)?;
-        (self.group, self.sequence) = (None, next);
-        if let Some(error) = replies.iter().find_map(|reply| reply.as_ref().err()) {
-            self.door.warn_refused(self.client.address, error);
-        }
-        self.queue.finish_group(replies);
-        self.door.quotas.after_write(&self.door.replica, self.service);
         Ok(())
     }
 
@@ -254,7 +245,8 @@ impl<'a> Connection<'a> {
     fn report(&self, why: Closed) {
         tracing::debug!(client = %self.client.address, ?why, "a ZooKeeper connection has closed");
         if why == Closed::Overflow {
-            self.door.warn(self.client.address, "it has too many watches, or unread replies and events");
+            let why = "its watches, or its unread replies and events, are over a limit that no setting changes";
+            self.door.log.closing(self.client.address, why);
         }
         let outcome = if why == Closed::ByClient { Outcome::Cancelled } else { Outcome::Failed };
         for slot in self.queue.slots() {

@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use ringfence_core::{Command, Reply, Revision, SessionId, tree::Identity};
+use ringfence_core::{Command, Reply, Revision};
 use ringfence_service::ServiceError;
 use ringfence_zookeeper_wire::{Create, Malformed, Request, code, op};
 use tokio::time::Instant;
 
 use crate::{
     limits::{GROUP_BYTES_MAX, GROUP_REQUESTS_MAX, QUEUE_BYTES_MAX, QUEUE_REQUESTS_MAX},
+    quotas::{Check, Verdict},
     reads::Answer,
-    writes::{self, Form},
+    writes::{self, Form, Writer},
 };
 
 /// An unanswered request.
@@ -114,12 +115,9 @@ impl Queue {
         Some(slot)
     }
 
-    /// Takes the writes that may leave now, if there are any. Invalid ones get their answers here.
-    pub fn next_group(&mut self, session: SessionId, ids: &[Identity]) -> Option<Vec<Command>> {
-        let count = self.count_ready();
-        if count == 0 {
-            return None;
-        }
+    /// Takes up to `count` writes, which [`Self::count_ready`] has counted. Invalid ones get their
+    /// answers here.
+    pub fn next_group(&mut self, count: usize, writer: &mut Writer<'_>, quotas: &mut Check<'_>) -> Vec<Command> {
         let (mut commands, mut bytes) = (Vec::with_capacity(count), 0);
         for slot in self.slots.iter_mut().filter(|slot| matches!(slot.stage, Stage::Write(_))).take(count) {
             #[cfg(madsim)]
@@ -130,10 +128,15 @@ impl Queue {
                 create.flags = ringfence_zookeeper_wire::flags::EPHEMERAL;
                 create.path += &format!("{:010}", slot.number);
             }
+            let Stage::Write(write) = &slot.stage else { continue };
+            let over_quota = match quotas.next(write) {
+                Verdict::Fits => None,
+                Verdict::Exceeds(index, limit) => Some((index, limit)),
+                Verdict::Later => break,
+            };
             self.newest_sent = slot.number;
-            match std::mem::replace(&mut slot.stage, Stage::Sent(Form::Single { op: slot.op })) {
-                Stage::Write(request) if slot.op != op::CLOSE_SESSION => match writes::translate(request, session, ids)
-                {
+            match std::mem::replace(&mut slot.stage, Stage::Sent(Form::single(slot.op))) {
+                Stage::Write(write) if slot.op != op::CLOSE_SESSION => match writer.translate(write, over_quota) {
                     Ok((tree, form)) => {
                         bytes += tree.bytes() + size_of_val(&tree.ops[..]);
                         commands.push(Command::Tree(tree));
@@ -141,7 +144,7 @@ impl Queue {
                     }
                     Err(code) => slot.stage = Stage::Done(0, Err(code)),
                 },
-                _ => commands.push(Command::CloseSession { id: session }),
+                _ => commands.push(Command::CloseSession { id: writer.session }),
             }
             if bytes >= GROUP_BYTES_MAX {
                 break;
@@ -151,11 +154,11 @@ impl Queue {
         if ringfence_probes::on(ringfence_probes::Bug::ZkGroupReversed) {
             commands.reverse();
         }
-        Some(commands)
+        commands
     }
 
     /// Counts the waiting writes up to the first that an earlier request must not see.
-    fn count_ready(&self) -> usize {
+    pub fn count_ready(&self) -> usize {
         if self.newest_write == self.newest_sent {
             return 0;
         }

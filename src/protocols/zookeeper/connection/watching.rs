@@ -2,20 +2,28 @@
 
 use std::collections::BTreeSet;
 
-use ringfence_core::{Revision, State, limits::PATH_BYTES_MAX, tree::Node};
+use ringfence_core::{
+    Revision, State,
+    tree::{Acl, Children, Node},
+};
 use ringfence_zookeeper_wire::{Request, SetWatches, code, event, watch_mode, watch_type};
 
 use super::Connection;
-use crate::{client::Notice, watches::Kind};
+use crate::{
+    client::Notice,
+    reads::PATH_BYTES_MAX,
+    refusals::{Limit, Refused},
+    watches::Kind,
+};
 
 impl Connection<'_> {
     /// Makes a request's changes to watches. No entry may be applied during the call. As in
     /// ZooKeeper, the parts of a `multiRead` set none, whatever their flags say.
-    pub(super) fn change_watches(&self, request: &Request, state: &State, revision: Revision) -> Result<(), i32> {
+    pub(super) fn change_watches(&self, request: &Request, state: &State, revision: Revision) -> Result<(), Refused> {
         let error = |path: &str| self.view(state).readable(path).err();
         match request {
             // Of all reads, ZooKeeper checks only this one's path.
-            Request::Exists { path, .. } if path.contains('\0') => Err(code::BAD_ARGUMENTS),
+            Request::Exists { path, .. } if path.contains('\0') => Err(code::BAD_ARGUMENTS.into()),
             Request::Exists { path, watch: true } if matches!(error(path), None | Some(code::NO_NODE)) => {
                 self.watch(Kind::Data, path)
             }
@@ -27,13 +35,13 @@ impl Connection<'_> {
             }
             Request::AddWatch { path, mode: watch_mode::PERSISTENT } => self.watch(Kind::Persistent, path),
             Request::AddWatch { path, mode: watch_mode::RECURSIVE } => self.watch(Kind::Recursive, path),
-            Request::AddWatch { .. } => Err(code::BAD_ARGUMENTS),
+            Request::AddWatch { .. } => Err(code::BAD_ARGUMENTS.into()),
             Request::SetWatches(watches) => self.restore(watches, state, revision),
             Request::CheckWatches { path, kind } | Request::RemoveWatches { path, kind } => {
                 let (kinds, path, connection) = (kinds_of(*kind)?, path.as_bytes(), self.client.connection);
                 let mut table = self.door.watches.0.lock();
                 if !kinds.iter().any(|kind| table.has(connection, *kind, path)) {
-                    return Err(code::NO_WATCHER);
+                    return Err(code::NO_WATCHER.into());
                 }
                 if matches!(request, Request::RemoveWatches { .. }) {
                     kinds.iter().for_each(|kind| table.remove(connection, *kind, path));
@@ -44,48 +52,52 @@ impl Connection<'_> {
         }
     }
 
-    fn watch(&self, kind: Kind, path: &str) -> Result<(), i32> {
+    fn watch(&self, kind: Kind, path: &str) -> Result<(), Refused> {
         if path.len() > PATH_BYTES_MAX {
-            return Err(code::BAD_ARGUMENTS);
+            return Err(Limit::PathBytes(PATH_BYTES_MAX).into());
         }
         self.door.watches.0.lock().add(self.client.connection, kind, path.as_bytes(), self.service)
     }
 
-    /// Fires the watches whose events the client has missed, and sets the others again.
-    fn restore(&self, watches: &SetWatches, state: &State, revision: Revision) -> Result<(), i32> {
-        let stat = |path: &str| state.read(&Node(path.as_bytes())).ok().flatten().map(|node| node.stat);
+    /// Fires the watches whose events the client has missed, and sets the others again. Leaves out
+    /// those that the roles forbid.
+    fn restore(&self, watches: &SetWatches, state: &State, revision: Revision) -> Result<(), Refused> {
+        let has_role = |path: &&String| self.service.is_allowed(&Node(path.as_bytes()));
+        // The watch on a node that the ACL hides is only set again, or it would reveal the zxids.
+        let stat = |path: &str| self.view(state).readable(path).map(|node| node.stat);
         let is_missed = |revision: Revision| revision.cast_signed() > watches.zxid;
         #[cfg(madsim)]
         let is_missed =
             |revision| is_missed(revision) && !ringfence_probes::on(ringfence_probes::Bug::ZkMissedChangeIgnored);
-        let fire =
-            |kind, path: &str| self.client.notify(Notice { revision, kind, path: path.as_bytes().into(), once: true });
+        let fire = |kind, path: &str| {
+            self.client.notify(Notice { revision, kind, path: path.as_bytes().into(), acl: Acl::default() });
+        };
         // A deletion is one event, even if the client watched both data and children.
         let mut gone = BTreeSet::new();
-        for path in &watches.data {
+        for path in watches.data.iter().filter(has_role) {
             match stat(path) {
-                None if gone.insert(path) => fire(event::DELETED, path),
-                None => {}
-                Some(stat) if is_missed(stat.mod_revision) => fire(event::DATA, path),
-                Some(_) => self.watch(Kind::Data, path)?,
+                Err(code::NO_NODE) if gone.insert(path) => fire(event::DELETED, path),
+                Err(code::NO_NODE) => {}
+                Ok(stat) if is_missed(stat.mod_revision) => fire(event::DATA, path),
+                _ => self.watch(Kind::Data, path)?,
             }
         }
-        for path in &watches.exist {
+        for path in watches.exist.iter().filter(has_role) {
             match stat(path) {
-                None => self.watch(Kind::Data, path)?,
-                Some(_) => fire(event::CREATED, path),
+                Ok(_) => fire(event::CREATED, path),
+                Err(_) => self.watch(Kind::Data, path)?,
             }
         }
-        for path in &watches.child {
+        for path in watches.child.iter().filter(|path| self.service.is_allowed(&Children(path.as_bytes()))) {
             match stat(path) {
-                None if gone.insert(path) => fire(event::DELETED, path),
-                None => {}
-                Some(stat) if is_missed(stat.children_revision) => fire(event::CHILDREN, path),
-                Some(_) => self.watch(Kind::Children, path)?,
+                Err(code::NO_NODE) if gone.insert(path) => fire(event::DELETED, path),
+                Err(code::NO_NODE) => {}
+                Ok(stat) if is_missed(stat.children_revision) => fire(event::CHILDREN, path),
+                _ => self.watch(Kind::Children, path)?,
             }
         }
-        watches.persistent.iter().try_for_each(|path| self.watch(Kind::Persistent, path))?;
-        watches.recursive.iter().try_for_each(|path| self.watch(Kind::Recursive, path))
+        watches.persistent.iter().filter(has_role).try_for_each(|path| self.watch(Kind::Persistent, path))?;
+        watches.recursive.iter().filter(has_role).try_for_each(|path| self.watch(Kind::Recursive, path))
     }
 }
 

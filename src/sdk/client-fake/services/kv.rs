@@ -49,6 +49,13 @@ impl Kv for Member {
         not_pretended()
     }
 
+    async fn set_node_acl(
+        &self,
+        _: Request<v1::SetNodeAclRequest>,
+    ) -> Result<Response<v1::SetNodeAclResponse>, Status> {
+        not_pretended()
+    }
+
     async fn history(&self, _: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
         not_pretended()
     }

@@ -1,13 +1,31 @@
-//! Imports nodes into ZooKeeper's tree.
+//! Imports nodes into ZooKeeper's tree, and repairs their ACLs.
 
 use ringfence_proto::v1;
 pub use ringfence_proto::v1::{ImportedNode, NodeAclEntry};
 
 use super::level::LEVEL_TREE;
 use crate::{
+    Client,
     call::{Result, Safety},
     session::Session,
 };
+
+/// The level of the call that sets an ACL.
+const LEVEL_SUPERUSER: u32 = 4;
+
+impl Client {
+    /// Replaces the ACL of a ZooKeeper node, whatever that ACL allows, and returns how many nodes
+    /// got it. With `recursive` those are also all nodes below it. Only an admin may.
+    ///
+    /// # Errors
+    /// A refusal if the node doesn't exist, the ACL is invalid, or the cluster is below feature
+    /// level 4. After another error some nodes may have the ACL, and the call can be repeated.
+    pub async fn set_node_acl(&self, path: &str, acl: Vec<NodeAclEntry>, recursive: bool) -> Result<u64> {
+        self.require_level(LEVEL_SUPERUSER, v1::Consistency::Linearizable.into()).await?;
+        let plan = self.write("set ACL", Safety::Once);
+        Ok(self.call(plan, v1::SetNodeAclRequest { path: path.to_owned(), acl, recursive }).await?.body.nodes)
+    }
+}
 
 impl Session {
     /// Creates or overwrites nodes with their counters and times, in one revision, and returns how

@@ -29,6 +29,7 @@ has_header!(
     TxnResponse,
     AdvanceResponse,
     ImportNodesResponse,
+    SetNodeAclResponse,
     CompactResponse,
     HistoryResponse,
     SessionOpenResponse,

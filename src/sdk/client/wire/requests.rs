@@ -76,6 +76,7 @@ unary! {
     KvClient.compact(CompactRequest) -> CompactResponse;
     KvClient.advance(AdvanceRequest) -> AdvanceResponse;
     KvClient.import_nodes(ImportNodesRequest) -> ImportNodesResponse;
+    KvClient.set_node_acl(SetNodeAclRequest) -> SetNodeAclResponse;
     KvClient.history(HistoryRequest) -> HistoryResponse;
     SessionClient.open(SessionOpenRequest) -> SessionOpenResponse;
     SessionClient.close(SessionCloseRequest) -> SessionCloseResponse;

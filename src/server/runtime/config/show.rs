@@ -85,7 +85,7 @@ impl Settings {
         let mut text = String::new();
         // Writing to a string can't fail.
         for (key, value) in lines {
-            let _ = writeln!(text, "{key} = {value}  # {}", values.origin(key));
+            let _ = writeln!(text, "{key} = {value}  # {}", values.origin(key.trim_start_matches("# ")));
         }
         for member in &self.members {
             let _ = writeln!(
@@ -109,6 +109,6 @@ impl Settings {
 }
 
 /// A TOML string.
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     toml::Value::String(text.to_owned()).to_string()
 }

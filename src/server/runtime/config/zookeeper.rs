@@ -1,11 +1,16 @@
 //! Reads and shows the keys that begin with `zookeeper_`.
 
-use ringfence_core::limits::{TTL_MS_MAX, TTL_MS_MIN};
-use ringfence_zookeeper::Settings;
+use std::path::Path;
 
-use super::read::Reader;
+use ringfence_core::limits::{TTL_MS_MAX, TTL_MS_MIN};
+use ringfence_zookeeper::{Logins, REQUEST_BYTES_MAX, SaslUsers, Settings};
+
+use super::{read::Reader, show::quoted};
 
 const READS: &str = "\"local\" or \"linearizable\"";
+const DIGEST: &str = "a user, a colon, and the Base64 of the SHA-1 of \"user:password\", as in ZooKeeper's superDigest";
+/// Far more than thousands of users need.
+const JAAS_BYTES_MAX: u64 = 1 << 20;
 
 /// Reads the keys, and notes their problems.
 pub fn read(reader: &mut Reader<'_>) -> Settings {
@@ -26,7 +31,54 @@ pub fn read(reader: &mut Reader<'_>) -> Settings {
         let what = format!("is {timeout_ms_max}; it must be at least zookeeper_timeout_ms_min ({timeout_ms_min})");
         reader.bad("zookeeper_timeout_ms_max", what);
     }
-    Settings { listen, tls_listen, linearizable_reads, timeout_ms_min, timeout_ms_max }
+    let request_bytes_max = reader.number("zookeeper_request_bytes_max", 1024..=REQUEST_BYTES_MAX, " of bytes");
+    let container_ms = reader.number("zookeeper_container_ms", 1..=TTL_MS_MAX, " of milliseconds");
+    Settings {
+        listen,
+        tls_listen,
+        linearizable_reads,
+        timeout_ms_min,
+        timeout_ms_max,
+        request_bytes_max: request_bytes_max.unwrap_or(default.request_bytes_max),
+        container_ms: container_ms.unwrap_or(default.container_ms),
+        hard_quotas: reader.flag("zookeeper_hard_quotas").unwrap_or(default.hard_quotas),
+        logins: logins(reader),
+    }
+}
+
+fn logins(reader: &mut Reader<'_>) -> Logins {
+    let super_digest = reader.text("zookeeper_super_digest", DIGEST).map(str::to_owned);
+    if super_digest.as_deref().is_some_and(|digest| !Logins::is_digest(digest)) {
+        // The value may be a password, so the message leaves it out.
+        reader.bad("zookeeper_super_digest", format!("must be {DIGEST}"));
+    }
+    let file = reader.text("zookeeper_sasl_jaas", "the name of a file");
+    let sasl_users = file.and_then(|file| {
+        sasl_users(file).map_err(|why| reader.bad("zookeeper_sasl_jaas", format!("is {file:?}, which {why}"))).ok()
+    });
+    let sasl_superusers = names(reader, "zookeeper_sasl_superusers");
+    let is_unknown = |name: &&String| sasl_users.as_ref().map_or(file.is_none(), |users| !users.has(name));
+    if let Some(name) = sasl_superusers.iter().find(is_unknown) {
+        reader.bad("zookeeper_sasl_superusers", format!("has {name:?}, which isn't a user in zookeeper_sasl_jaas"));
+    }
+    const SUBJECT: &str = "a certificate's whole subject, such as CN=admin,O=Example";
+    let x509_superuser = reader.text("zookeeper_x509_superuser", SUBJECT).map(str::to_owned);
+    if let Some(subject) = x509_superuser.as_ref().filter(|subject| !subject.contains('=')) {
+        reader.bad("zookeeper_x509_superuser", format!("is {subject:?}; it must be {SUBJECT}"));
+    }
+    let ensemble_names = names(reader, "zookeeper_ensemble_names");
+    Logins { super_digest, sasl_superusers, x509_superuser, sasl_users, ensemble_names }
+}
+
+fn sasl_users(file: &str) -> Result<SaslUsers, String> {
+    let bytes =
+        ringfence_input::read(Path::new(file), JAAS_BYTES_MAX).map_err(|why| format!("can't be read: {why}"))?;
+    SaslUsers::from_jaas(file, &ringfence_input::text(&bytes).map_err(|why| format!("isn't text: {why}"))?)
+}
+
+fn names(reader: &mut Reader<'_>, key: &str) -> Vec<String> {
+    let names = reader.text(key, "names, separated by commas").unwrap_or_default().split(',');
+    names.map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
 /// Returns the keys with their values in TOML. Returns none if all have their defaults.
@@ -41,6 +93,19 @@ pub fn show(settings: &Settings) -> Vec<(&'static str, String)> {
         ("zookeeper_reads", format!("\"{reads}\"")),
         ("zookeeper_timeout_ms_min", settings.timeout_ms_min.to_string()),
         ("zookeeper_timeout_ms_max", settings.timeout_ms_max.to_string()),
+        ("zookeeper_request_bytes_max", settings.request_bytes_max.to_string()),
+        ("zookeeper_container_ms", settings.container_ms.to_string()),
+        ("zookeeper_hard_quotas", settings.hard_quotas.to_string()),
     ];
-    ports.chain(others).collect()
+    let Logins { super_digest, sasl_superusers, x509_superuser, sasl_users, ensemble_names } = &settings.logins;
+    let list = |names: &[String]| (!names.is_empty()).then(|| names.join(", "));
+    let logins = [
+        // The hash has no salt, and people paste this output into reports.
+        ("# zookeeper_super_digest", super_digest.as_ref().map(|_| "(hidden)".to_owned())),
+        ("zookeeper_sasl_jaas", sasl_users.as_ref().map(|users| users.file.clone())),
+        ("zookeeper_sasl_superusers", list(sasl_superusers)),
+        ("zookeeper_x509_superuser", x509_superuser.clone()),
+        ("zookeeper_ensemble_names", list(ensemble_names)),
+    ];
+    ports.chain(others).chain(logins.into_iter().filter_map(|(key, text)| Some((key, quoted(&text?))))).collect()
 }

@@ -260,7 +260,12 @@ impl Server {
             ringfence_service::identity::Identities::new(jwt, settings.data_dir()),
         );
         let members = Members::new(account);
-        let zookeeper = ringfence_zookeeper::Door::new(settings.zookeeper.clone(), replica.clone(), members.clone());
+        let zookeeper = ringfence_zookeeper::Door::new(
+            settings.zookeeper.clone(),
+            replica.clone(),
+            members.clone(),
+            readiness.clone(),
+        );
         let backend = Backend { callers, members, zookeeper, readiness, stopping, settings: &settings };
         let (serving, _monitoring) = ports.serve(&backend);
         let (Backend { callers, readiness, stopping, .. }, serving) = (backend, Mutex::new(Some(serving)));

@@ -95,12 +95,19 @@ pub struct ZookeeperArgs {
     /// The connect string: hosts with optional ports (2181), then an optional path.
     #[arg(long, value_name = "HOSTS", value_parser = ensemble)]
     pub from: Ensemble,
-    /// End the import once all nodes are here. Refused while they still change.
+    /// End the import once all nodes are here. Refused while they still change, or while clients
+    /// hold ephemeral nodes.
     #[arg(long)]
     pub switch: bool,
     /// Switch even if some nodes or ACLs couldn't be copied.
     #[arg(long, requires = "switch")]
     pub allow_incomplete: bool,
+    /// Switch even while clients hold ephemeral nodes. Their locks can then have a second owner.
+    #[arg(long, requires = "switch")]
+    pub allow_ephemeral: bool,
+    /// How long --switch waits for ephemeral nodes to end. ZooKeeper's sessions last up to 40s.
+    #[arg(long, value_name = "DURATION", default_value = "45s", value_parser = super::duration)]
+    pub wait: std::time::Duration,
     /// Discard the nodes that the cluster has at this path.
     #[arg(long)]
     pub replace: bool,

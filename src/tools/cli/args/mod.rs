@@ -26,6 +26,7 @@ pub mod shards;
 pub mod stream;
 pub mod tls;
 pub mod watch;
+pub mod zookeeper;
 
 /// Coordination with fenced locks, elections, watches and configuration, from the shell.
 #[derive(Debug, Parser)]
@@ -178,6 +179,9 @@ Examples:
     /// Move in from another system while it runs: etcd or ZooKeeper.
     #[command(subcommand)]
     Import(import::ImportCommand),
+    /// Nodes of ZooKeeper's clients: set-acl.
+    #[command(subcommand)]
+    Zookeeper(zookeeper::ZookeeperCommand),
     /// Put clients to work on a cluster, and say how many operations it does and how long they
     /// take.
     Bench(bench::BenchArgs),

@@ -3,6 +3,7 @@
 mod access;
 mod doors;
 mod generate;
+mod large_tree;
 mod model;
 mod order;
 mod released;

@@ -24,7 +24,7 @@ fn op(text: &str) -> Parsed<TreeOp> {
     let lifetime = match key_number(args, "ttl")? {
         Some(ttl_ms) => Lifetime::TtlMs(ttl_ms),
         None if ephemeral => Lifetime::Ephemeral,
-        None if container => Lifetime::Container,
+        None if container => key_number(args, "after")?.map_or(Lifetime::Container, Lifetime::ContainerMs),
         None => Lifetime::Persistent,
     };
     let action = match name {
@@ -67,6 +67,7 @@ fn identity(text: &str) -> Identity {
     match address.parse() {
         Ok(address) => Identity::Network(address, bits.parse().ok()),
         Err(_) if text == "anyone" => Identity::Anyone,
+        Err(_) if text == "superuser" => Identity::Superuser,
         Err(_) => Identity::Named(text.to_owned()),
     }
 }

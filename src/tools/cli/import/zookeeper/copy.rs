@@ -22,9 +22,11 @@ const DATA_BYTES_MAX: i64 = 1 << 20;
 const NAMES_MAX: i64 = 20_000;
 /// Deletions that one transaction takes.
 const DELETIONS_MAX: usize = 128;
+/// Ephemeral nodes that a message names.
+const NAMED_MAX: usize = 10;
 
 /// The result of a walk or an update.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 pub struct Counts {
     /// The source's zxid when a walk began.
     pub zxid: i64,
@@ -33,6 +35,8 @@ pub struct Counts {
     pub deleted: u64,
     pub ephemeral: u64,
     pub refused: u64,
+    /// The first few ephemeral nodes, each with its session.
+    pub held: Vec<(String, i64)>,
 }
 
 impl Counts {
@@ -155,10 +159,16 @@ impl<'a> Copier<'a> {
                 Err(why) => self.skip(&path, why)?,
                 Ok((_, stat)) if stat.owner != 0 => {
                     self.counts.ephemeral += 1;
+                    if self.counts.held.len() < NAMED_MAX {
+                        self.counts.held.push((path.clone(), stat.owner));
+                    }
                     self.skip(&path, Unread::Missing)?;
                 }
                 Ok((acl, stat)) => {
                     nodes::acl_flaw(&acl).map_or(Ok(()), |flaw| self.refuse(&path, &flaw))?;
+                    if acl.iter().any(|entry| entry.scheme == "sasl") {
+                        self.report.left_out("the passwords of SASL users: give the members zookeeper_sasl_jaas")?;
+                    }
                     parents.extend((stat.children > 0).then(|| (path.clone(), stat.children.into())));
                     match self.stored.get_mut(&path) {
                         Some(stored) if stored.stamp == Some(stamp(&stat)) => stored.walk = self.walk,

@@ -30,7 +30,7 @@ use crate::args::import::ZookeeperArgs;
 use crate::context::{Context, Done};
 use crate::exit;
 use crate::failure::Failure;
-use crate::output::{Object, Output};
+use crate::output::{Object, Output, escape};
 use crate::owner::owner;
 
 /// Changes are gathered for this long, so that a busy node is read only once.
@@ -74,6 +74,13 @@ fn dialer(args: &ZookeeperArgs) -> Result<Dialer, Failure> {
         logins.push(format!("{user}:{}", read_password(&file, user, false)?));
     }
     Ok(Dialer { hosts: args.from.hosts.clone(), tls, logins })
+}
+
+/// Names the ephemeral nodes that a walk has found.
+fn held(Counts { ephemeral, held, .. }: &Counts) -> String {
+    let named = held.iter().map(|(path, session)| format!("{:.200} (session {session:#x})", escape(path.as_bytes())));
+    let more = if *ephemeral > held.len() as u64 { ", and more" } else { "" };
+    format!("ephemeral nodes, {ephemeral} in all: {}{more}", Vec::from_iter(named).join(", "))
 }
 
 struct Import<'a> {
@@ -154,8 +161,37 @@ impl Import<'_> {
         }
     }
 
-    /// Ends the import once two walks agree, or the source has had no write since one began.
+    /// Ends the import once the source's nodes no longer change, and no client holds one.
     async fn switch(&self, mut copier: Copier<'_>, mut counts: Counts) -> Result<(), Trouble> {
+        let (began, mut has_waited) = (Instant::now(), false);
+        loop {
+            counts = self.settle(&mut copier, counts).await?;
+            if counts.ephemeral == 0 || self.args.allow_ephemeral {
+                break;
+            }
+            let why = format!("ZooKeeper's clients still hold {}", held(&counts));
+            if began.elapsed() >= self.args.wait {
+                let step = "stop these clients and run the command again; with --allow-ephemeral their locks can \
+                            have a second owner here";
+                return Err(Failure::new(exit::REFUSED, "STILL_HELD", why).next(step).into());
+            }
+            if !std::mem::replace(&mut has_waited, true) {
+                let object = || Object::new().field("event", "waiting").field("reason", why.as_str());
+                self.output.either(object, || format!("{why}; waiting for their sessions to end"))?;
+            }
+        }
+        if counts.refused > 0 && !self.args.allow_incomplete {
+            let why =
+                format!("{} of the nodes couldn't be copied as they are, and may hide ephemeral nodes", counts.refused);
+            let step = "fix the causes listed above and run the command again, or accept them with --allow-incomplete";
+            return Err(Failure::new(exit::REFUSED, "INCOMPLETE", why).next(step).into());
+        }
+        copier.mark.remove().await
+    }
+
+    /// Waits until two walks agree, or the source has had no write since one began. Returns the
+    /// counts of the last walk.
+    async fn settle(&self, copier: &mut Copier<'_>, mut counts: Counts) -> Result<Counts, Trouble> {
         let began = Instant::now();
         for walk in 0.. {
             sleep(QUIET).await;
@@ -172,12 +208,7 @@ impl Import<'_> {
                 return Err(failure.next("stop the programs that write to it, and run the command again").into());
             }
         }
-        if counts.refused > 0 && !self.args.allow_incomplete {
-            let why = format!("{} of the nodes couldn't be copied as they are", counts.refused);
-            let step = "fix the causes listed above and run the command again, or accept them with --allow-incomplete";
-            return Err(Failure::new(exit::REFUSED, "INCOMPLETE", why).next(step).into());
-        }
-        copier.mark.remove().await
+        Ok(counts)
     }
 
     fn report_start(&self, source: &Source) -> Result<(), Failure> {
@@ -189,7 +220,7 @@ impl Import<'_> {
     }
 
     fn report_copy(&self, counts: &Counts) -> Result<(), Failure> {
-        let Counts { zxid, nodes, written, deleted, ephemeral, refused } = *counts;
+        let Counts { zxid, nodes, written, deleted, ephemeral, refused, .. } = *counts;
         if ephemeral > 0 {
             self.report.left_out("ephemeral nodes: their clients create them again with a new session")?;
         }

@@ -77,8 +77,7 @@ pub fn acl_flaw(acl: &[Acl]) -> Option<String> {
     acl.iter().find_map(|Acl { scheme, id, .. }| {
         let cause = match scheme.as_str() {
             "digest" if id.ends_with(":x") => "ZooKeeper shows the hash only to a --from-user with ADMIN",
-            "x509" if !id.starts_with("CN=") || id.contains(',') => "Ringfence knows a certificate only as CN=NAME",
-            "world" | "digest" | "ip" | "x509" => return None,
+            "world" | "digest" | "ip" | "x509" | "sasl" => return None,
             _ => "Ringfence lacks that scheme",
         };
         Some(format!("its ACL entry {scheme}:{id} matches no client here, since {cause}; its data is copied"))

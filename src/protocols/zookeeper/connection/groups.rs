@@ -1,0 +1,74 @@
+//! Sends a connection's writes to the log, one group at a time.
+
+use std::task::{Context, Poll};
+
+use futures::FutureExt as _;
+use ringfence_core::{Command, RequestId, SessionId};
+use ringfence_replica::Replica;
+use ringfence_service::InOrder;
+
+use super::{Connection, unavailable};
+use crate::{client::Closed, quotas::Check, writes::Writer};
+
+impl Connection<'_> {
+    /// Sends the writes that may leave now. Returns whether it has started anything.
+    pub(super) fn start_group(&mut self, context: &mut Context<'_>) -> Result<bool, Closed> {
+        if let Some(counting) = &mut self.counting {
+            let Poll::Ready(counted) = counting.poll_unpin(context) else { return Ok(false) };
+            self.counting = None;
+            counted.map_err(unavailable)?;
+        }
+        let count = if self.group.is_some() { 0 } else { self.queue.count_ready() };
+        if count == 0 {
+            return Ok(false);
+        }
+        let (door, service, session) = (self.door, self.service, self.client.session);
+        let mut writer = Writer::new(session, &self.login.ids, door.replica.level(), door.settings.container_ms);
+        let mut quotas = Check::new(door);
+        let commands = self.queue.next_group(count, &mut writer, &mut quotas);
+        writer.exceeded.iter().for_each(|limit| door.log.limit(self.client.address, limit));
+        self.counting = quotas.uncounted.map(|counter| {
+            let replica = door.replica.clone();
+            service.read_long(move || counter.count(&replica)).boxed()
+        });
+        let closes = matches!(commands[..], [Command::CloseSession { .. }]);
+        let first = RequestId { session, sequence: self.sequence };
+        let written = service.write_in_order(commands, first, self.client.connection);
+        self.group = Some(if closes {
+            // The reply has no revision to wait for, and must follow the deletions' events.
+            Box::pin(async move {
+                let done = written.await?;
+                service.catch_up().await?;
+                if done.replies.iter().all(Result::is_ok) {
+                    session_ends(&door.replica, session).await;
+                }
+                Ok(done)
+            })
+        } else {
+            written
+        });
+        Ok(true)
+    }
+
+    pub(super) fn collect_group(&mut self, context: &mut Context<'_>) -> Result<(), Closed> {
+        let Some(Poll::Ready(done)) = self.group.as_mut().map(|group| group.poll_unpin(context)) else { return Ok(()) };
+        let InOrder { replies, next } = done.map_err(unavailable)?;
+        (self.group, self.sequence) = (None, next);
+        for error in replies.iter().filter_map(|reply| reply.as_ref().err()) {
+            self.door.log.failed_write(self.client.address, error);
+        }
+        self.queue.finish_group(replies);
+        Ok(())
+    }
+}
+
+/// Waits until the last node of a closed session is deleted. A large session takes several entries.
+async fn session_ends(replica: &Replica, session: SessionId) {
+    let pending = || {
+        let (index, state) = replica.state();
+        state.session_ref(session).map(|_| index)
+    };
+    while let Some(index) = pending() {
+        replica.wait_applied(index + 1).await;
+    }
+}

@@ -1,0 +1,97 @@
+//! Tells the operator why a client was refused, since the protocol has only codes.
+//!
+//! Clients retry many times a second. So each cause has its own budget of lines, and one that
+//! floods the log can't hide another.
+
+use std::{
+    fmt::Display,
+    mem::{Discriminant, discriminant},
+    net::SocketAddr,
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use ringfence_service::ServiceError;
+use tokio::time::Instant;
+
+use crate::refusals::{Limit, Refused, setting_of};
+
+/// Lines of one cause in a [`WINDOW`].
+const LINES_MAX: u64 = 10;
+const WINDOW: Duration = Duration::from_secs(10);
+
+#[derive(PartialEq)]
+enum Cause {
+    Closing,
+    Login,
+    Limit(Discriminant<Limit>),
+    Write(Option<&'static str>),
+}
+
+struct Budget {
+    cause: Cause,
+    since: Instant,
+    lines: u64,
+    skipped: u64,
+}
+
+#[derive(Default)]
+pub struct Log(Mutex<Vec<Budget>>);
+
+impl Log {
+    pub fn closing(&self, client: SocketAddr, why: impl Display) {
+        self.warn(Cause::Closing, client, format_args!("closing a ZooKeeper connection: {why}"));
+    }
+
+    pub fn failed_login(&self, client: SocketAddr, why: impl Display) {
+        self.warn(Cause::Login, client, format_args!("refused a ZooKeeper client's login: {why}"));
+    }
+
+    pub fn limit(&self, client: SocketAddr, limit: &Limit) {
+        let cause = Cause::Limit(discriminant(limit));
+        self.warn(cause, client, format_args!("refused a ZooKeeper client's request: {limit}"));
+    }
+
+    /// Logs the refusal if it is at a limit, and returns its code.
+    pub fn refused(&self, client: SocketAddr, refused: &Refused) -> i32 {
+        if let Refused::Over(limit) = refused {
+            self.limit(client, limit);
+        }
+        refused.code()
+    }
+
+    pub fn failed_write(&self, client: SocketAddr, error: &ServiceError) {
+        let setting = setting_of(error);
+        // An error can name a key, which may be long.
+        let why = format!("{:.400}", error.to_string());
+        let why = setting.map_or_else(|| why.clone(), |setting| format!("{why}; {setting}"));
+        self.warn(Cause::Write(setting), client, format_args!("refused a ZooKeeper client's write: {why}"));
+    }
+
+    fn warn(&self, cause: Cause, client: SocketAddr, line: impl Display) {
+        match self.spend(cause) {
+            Some(0) => tracing::warn!(%client, "{line}"),
+            Some(skipped) => tracing::warn!(%client, skipped, "{line}"),
+            None => {}
+        }
+    }
+
+    /// Takes a line from the budget, and returns how many were skipped before it.
+    fn spend(&self, cause: Cause) -> Option<u64> {
+        let (mut budgets, now) = (self.0.lock(), Instant::now());
+        let index = budgets.iter().position(|budget| budget.cause == cause).unwrap_or_else(|| {
+            budgets.push(Budget { cause, since: now, lines: 0, skipped: 0 });
+            budgets.len() - 1
+        });
+        let budget = &mut budgets[index];
+        if now - budget.since >= WINDOW {
+            (budget.since, budget.lines) = (now, 0);
+        }
+        if budget.lines == LINES_MAX {
+            budget.skipped += 1;
+            return None;
+        }
+        budget.lines += 1;
+        Some(std::mem::take(&mut budget.skipped))
+    }
+}

@@ -1,0 +1,168 @@
+//! No operation and no event gets around ACLs, roles or quotas.
+
+use std::collections::BTreeSet;
+
+use ringfence_client::DeleteOptions;
+use ringfence_harness::{
+    TestCluster,
+    cli::Cli,
+    wait::until,
+    zookeeper::{Zk, create, delete, get, set},
+};
+use ringfence_zookeeper_wire::{
+    Acl, Create, Request, SetWatches, code,
+    flags::{CONTAINER, EPHEMERAL, PERSISTENT, TTL},
+    op, perms, watch_mode, watch_type,
+};
+
+use super::{
+    nodes::{logged, watch_all, watches_are},
+    sessions::cluster,
+};
+
+pub fn acl(perms: i32, scheme: &str, id: &str) -> Vec<Acl> {
+    vec![Acl { perms, scheme: scheme.into(), id: id.into() }]
+}
+
+pub fn create_with(path: &str, acl: Vec<Acl>, flags: i32) -> Request {
+    Request::Create(Create { acl, ..Create::new(path, "", flags) })
+}
+
+pub fn set_acl(path: &str, acl: Vec<Acl>) -> Request {
+    Request::SetAcl { path: path.into(), acl, version: -1 }
+}
+
+fn unreadable() -> Vec<Acl> {
+    acl(perms::ALL & !perms::READ, "world", "anyone")
+}
+
+/// Switches roles on, and returns the admin's command line.
+pub async fn roles_on(world: &TestCluster) -> Cli {
+    let (admin, password) = (Cli::of(world).at_home(world.directory()), world.directory().join("password"));
+    std::fs::write(&password, "wonderland").unwrap();
+    admin.text(&["access", "on", "--admin", "alice", "--password-file", password.to_str().unwrap()]).await;
+    admin
+}
+
+async fn grant_anonymous(admin: &Cli, keys: &str) {
+    admin.text(&["role", "put", "zookeeper", "--read", keys, "--write", keys]).await;
+    admin.text(&["user", "add", "", "--role", "zookeeper", "--no-password"]).await;
+}
+
+#[tokio::test]
+async fn the_acl_at_the_moment_of_a_change_decides_who_hears_of_it() {
+    let world = TestCluster::of(cluster(1)).await;
+    let (mut zk, mut watcher) = (Zk::open(&world, 1).await, Zk::open(&world, 1).await);
+    let hidden = |path, flags| create_with(path, unreadable(), flags);
+    watcher.all([watch_all(), Request::AddWatch { path: "/p".into(), mode: watch_mode::PERSISTENT }]).await;
+    // These share a log entry, so no state between them exists when the events are sent.
+    zk.all([hidden("/p", PERSISTENT), create("/p/open", "", PERSISTENT), delete("/p/open"), delete("/p")]).await;
+    zk.all([hidden("/h", PERSISTENT), set("/h", "1"), set_acl("/h", Acl::open()), set("/h", "2")]).await;
+    assert_eq!(watcher.take_events().await, ["1 /p/open", "2 /p/open", "3 /h"]);
+
+    zk.all([Request::Multi(vec![delete("/h"), hidden("/h", PERSISTENT)])]).await;
+    zk.all([Request::Multi(vec![delete("/h"), create("/h", "", PERSISTENT)])]).await;
+    assert_eq!(watcher.take_events().await, ["2 /h", "1 /h"]);
+
+    zk.all([hidden("/h/kept", PERSISTENT), hidden("/secret", EPHEMERAL), create("/lock", "", EPHEMERAL)]).await;
+    zk.all([Request::CloseSession]).await;
+    world.client().await.kv().delete_with(DeleteOptions::prefix("zk/h")).await.unwrap();
+    assert_eq!(watcher.take_events().await, ["1 /lock", "2 /lock", "2 /h"]);
+}
+
+/// Every operation that needs a role, in each of its forms.
+fn guarded() -> Vec<Request> {
+    let (path, watch, version, kind) = (|| "/a".to_owned(), true, -1, watch_type::ANY);
+    let watches = |set| Request::SetWatches(Box::new(set));
+    vec![
+        create("/b", "", PERSISTENT),
+        create("/b", "", CONTAINER),
+        Request::Create(Create { op: op::CREATE, ..Create::new("/b", "", PERSISTENT) }),
+        Request::Create(Create { ttl_ms: 1, ..Create::new("/b", "", TTL) }),
+        delete("/a"),
+        set("/a", ""),
+        set_acl("/a", Acl::open()),
+        get("/a", watch),
+        Request::Check { path: path(), version },
+        Request::Exists { path: path(), watch },
+        Request::GetAcl { path: path() },
+        Request::GetChildren { path: path(), watch },
+        Request::GetChildren2 { path: path(), watch },
+        Request::GetAllChildrenNumber { path: path() },
+        Request::GetEphemerals { prefix: path() },
+        Request::Sync { path: path() },
+        Request::Multi(Vec::new()),
+        Request::Multi(vec![create("/b", "", 99)]),
+        Request::Multi(vec![delete("/a")]),
+        Request::MultiRead(Vec::new()),
+        Request::MultiRead(vec![get("/a", false)]),
+        Request::AddWatch { path: path(), mode: watch_mode::RECURSIVE },
+        Request::CheckWatches { path: path(), kind },
+        Request::RemoveWatches { path: path(), kind },
+        watches(SetWatches::default()),
+        watches(SetWatches { data: vec![path()], exist: vec!["/b".into()], child: vec![path()], ..Default::default() }),
+        watches(SetWatches { persistent: vec![path()], recursive: vec![path()], ..Default::default() }),
+    ]
+}
+
+#[tokio::test]
+async fn every_operation_passes_the_roles() {
+    const ONLY_ABOUT_THE_CONNECTION: [i32; 5] = [op::CLOSE_SESSION, op::PING, op::AUTH, op::SASL, op::WHO_AM_I];
+    let is_known = |op: &i32| {
+        let header = [[0; 4], op.to_be_bytes()].concat();
+        !matches!(Request::decode(&header), Ok((_, Ok(Request::Unknown { .. }))))
+    };
+    let listed = guarded().iter().map(Request::op).chain(ONLY_ABOUT_THE_CONNECTION).collect::<BTreeSet<_>>();
+    assert_eq!((-1000..1000).filter(is_known).collect::<BTreeSet<_>>(), listed, "an operation has no rule here");
+
+    let world = TestCluster::of(cluster(1)).await;
+    let mut zk = Zk::open(&world, 1).await;
+    zk.all([create("/a", "", PERSISTENT), create("/own", "", PERSISTENT)]).await;
+    let (before, admin) = (zk.zxid, roles_on(&world).await);
+    for request in guarded() {
+        assert_eq!(zk.call(request.clone()).await, Err(code::NO_AUTH), "{request:?}");
+    }
+    assert_eq!((zk.zxid, zk.events.len()), (before, 0));
+    watches_are(&world, 0).await;
+
+    // A client that reconnects keeps the watches that its roles allow.
+    grant_anonymous(&admin, "zk/own*").await;
+    let both = SetWatches { zxid: before, data: vec!["/a".into(), "/own".into()], ..SetWatches::default() };
+    assert_eq!(zk.codes([Request::SetWatches(Box::new(both))]).await, [code::NO_AUTH]);
+    watches_are(&world, 1).await;
+    zk.all([set("/own", "")]).await;
+    assert_eq!(zk.events, ["3 /own"]);
+}
+
+#[tokio::test]
+async fn acls_and_pipelined_writes_count_in_a_users_quota() {
+    let world = TestCluster::of(cluster(1).setting("bytes_each", 30_000)).await;
+    let mut zk = Zk::open(&world, 1).await;
+    let entries = (0..10).flat_map(|user| acl(perms::READ, "sasl", &format!("{user}{}", "x".repeat(900))));
+    let large: Vec<_> = entries.chain(Acl::open()).collect();
+    zk.all([create_with("/before", large.clone(), PERSISTENT)]).await;
+    grant_anonymous(&roles_on(&world).await, "zk/*").await;
+    until("the first count", async || {
+        let codes = zk.codes([create("/probe", &"x".repeat(40_000), PERSISTENT), delete("/probe")]).await;
+        if codes[0] == code::SYSTEM { Ok(()) } else { Err(format!("{codes:?}")) }
+    })
+    .await;
+    logged(&world, "bytes_each").await;
+
+    let codes = zk.codes(["/1", "/2", "/3", "/4"].map(|path| create_with(path, large.clone(), PERSISTENT))).await;
+    assert_eq!(codes, [0, 0, code::SYSTEM, code::SYSTEM]);
+    let codes = zk.codes([create("/5", "", PERSISTENT), set_acl("/5", large.clone())]).await;
+    assert_eq!(codes, [0, code::SYSTEM]);
+    zk.all([set_acl("/1", Acl::open()), set_acl("/5", large.clone()), delete("/2"), set_acl("/1", large)]).await;
+}
+
+#[tokio::test]
+async fn a_shared_acl_counts_for_each_node_in_the_bound_of_the_state() {
+    let world = TestCluster::of(cluster(1).setting("state_bytes_max", 1 << 20)).await;
+    let mut zk = Zk::open(&world, 1).await;
+    let large: Vec<_> = (0..200).flat_map(|user| acl(1, "sasl", &format!("{user}{}", "x".repeat(900)))).collect();
+    let codes = zk.codes((0..8).map(|nth| create_with(&format!("/{nth}"), large.clone(), PERSISTENT))).await;
+    assert_eq!(codes[..5], [0; 5]);
+    assert_eq!(codes[5..], [code::SYSTEM; 3]);
+    logged(&world, "state_bytes_max").await;
+}

@@ -1,0 +1,36 @@
+//! `import zookeeper --switch`, with a second cluster as its source.
+
+use ringfence_harness::{
+    TestCluster,
+    cli::Cli,
+    zookeeper::{Zk, create},
+};
+use ringfence_zookeeper_wire::{
+    Acl, Request, Response,
+    flags::{EPHEMERAL, PERSISTENT},
+    perms,
+};
+
+use super::{
+    access::{acl, create_with},
+    sessions::cluster,
+};
+
+#[tokio::test]
+async fn a_switch_is_refused_while_a_client_of_the_source_holds_a_lock() {
+    let (source, target) = tokio::join!(TestCluster::of(cluster(1)), TestCluster::of(cluster(1).name("target")));
+    let mut old = Zk::open(&source, 1).await;
+    let entries = [Acl::open(), acl(perms::ALL, "sasl", "kafka"), acl(perms::ALL, "x509", "CN=a,O=b")].concat();
+    old.all([create_with("/app", entries.clone(), PERSISTENT), create("/app/lock", "", EPHEMERAL)]).await;
+    let (cli, from) = (Cli::of(&target), format!("{}/app", source.node(1).zookeeper_address().unwrap()));
+    let switch = ["import", "zookeeper", "--from", &from, "--switch", "--wait", "0s"];
+
+    let refusal = cli.fails(1, &switch).await;
+    assert_eq!(refusal["error"], "STILL_HELD");
+    assert!(refusal.to_string().contains(&format!("/app/lock (session {:#x})", old.session.session)), "{refusal}");
+
+    old.all([Request::CloseSession]).await;
+    assert!(cli.text(&switch).await.contains("the import is complete"));
+    let copied = Zk::open(&target, 1).await.call(Request::GetAcl { path: "/app".into() }).await;
+    assert!(matches!(&copied, Ok(Response::Acl(acl, _)) if *acl == entries), "{copied:?}");
+}
