@@ -179,7 +179,12 @@ async fn headers_are_rewritten_dead_instances_skipped_and_routes_kept_in_an_outa
     }
     assert!(!answer.body.contains("forged") && !answer.head.concat().contains("x-private"), "{answer:?}");
     assert!(inner.ask("GET /", &sent).await.body.contains("x-forwarded-for: forged, 127.0.0.1"));
-    inner.until("GET /fail", 503, "BREAKER_OPEN").await;
+    until("the only caller's breaker to show", async || {
+        inner.until("GET /fail", 503, "BREAKER_OPEN").await;
+        let state = cli.object(&words("upstream shop/web")).await;
+        if state["breaker"] == "open" { Ok(()) } else { Err(state) }
+    })
+    .await;
     route(&cli, &format!("loop --path /loop --to shop/loop --at {}", edge.address)).await;
     edge.until("GET /loop", 508, "LOOP").await;
 

@@ -33,7 +33,9 @@ const COUNT_TIME_MAX: Duration = Duration::from_secs(8);
 /// Requests that were counted together must begin within this time.
 const CREDIT_TIME: Duration = Duration::from_secs(1);
 const SWEEP_PAUSE: Duration = Duration::from_secs(60);
-const SWEEP_KEYS_AT_ONCE: u32 = 50;
+const SWEEP_PAGE_KEYS: u32 = 1000;
+/// Well below the limit for a transaction. One changed key spares the others until the next sweep.
+const DELETES_AT_ONCE: usize = 50;
 
 /// For each second with requests: the time of its last one in ms since 1970, and their number.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -240,15 +242,15 @@ impl Consumers {
     async fn sweep(&self) -> Result<bool> {
         let (mut from, end) = (self.prefix.clone().into_bytes(), format!("{}~", self.prefix));
         loop {
-            let page = self.client.kv().get_with(GetOptions::range(&from, &end).limit(SWEEP_KEYS_AT_ONCE)).await?;
+            let page = self.client.kv().get_with(GetOptions::range(&from, &end).limit(SWEEP_PAGE_KEYS)).await?;
             let Some(last) = page.kvs.last() else { return Ok(from != self.prefix.as_bytes()) };
             from = [&last.key[..], b"\0"].concat();
             let old: Vec<_> = page.kvs.iter().filter(|kv| Window::read(&kv.value, now_ms()).0.is_empty()).collect();
-            if !old.is_empty() {
+            for old in old.chunks(DELETES_AT_ONCE) {
                 let unchanged = |txn: Txn, kv: &ringfence_client::KeyValue| {
                     txn.when(Compare::mod_revision(&kv.key).equals(kv.mod_revision)).then(Op::delete(&kv.key))
                 };
-                self.client.kv().txn(old.into_iter().fold(Txn::new(), unchanged)).await?;
+                self.client.kv().txn(old.iter().copied().fold(Txn::new(), unchanged)).await?;
             }
         }
     }

@@ -78,7 +78,9 @@ pub(super) fn authority<B>(request: &Request<B>) -> Result<Option<Authority>, Re
         (Some(authority), ..) => Some(authority.clone()),
         (None, Some(host), None) => Authority::try_from(host.as_bytes()).ok(),
     };
-    let authority = authority.filter(|authority| !authority.as_str().contains('@'));
+    // A service may read `admin.example,x` as the host of another route.
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
+    let authority = authority.filter(|authority| authority.as_str().bytes().all(is_plain));
     authority.map(Some).ok_or_else(|| Refusal::bad_request("a request needs exactly one valid Host header"))
 }
 
@@ -151,5 +153,21 @@ fn join(headers: &mut HeaderMap, name: &'static str, separator: &str, last: Opti
         && let Ok(line) = HeaderValue::from_bytes(&values.join(separator.as_bytes()))
     {
         headers.insert(name, line);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_has_only_one_reading() {
+        let is_taken = |host| authority(&Request::get("/").header("host", host).body(()).unwrap()).is_ok();
+        for host in ["a.example", "A_b.example.:80", "[::1]:80"] {
+            assert!(is_taken(host), "{host}");
+        }
+        for host in ["a.example,x", "a.example;x", "x@a.example", "a.example/x", "a%2eexample", "a.example x"] {
+            assert!(!is_taken(host), "{host}");
+        }
     }
 }
