@@ -47,6 +47,9 @@ fn a_negative_number_is_a_value() {
         "kv put offset -1",
         "kv put offset -1 --json",
         "kv put offset -0.5",
+        "kv put offset -.5 --json",
+        "kv put --json offset -1e-3",
+        "elect run x --value -1E+3 -- true",
         "kv get -1",
         "elect run x --value -1 -- true",
         "upstream x open --reason -1",
@@ -55,6 +58,7 @@ fn a_negative_number_is_a_value() {
         let parsed = format!("{:?}", parse(&format!("ringfence {line}")).expect(line).command);
         assert!(parsed.contains("\"-"), "{parsed}");
     }
+    assert!(parse("ringfence kv put -.5 --frob").is_err());
 }
 
 #[test]

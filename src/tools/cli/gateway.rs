@@ -142,7 +142,7 @@ async fn put(context: &Context, args: RoutePutArgs) -> Result<(), Failure> {
     let route = match &args.file {
         None => record(args.options),
         Some(file) => {
-            let name = file.display().to_string();
+            let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
             let bytes = ringfence_input::read(file, FILE_BYTES_MAX).map_err(|error| Failure::io(&name, &error))?;
             let refusal = |why| Failure::usage(format!("{name}: {why}")).next("nothing was stored; correct the JSON");
             routes.read(&bytes).map_err(refusal)?

@@ -56,18 +56,33 @@ pub struct Cli {
 
 impl Cli {
     /// Parses a command line. No option is named by a digit, so `-1` is always a value.
-    pub fn read(words: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<Self, clap::Error> {
-        fn with_negative_numbers(command: clap::Command) -> clap::Command {
-            let allow = |arg: clap::Arg| {
-                let takes_values = arg.get_action().takes_values();
-                arg.allow_negative_numbers(takes_values)
-            };
-            command.mut_args(allow).mut_subcommands(with_negative_numbers)
+    pub fn read(words: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, clap::Error> {
+        let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
+        let mut command = allowing(Self::command(), clap::Arg::allow_negative_numbers);
+        if words.iter().any(is_unusual_negative) {
+            // Clap takes these only where it takes any word with a hyphen. So it first checks the
+            // line with a plain number in their place, and a misspelled option stays an error.
+            let plain = words.iter().map(|word| if is_unusual_negative(word) { "-1".into() } else { word.clone() });
+            if command.try_get_matches_from_mut(plain).is_ok() {
+                command = allowing(Self::command(), clap::Arg::allow_hyphen_values);
+            }
         }
-        let mut command = with_negative_numbers(Self::command());
         let mut matches = command.try_get_matches_from_mut(words)?;
         Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
     }
+}
+
+/// Whether a word is a number such as `-.5` or `-1e-3`, which clap doesn't know as one.
+fn is_unusual_negative(word: &OsString) -> bool {
+    let digits = word.to_str().and_then(|word| word.strip_prefix('-')).unwrap_or_default();
+    digits.parse::<f64>().is_ok()
+        && (digits.starts_with('.') || digits.trim_start_matches(['-', '+']).contains(['-', '+']))
+}
+
+/// Turns a setting on for all arguments that take values, in all subcommands.
+fn allowing(command: clap::Command, setting: fn(clap::Arg, bool) -> clap::Arg) -> clap::Command {
+    let allow = |arg: clap::Arg| if arg.get_action().takes_values() { setting(arg, true) } else { arg };
+    command.mut_args(allow).mut_subcommands(|subcommand| allowing(subcommand, setting))
 }
 
 /// What every command takes.

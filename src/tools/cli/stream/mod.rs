@@ -47,7 +47,7 @@ fn events_in(file: &Path) -> Result<Vec<Event>, Failure> {
         kind: String,
         data: Option<Box<RawValue>>,
     }
-    let name = file.display().to_string();
+    let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
     let bytes = ringfence_input::read(file, FILE_BYTES_MAX).map_err(|error| Failure::io(&name, &error))?;
     let text = ringfence_input::text(&bytes).map_err(|why| Failure::usage(format!("{name} {why}")))?;
     let lines = serde_json::Deserializer::from_str(&text).into_iter::<Line>();
