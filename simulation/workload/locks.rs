@@ -118,10 +118,8 @@ async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -
         false => lock,
     };
     let failed = |error: &_| match error {
-        // A claim that was in the queue for a while had an effect.
-        ringfence_client::Error::Unavailable { .. } | ringfence_client::Error::Refused { .. } => {
-            ended::repeated(error, asked.all_answered())
-        }
+        ringfence_client::Error::Refused { .. } => ended::repeated(error, asked.all_answered()),
+        // A claim that was in the queue for a while had an effect, also if an outage ended the wait.
         _ => Ended::Unknown,
     };
     // Only the simulation knows the faults that excuse a late grant.

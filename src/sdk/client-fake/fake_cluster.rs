@@ -34,6 +34,8 @@ struct Inner {
     leader: u64,
     term: u64,
     level: u32,
+    name: Option<u64>,
+    instance: u64,
 }
 
 impl FakeCluster {
@@ -55,6 +57,17 @@ impl FakeCluster {
     /// From now on the cluster uses this feature level.
     pub fn raise_level(&self, level: u32) {
         self.inner().level = level;
+    }
+
+    /// From now on headers carry these ids of the cluster's name and instance.
+    pub fn identify(&self, name: u64, instance: u64) {
+        let mut inner = self.inner();
+        (inner.name, inner.instance) = (Some(name), instance);
+    }
+
+    pub(crate) fn identity(&self) -> (u64, u64) {
+        let inner = self.inner();
+        (inner.name.unwrap_or(77), inner.instance)
     }
 
     pub fn level(&self) -> u32 {

@@ -90,6 +90,13 @@ impl Node {
         self.runtime = Some(runtime);
     }
 
+    /// Restarts as a member of another cluster, at the same address.
+    pub fn replace(&mut self, cluster: &Arc<FakeCluster>) {
+        self.kill();
+        self.world = cluster.clone();
+        self.restart();
+    }
+
     /// Breaks all connections and refuses new ones.
     pub fn kill(&mut self) {
         if let Some(runtime) = self.runtime.take() {
@@ -149,11 +156,6 @@ pub fn no_leader() -> Fault {
 }
 
 pub fn header(world: &FakeCluster, id: u64) -> Option<v1::ResponseHeader> {
-    Some(v1::ResponseHeader {
-        cluster_id: 77,
-        instance_id: 0,
-        node_id: id,
-        revision: world.revision(),
-        term: world.term(),
-    })
+    let (cluster_id, instance_id) = world.identity();
+    Some(v1::ResponseHeader { cluster_id, instance_id, node_id: id, revision: world.revision(), term: world.term() })
 }

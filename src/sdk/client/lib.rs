@@ -40,11 +40,11 @@
 //! A *claim* is a place in the queue of a lock or of an election; the oldest owns it. Its *token*
 //! is greater than every token granted before. A *revision* counts the changes of all keys.
 //!
-//! # The rooms
+//! # The modules
 //!
 //! Each knows those below it, and none above:
 //!
-//! | room | what it does |
+//! | module | what it does |
 //! |---|---|
 //! | `environment` | finds endpoints, certificates and credentials as the command line does |
 //! | `recipes` | what applications do together: locks, elections, runs that succeed once |

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use nix::sys::signal::Signal;
 use ringfence_client::{Error, FinishedRun, LockMode, Loss, OnceRun, OnceTurn};
 
 use crate::args::once::OnceArgs;
@@ -12,7 +14,7 @@ use crate::hold::{self, Held, Noun, Request};
 use crate::output::{Object, escape, wall_time};
 use crate::owner::program;
 use crate::run::{self, Ended};
-use crate::signals::Signals;
+use crate::signals::{Signals, exit_code};
 use crate::surroundings;
 
 /// How long a program that is asked to end still tries to tell the cluster that the command has
@@ -33,7 +35,11 @@ pub async fn run(context: &Context, args: OnceArgs) -> Done {
     };
     let Some((held, run)) = begin(context, &mut signals, &request, &args).await? else { return Ok(exit::DONE) };
     let environment = hold::environment(context, &held, surroundings::LOCK);
-    let code = match run::run(&args.run, &environment, &mut signals, held.lost()).await {
+    let ended = run::run(&args.run, &environment, &mut signals, held.lost()).await;
+    // A service manager signals the command too, which may end before this program has looked.
+    while signals.next().now_or_never().is_some() {}
+    let code = match ended {
+        Ok(Ended::Exited(exit::DONE)) if signals.asked_to_end() => Err(cut_short(&args)),
         Ok(Ended::Exited(exit::DONE)) => return finish(context, &mut signals, &args, held, run).await,
         Ok(Ended::Exited(code)) => Ok(code),
         Ok(Ended::Lost(loss)) => {
@@ -50,6 +56,13 @@ pub async fn run(context: &Context, args: OnceArgs) -> Done {
     // At once, so that the next caller doesn't wait.
     let (_, given) = tokio::join!(run.give_up(), held.give_up(context.output));
     code.and_then(|code| given.map(|()| code))
+}
+
+/// Many programs exit with 0 when they are asked to end, although their work isn't done.
+fn cut_short(args: &OnceArgs) -> Failure {
+    let name = escape(args.name.as_bytes());
+    let message = format!("the command of `{name}` was asked to end, so its exit code 0 doesn't count as a success");
+    Failure::new(exit_code(Signal::SIGTERM as i32), "INTERRUPTED", message).next("the next caller runs it again")
 }
 
 /// Waits for the turn of this caller. `None`: the run has succeeded before, which is told.

@@ -29,7 +29,7 @@ enum Miss {
     Signal(Signal),
     /// Nobody who could open a session has answered.
     Unreachable(Error),
-    /// The claim is gone: its session wasn't renewed in time.
+    /// The claim is gone: its session wasn't renewed in time, or the cluster was restored.
     Lapsed(Error),
     Final(Failure),
 }
@@ -70,6 +70,10 @@ impl Wait<'_> {
         self.request.wait.map(|wait| wait.saturating_sub(self.began.elapsed()))
     }
 
+    fn only_tries(&self) -> bool {
+        self.request.wait == Some(Duration::ZERO)
+    }
+
     /// Whether to make another attempt. A wait without a bound goes on for ever, once anybody has
     /// answered: where nobody ever does, the endpoints may be wrong.
     async fn goes_on(&self) -> bool {
@@ -108,17 +112,12 @@ impl Wait<'_> {
     async fn open(&self, signals: &mut Signals) -> Result<PendingLock, Miss> {
         let Request { name, mode, value, ttl, .. } = *self.request;
         let lock = self.context.client.lock(name).mode(mode).value(value).ttl(ttl).owner(owner(&self.request.purpose));
-        // A short wait leaves as much time as any request has.
-        let bound = self.request.wait.map(|wait| wait.max(self.context.timeout).saturating_sub(self.began.elapsed()));
-        let opening = async {
-            let opened = lock.begin(self.left() == Some(Duration::ZERO));
-            match bound {
-                Some(bound) => tokio::time::timeout(bound, opened)
-                    .await
-                    .unwrap_or_else(|_| Err(Error::Unavailable { message: "no session within the wait".to_owned() })),
-                None => opened.await,
-            }
+        // Without a wait, the one request has its usual time.
+        let lock = match self.left().filter(|_| !self.only_tries()) {
+            Some(left) => lock.wait(left),
+            None => lock,
         };
+        let opening = lock.begin(self.only_tries());
         let telling = async {
             tokio::time::sleep(PATIENCE).await;
             self.context.output.progress("waiting for the cluster to answer");
@@ -138,16 +137,14 @@ impl Wait<'_> {
 
     async fn claim(&self, signals: &mut Signals, lock: PendingLock, session: &Session) -> Result<LockGuard, Miss> {
         let is_candidate = self.request.noun == Noun::Leadership;
-        let wait = async |lock: PendingLock| if is_candidate { lock.campaign().await } else { lock.acquire().await };
+        let changes = self.context.client.cluster_changes();
         let granting = async {
-            match self.left() {
-                // One try is always due, also where an outage took all of the time.
-                Some(Duration::ZERO) => lock.try_acquire().await,
-                // Counted here, since the cluster bounds waits to a day.
-                Some(left) => tokio::time::timeout(left, wait(lock))
-                    .await
-                    .unwrap_or_else(|_| Err(Error::Timeout { message: "acquire".to_owned() })),
-                None => wait(lock).await,
+            if self.only_tries() {
+                lock.try_acquire().await
+            } else if is_candidate {
+                lock.campaign().await
+            } else {
+                lock.acquire().await
             }
         };
         let telling = async {
@@ -168,7 +165,8 @@ impl Wait<'_> {
         let is_gone = matches!(error, Error::SessionLost { .. } | Error::NotHeld { .. });
         // An operator who removes a waiting claim means to end the wait. A candidate stands again
         // all the same.
-        if is_gone && (is_candidate || (!session.is_valid() && session.lost().await == Loss::Lapsed)) {
+        let is_restored = self.context.client.cluster_changes() != changes;
+        if is_gone && (is_candidate || is_restored || (!session.is_valid() && session.lost().await == Loss::Lapsed)) {
             return Err(Miss::Lapsed(error));
         }
         Err(Miss::Final(self.not_granted(error)))
@@ -176,8 +174,11 @@ impl Wait<'_> {
 
     /// The failure of a wait whose time was over before the claim could be made anew.
     fn lapsed(&self, error: Error) -> Failure {
-        let is_bounded = self.request.wait.is_some_and(|wait| !wait.is_zero());
-        self.not_granted(if is_bounded { Error::Timeout { message: error.to_string() } } else { error })
+        if self.request.wait.is_none() || self.only_tries() {
+            return self.not_granted(error);
+        }
+        let what = self.request.noun.words(self.request.name);
+        Error::Unavailable { message: format!("{what} wasn't granted: {error}") }.into()
     }
 
     fn tell_outage(&mut self, error: &str) {
@@ -213,7 +214,9 @@ impl Wait<'_> {
                     .next(look)
             }
             (Error::LockHeld { message }, _) => {
-                Failure::new(exit::NOT_GRANTED, "LOCK_HELD", format!("{what} is not free: {message}")).next(look)
+                let name = format!("{:?}: ", self.request.name);
+                let why = message.strip_prefix(&name).unwrap_or(&message);
+                Failure::new(exit::NOT_GRANTED, "LOCK_HELD", format!("{what} is not free: {why}")).next(look)
             }
             (error @ (Error::SessionLost { .. } | Error::NotHeld { .. }), _) => {
                 let message = format!("the claim to {what} was lost while it waited: {error}");

@@ -323,10 +323,12 @@ async fn a_wait_goes_on_through_an_outage() {
     world.node(1).kill().await.unwrap();
     assert_eq!(within("the end of the lease", holder.lost()).await, Loss::Lapsed);
     let impatient = client.with_deadline(Duration::from_secs(1));
-    assert!(matches!(impatient.lock("m").acquire().await, Err(Error::Unavailable { .. })), "nobody has answered yet");
+    let late = tokio::spawn(impatient.lock("n").acquire());
+    let short = impatient.lock("m").wait(Duration::from_secs(2)).acquire().await;
+    assert!(matches!(short, Err(Error::Unavailable { .. })), "{short:?}");
     let bounded = tokio::spawn(impatient.lock("m").wait(Duration::from_secs(600)).acquire());
     world.revive(1).await;
-    for wait in [endless, bounded] {
+    for wait in [endless, late, bounded] {
         drop(within("the grant", wait).await.unwrap().unwrap());
     }
 }

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     call::{Backoff, Cause, Dispatcher, Distrust, Error, Result, Revision, Subject, Toward, Trouble, Verdict, judge},
-    wire::{Address, Answers, millis},
+    wire::{Address, Answers, HasHeader as _, millis},
 };
 
 /// The task leaves a member that stays silent for a little over three times this long.
@@ -74,6 +74,8 @@ pub(crate) struct Follower {
     backoff: Backoff,
     tried: Vec<Address>,
     distrust: Distrust,
+    /// How often the client had moved to another cluster when the last stream began.
+    moves: Option<u64>,
 }
 
 #[derive(Default)]
@@ -116,6 +118,7 @@ impl Follower {
             parts: Parts::default(),
             tried: Vec::new(),
             distrust: Distrust::default(),
+            moves: None,
         }
     }
 
@@ -142,7 +145,11 @@ impl Follower {
                 sleep(self.backoff.pause()).await;
                 continue;
             };
-            match self.follow_at(&address).await {
+            let end = match self.follow_at(&address).await {
+                StreamEnd::Failed(error) => self.dispatcher.verified(&address, Verdict::Final(error)).await.into(),
+                end => end,
+            };
+            match end {
                 StreamEnd::Unread => return,
                 StreamEnd::Failed(error) => {
                     match self.ready.take() {
@@ -246,9 +253,12 @@ impl Follower {
 
     /// Takes one message from the member.
     async fn take(&mut self, address: &Address, answer: v1::WatchResponse) -> Result<(), StreamEnd> {
+        if matches!(answer.response, Some(Response::Created(_) | Response::Canceled(_))) {
+            self.dispatcher.heard(address, answer.header).await.map_err(StreamEnd::Broken)?;
+            self.check_cluster(answer.revision())?;
+        }
         match answer.response {
-            Some(Response::Created(ref created)) => {
-                self.dispatcher.heard(address, &answer).map_err(StreamEnd::Failed)?;
+            Some(Response::Created(created)) => {
                 self.created(created.start_revision);
                 Ok(())
             }
@@ -260,6 +270,18 @@ impl Follower {
             None if answer.header.is_none() => Ok(()),
             None => Err(StreamEnd::Failed(Error::Protocol { message: "watch: an empty message".to_owned() })),
         }
+    }
+
+    /// The position means nothing in another cluster, so the history up to `revision` is lost.
+    fn check_cluster(&mut self, revision: Revision) -> Result<(), StreamEnd> {
+        let moves = self.dispatcher.moves();
+        if self.moves.replace(moves).is_none_or(|before| before == moves) {
+            return Ok(());
+        }
+        Err(match self.options.snapshot {
+            true => StreamEnd::Restart,
+            false => StreamEnd::Failed(Error::Compacted { compacted: revision }),
+        })
     }
 
     fn created(&mut self, start: Revision) {
@@ -401,8 +423,14 @@ async fn next(answers: &mut Answers<v1::WatchResponse>) -> Result<v1::WatchRespo
 }
 
 fn stream_end(status: &Status) -> StreamEnd {
-    match judge(status, Subject::default()) {
-        Verdict::NotDone(trouble) | Verdict::Unknown(trouble) => StreamEnd::Broken(trouble),
-        Verdict::Final(error) => StreamEnd::Failed(error),
+    judge(status, Subject::default()).into()
+}
+
+impl From<Verdict> for StreamEnd {
+    fn from(verdict: Verdict) -> Self {
+        match verdict {
+            Verdict::NotDone(trouble) | Verdict::Unknown(trouble) => Self::Broken(trouble),
+            Verdict::Final(error) => Self::Failed(error),
+        }
     }
 }

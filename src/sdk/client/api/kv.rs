@@ -1,5 +1,7 @@
 //! Keys: reading, writing, transactions.
 
+use std::time::Duration;
+
 use ringfence_proto::v1;
 
 use super::{
@@ -43,6 +45,14 @@ pub struct Kv {
 }
 
 impl Kv {
+    /// The same keys with another deadline for their calls.
+    ///
+    /// Give [`Session::kv`] a long one to wait out outages while the lease lasts: each write still
+    /// takes effect once. Await [`Session::lost`] beside the call.
+    pub fn with_deadline(&self, deadline: Duration) -> Kv {
+        Kv { client: self.client.with_deadline(deadline), session: self.session.clone() }
+    }
+
     /// Reads one key, linearizably. Retried while the call's deadline allows.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 
 use std::{future::Future, sync::Arc, time::Duration};
 
+use ringfence_proto::v1::Consistency;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
@@ -82,6 +83,10 @@ impl Dispatcher {
             let Some(address) = attempts.next_member().await else {
                 return Err(attempts.give_up());
             };
+            if let Err(trouble) = self.admit(&address).await {
+                attempts.judged(&address, Verdict::NotDone(trouble))?;
+                continue;
+            }
             if plan.safety == Safety::Once
                 && let Err(verdict) = self.is_alive(&address, plan.patience(attempts.made, Instant::now())).await
             {
@@ -92,11 +97,16 @@ impl Dispatcher {
             let time = plan.attempt_timeout(attempts.made, sent.instant);
             let attempt = Attempt { member: self.member(&address), number: attempts.made, timeout: time };
             let verdict = match timeout(time, ask(attempt)).await {
-                Ok(Ok(body)) => match self.heard(&address, &body) {
-                    Ok(()) => return Ok(Answer { body, sent }),
-                    Err(error) => Verdict::Final(error),
-                },
-                Ok(Err(status)) => judge(&status, plan.subject),
+                Ok(Ok(body)) => {
+                    let header = body.header().copied();
+                    match self.heard(&address, header).await {
+                        Ok(_) => return Ok(Answer { body, sent }),
+                        // Another cluster has done it, and the client may move there later.
+                        Err(trouble) if plan.safety == Safety::Once => Verdict::Unknown(trouble),
+                        Err(trouble) => Verdict::NotDone(trouble),
+                    }
+                }
+                Ok(Err(status)) => Box::pin(self.verified(&address, judge(&status, plan.subject))).await,
                 Err(_) => Verdict::Unknown(Trouble::member(NO_ANSWER)),
             };
             attempts.judged(&address, verdict)?;
@@ -114,16 +124,19 @@ impl Dispatcher {
         let asked = async {
             let _one_at_a_time = member.liveness_check.lock().await;
             if self.answered_within(address, ALIVE_MAX) {
-                return Ok(());
+                return Ok(None);
             }
-            let answer = self.ask_members(address, patience).await;
+            let answer = self.ask_members(address, Consistency::Stale, patience).await;
             let answer = answer.map_err(|status| judge(&status, Subject::default()).not_done())?;
-            self.heard(address, &answer).map_err(Verdict::Final)?;
-            self.learn(answer);
-            Ok(())
+            self.note(address, answer.header());
+            Ok(Some(answer))
         };
         let silent = |_| Err(Verdict::NotDone(Trouble::unreached(NO_ANSWER)));
-        timeout(patience, asked).await.unwrap_or_else(silent)
+        if let Some(answer) = timeout(patience, asked).await.unwrap_or_else(silent)? {
+            self.heard(address, answer.header).await.map_err(Verdict::NotDone)?;
+            self.learn(answer);
+        }
+        Ok(())
     }
 }
 
@@ -179,8 +192,11 @@ impl<'a> Attempts<'a> {
             }
             let floor = self.pause.take().map(jitter).unwrap_or_default();
             let pause = self.backoff.pause().max(floor);
-            let left = self.plan.deadline.saturating_duration_since(Instant::now());
+            let left = self.plan.last_round.saturating_duration_since(Instant::now());
             sleep(pause.min(left)).await;
+            if pause >= left {
+                return None;
+            }
             self.tried.clear();
             next = self.dispatcher.pick(self.plan.toward, &self.tried);
         }

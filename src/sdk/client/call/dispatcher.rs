@@ -5,42 +5,34 @@ use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use ringfence_proto::v1;
-use tokio::time::{Instant, timeout};
-use tonic::Status;
+use tokio::{sync::Notify, time::Instant};
 
 use super::{
     backoff::RetryPolicy,
+    binding::{Binding, Origin},
+    discovery::Refresh,
     error::{Error, Result},
     health::Health,
     random::random_below,
     router::{Router, Toward},
     verdict::Trouble,
 };
-use crate::wire::{Address, Dialer, HasHeader, Member, Pool};
-
-/// Members are asked who leads no more often.
-const REFRESH_PAUSE: Duration = Duration::from_millis(200);
-/// How long one member may take to say who leads.
-const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::wire::{Address, Dialer, Member, Pool};
 
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Dispatcher {
     pub(crate) retry: RetryPolicy,
     pool: Arc<Pool>,
-    health: Health,
+    /// Wakes the renewer when the client has moved to another cluster.
+    pub(crate) moved: Notify,
+    pub(super) health: Health,
+    pub(super) refresh: Mutex<Refresh>,
     router: Mutex<Router>,
-    refresh: Mutex<Refresh>,
-    /// 0 until a member has said it.
-    cluster_id: Mutex<u64>,
+    /// Locked before `router`.
+    binding: Mutex<Binding>,
     /// Members that weren't named are never asked.
     keeps_to_named: bool,
-}
-
-#[derive(Debug, Default)]
-struct Refresh {
-    running: bool,
-    last: Option<Instant>,
 }
 
 impl Dispatcher {
@@ -58,11 +50,12 @@ impl Dispatcher {
         let home = random_below(seeds.len());
         Ok(Self {
             retry,
-            health: Health::new(pool.clone()),
+            health: Health::default(),
+            moved: Notify::new(),
             pool,
             router: Mutex::new(Router::new(seeds, home)),
             refresh: Mutex::default(),
-            cluster_id: Mutex::new(0),
+            binding: Mutex::default(),
             keeps_to_named,
         })
     }
@@ -76,9 +69,18 @@ impl Dispatcher {
         self.pool.member(address)
     }
 
-    /// Waits until a member is out of touch with the cluster and another one isn't. Cancel safe.
-    pub(crate) async fn out_of_touch(&self, address: &Address) {
-        self.health.out_of_touch(address, || self.router.lock().addresses()).await;
+    pub(super) fn addresses(&self) -> Vec<Address> {
+        self.router.lock().addresses()
+    }
+
+    /// Sends reads to this member from now on.
+    pub(super) fn prefer(&self, address: &Address) {
+        self.router.lock().prefer(address);
+    }
+
+    /// Prefers other members for a while.
+    pub(super) fn rest(&self, address: &Address) {
+        self.router.lock().failed(address, Instant::now());
     }
 
     /// The member has answered within this time.
@@ -86,34 +88,47 @@ impl Dispatcher {
         self.router.lock().answered_within(address, time, Instant::now())
     }
 
-    /// Takes note of a response's header. An error if it comes from another cluster.
-    pub(crate) fn heard<A: HasHeader>(self: &Arc<Self>, address: &Address, response: &A) -> Result<()> {
-        let Some(header) = response.header() else {
-            self.router.lock().answered(address, Instant::now());
-            return Ok(());
-        };
-        if header.cluster_id != 0 {
-            let mut cluster_id = self.cluster_id.lock();
-            if *cluster_id == 0 {
-                *cluster_id = header.cluster_id;
-            } else if *cluster_id != header.cluster_id {
-                return Err(Error::Protocol {
-                    message: format!(
-                        "{address} belongs to cluster {:016x}, and this client began with {:016x}",
-                        header.cluster_id, *cluster_id
-                    ),
-                });
-            }
+    /// Notes that a member has answered, and returns which cluster it belongs to.
+    pub(super) fn note(&self, address: &Address, header: Option<&v1::ResponseHeader>) -> Origin {
+        let mut binding = self.binding.lock();
+        let origin = binding.origin(header);
+        self.router.lock().answered_from(address, origin, Instant::now());
+        origin
+    }
+
+    pub(super) fn is_bound(&self) -> bool {
+        self.binding.lock().is_bound()
+    }
+
+    pub(super) fn is_foreign(&self, address: &Address) -> bool {
+        self.router.lock().is_foreign(address)
+    }
+
+    /// A member of the client's cluster has been at this address.
+    pub(super) fn was_own(&self, address: &Address) -> bool {
+        self.router.lock().was_own(address)
+    }
+
+    pub(super) fn knows_no_leader_of(&self, term: u64) -> bool {
+        let router = self.router.lock();
+        router.outdated(term) || router.leader().is_none()
+    }
+
+    /// How often the client has moved to another cluster. Revisions don't compare across a move.
+    pub(crate) fn moves(&self) -> u64 {
+        self.binding.lock().moves
+    }
+
+    /// Moves to the header's cluster, unless the client has moved more than `moves` times.
+    pub(super) fn move_to(&self, header: &v1::ResponseHeader, moves: u64) -> bool {
+        let mut binding = self.binding.lock();
+        if binding.moves != moves {
+            return false;
         }
-        let outdated = {
-            let mut router = self.router.lock();
-            router.answered(address, Instant::now());
-            router.outdated(header.term) || router.leader().is_none()
-        };
-        if outdated {
-            self.refresh_soon();
-        }
-        Ok(())
+        binding.move_to(header);
+        self.router.lock().forget_cluster();
+        self.moved.notify_one();
+        true
     }
 
     /// Takes note of an attempt that failed.
@@ -137,54 +152,11 @@ impl Dispatcher {
         self.refresh_soon();
     }
 
-    /// Learns in the background who leads, unless that was asked a moment ago.
-    pub(crate) fn refresh_soon(self: &Arc<Self>) {
-        {
-            let mut refresh = self.refresh.lock();
-            let recent = refresh.last.is_some_and(|last| last + REFRESH_PAUSE > Instant::now());
-            if refresh.running || recent {
-                return;
-            }
-            refresh.running = true;
-        }
-        let dispatcher = Arc::clone(self);
-        tokio::spawn(async move {
-            dispatcher.refresh().await;
-            let mut refresh = dispatcher.refresh.lock();
-            refresh.running = false;
-            refresh.last = Some(Instant::now());
-        });
-    }
-
-    /// Asks the members, one after the other, until one knows a leader.
-    async fn refresh(&self) {
-        let mut tried = Vec::new();
-        while let Some(address) = self.pick(Toward::Home, &tried) {
-            match timeout(REFRESH_TIMEOUT, self.ask_members(&address, REFRESH_TIMEOUT)).await {
-                Ok(Ok(answer)) => {
-                    self.router.lock().answered(&address, Instant::now());
-                    if self.learn(answer) {
-                        return;
-                    }
-                }
-                _ => self.router.lock().failed(&address, Instant::now()),
-            }
-            tried.push(address);
-        }
-    }
-
-    /// A member's own account of who belongs to the cluster, and who leads.
-    pub(super) async fn ask_members(
-        &self,
-        address: &Address,
-        patience: Duration,
-    ) -> Result<v1::ClusterMembersResponse, Status> {
-        let request = v1::ClusterMembersRequest { consistency: v1::Consistency::Stale.into() };
-        self.member(address).ask(request, patience).await
-    }
-
     /// Takes over a member's account of the cluster. True if it knows the leader.
     pub(crate) fn learn(&self, answer: v1::ClusterMembersResponse) -> bool {
+        if self.binding.lock().origin(answer.header.as_ref()).is_foreign() {
+            return false;
+        }
         if self.keeps_to_named {
             return true;
         }

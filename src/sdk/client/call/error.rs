@@ -44,7 +44,9 @@ pub enum Error {
         /// All comparisons held, if it was a transaction; true otherwise.
         succeeded: bool,
     },
-    /// The deadline of the call, or the bound of a wait, has passed. A wait's claim was withdrawn.
+    /// A read got no answer in time, or a wait ended while others held the lock, and its claim was
+    /// withdrawn.
+    ///
     /// Nothing was changed for good: try again, with more time.
     #[error("out of time, try again or allow more: {message}")]
     Timeout {

@@ -1,68 +1,66 @@
-//! Is a member in touch with the cluster? For calls that stay open.
+//! Finds out whether a member is in touch with the cluster, for calls that stay open.
 //!
-//! A wait or a watch can sit on a member that hangs, or that was cut off from the others, while the
-//! cluster goes on without it. Nothing on the open call tells. So whoever keeps one open asks now
-//! and then, with a read that takes a quorum; all of a client share the answers. A member counts as
-//! out of touch only if another one isn't: while nobody leads, nobody moves, and waits keep their
-//! places.
+//! A wait or a watch can sit on a member that hangs or was cut off, while the cluster goes on
+//! without it. The open call shows nothing of that. So its owner regularly sends a read that needs
+//! a quorum, and all calls of a client share the answers. A member counts as out of touch only if
+//! another one isn't: while nobody leads, waits stay where they are.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use ringfence_proto::v1;
-use tokio::time::{Instant, sleep, timeout};
+use ringfence_proto::v1::Consistency;
+use tokio::time::{Instant, sleep};
 
-use super::random::jitter;
-use crate::wire::{Address, Pool};
+use super::{dispatcher::Dispatcher, random::jitter};
+use crate::wire::Address;
 
 /// Between two questions to one member.
 const PERIOD: Duration = Duration::from_secs(4);
 /// A member that takes longer is out of touch.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 
-#[derive(Debug)]
-pub(crate) struct Health {
-    pool: Arc<Pool>,
-    /// When a member was asked last, and whether it was in touch.
-    known: Mutex<BTreeMap<Address, (Instant, bool)>>,
-    /// One question at a time.
-    asking: tokio::sync::Mutex<()>,
-}
+/// When a member was last asked, and whether it was in touch. Locked during a question, so that
+/// other callers share the answer.
+type LastAnswer = Arc<tokio::sync::Mutex<Option<(Instant, bool)>>>;
 
-impl Health {
-    pub(crate) fn new(pool: Arc<Pool>) -> Self {
-        Self { pool, known: Mutex::default(), asking: tokio::sync::Mutex::default() }
-    }
+#[derive(Debug, Default)]
+pub(super) struct Health(Mutex<BTreeMap<Address, LastAnswer>>);
 
-    /// Waits until the member at `address` is out of touch and another one of `members` is in
-    /// touch. Cancel safe.
-    pub(crate) async fn out_of_touch(&self, address: &Address, members: impl Fn() -> Vec<Address>) {
+impl Dispatcher {
+    /// Waits until the member is out of touch and another one is in touch. Later calls prefer that
+    /// one. Cancel safe.
+    pub(crate) async fn out_of_touch(&self, address: &Address) {
         loop {
             sleep(jitter(PERIOD)).await;
             if self.in_touch(address).await {
                 continue;
             }
-            for other in members() {
-                if other != *address && self.in_touch(&other).await {
+            // All at once, so that dead members don't add up their timeouts.
+            let ask = |other: Address| async move { self.in_touch(&other).await.then_some(other) };
+            let others = self.addresses().into_iter().filter(|other| other != address);
+            let mut answers: FuturesUnordered<_> = others.map(ask).collect();
+            while let Some(answer) = answers.next().await {
+                if let Some(other) = answer {
                     tracing::debug!(%address, %other, "member is out of touch");
+                    self.prefer(&other);
                     return;
                 }
             }
         }
     }
 
-    async fn in_touch(&self, address: &Address) -> bool {
-        let _one_at_a_time = self.asking.lock().await;
-        let known = self.known.lock().get(address).copied();
-        if let Some((asked, answer)) = known
+    /// Whether the member has just answered a read that needs a quorum of the client's cluster.
+    pub(crate) async fn in_touch(&self, address: &Address) -> bool {
+        let last = self.health.0.lock().entry(address.clone()).or_default().clone();
+        let mut last = last.lock().await;
+        if let Some((asked, answer)) = *last
             && asked + PERIOD / 2 > Instant::now()
         {
             return answer;
         }
-        let request = v1::ClusterMembersRequest { consistency: v1::Consistency::Linearizable.into() };
-        let answer = timeout(TIMEOUT, self.pool.member(address).ask(request, TIMEOUT)).await;
-        let answer = matches!(answer, Ok(Ok(_)));
-        self.known.lock().insert(address.clone(), (Instant::now(), answer));
+        let answer = self.probe(address, Consistency::Linearizable, TIMEOUT).await.is_some();
+        *last = Some((Instant::now(), answer));
         answer
     }
 }

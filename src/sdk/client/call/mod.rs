@@ -3,12 +3,15 @@
 //! The `router` knows the members and picks one. [`Dispatcher`] shares what is known of them
 //! among all calls. `attempts` asks one member after the other where that is safe. `verdict` judges
 //! each failed attempt, and `cause` picks the one that the error names. `health` looks after
-//! members on which a call stays open.
+//! members on which a call stays open. `binding` tells the client's cluster from others, and
+//! `discovery` finds the leader, or the cluster's successor after a restore.
 
 mod attempts;
 mod backoff;
+mod binding;
 mod cause;
 mod clock;
+mod discovery;
 mod dispatcher;
 mod error;
 mod freshness;
@@ -22,6 +25,7 @@ mod verdict;
 pub(crate) use attempts::{Answer, Attempt, Failure};
 pub(crate) use backoff::Backoff;
 pub use backoff::RetryPolicy;
+pub(crate) use binding::Origin;
 pub(crate) use cause::Cause;
 pub(crate) use clock::Moment;
 #[cfg(madsim)]

@@ -11,6 +11,8 @@ use super::{router::Toward, verdict::Subject};
 /// is left soon, one that is slow isn't given up.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 const ATTEMPT_MAX: Duration = Duration::from_secs(4);
+/// A shorter call would mistake a healthy cluster for an outage.
+const ANSWER_TIME_MIN: Duration = Duration::from_secs(2);
 /// Upper bound of [`Plan::reserve`].
 const RESERVE_MAX: Duration = Duration::from_millis(250);
 
@@ -35,16 +37,36 @@ pub(crate) struct Plan {
     pub(crate) safety: Safety,
     pub(crate) toward: Toward,
     pub(crate) deadline: Instant,
+    /// After this, no member is asked a second time.
+    pub(crate) last_round: Instant,
     pub(crate) subject: Subject,
 }
 
 impl Plan {
     pub(crate) fn read(what: &'static str, deadline: Instant) -> Self {
-        Self { what, safety: Safety::Read, toward: Toward::Home, deadline, subject: Subject::default() }
+        Self {
+            what,
+            safety: Safety::Read,
+            toward: Toward::Home,
+            deadline,
+            last_round: deadline,
+            subject: Subject::default(),
+        }
     }
 
     pub(crate) fn write(what: &'static str, safety: Safety, deadline: Instant) -> Self {
-        Self { what, safety, toward: Toward::Leader, deadline, subject: Subject::default() }
+        Self { what, safety, toward: Toward::Leader, deadline, last_round: deadline, subject: Subject::default() }
+    }
+
+    /// Fits the call into a wait that has this much time left. However short that is, the cluster
+    /// gets the time to answer once.
+    pub(crate) fn within(mut self, left: Option<Duration>) -> Self {
+        let now = Instant::now();
+        if let Some(left) = left.filter(|left| *left < self.deadline.saturating_duration_since(now)) {
+            self.last_round = now + left;
+            self.deadline = self.deadline.min(now + left.max(ANSWER_TIME_MIN));
+        }
+        self
     }
 
     pub(crate) fn about(mut self, session: u64, token: u64) -> Self {

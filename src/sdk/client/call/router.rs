@@ -10,12 +10,14 @@
 //! - A member that failed rests for a while that doubles with each failure; meanwhile others are
 //!   preferred. If all rest, the one that may return first is asked: resting is advice, never a
 //!   reason not to ask.
+//! - A member of another cluster comes last.
 //! - Where several accounts of the leader compete, the one of the higher term is right.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::binding::Origin;
 use crate::wire::Address;
 
 const REST_MIN: Duration = Duration::from_millis(100);
@@ -37,11 +39,15 @@ struct Node {
     rests_until: Option<Instant>,
     /// Its last answer.
     heard: Option<Instant>,
+    /// Its last answer came from another cluster.
+    foreign: bool,
+    /// A member of the client's cluster has been at this address.
+    was_own: bool,
 }
 
 impl Node {
     fn new(address: Address, seed: bool) -> Self {
-        Self { address, seed, failures: 0, rests_until: None, heard: None }
+        Self { address, seed, failures: 0, rests_until: None, heard: None, foreign: false, was_own: false }
     }
 
     fn rests(&self, now: Instant) -> bool {
@@ -78,8 +84,38 @@ impl Router {
         let ring = self.nodes[self.home..].iter().chain(&self.nodes[..self.home]);
         let open: Vec<&Node> =
             at_leader.into_iter().chain(ring).filter(|node| !tried.contains(&node.address)).collect();
-        let awake = open.iter().find(|node| !node.rests(now));
-        awake.or_else(|| open.iter().min_by_key(|node| node.rests_until)).map(|node| node.address.clone())
+        let awake = open.iter().find(|node| !node.foreign && !node.rests(now));
+        let next = awake.or_else(|| open.iter().min_by_key(|node| (node.foreign, node.rests_until)));
+        next.map(|node| node.address.clone())
+    }
+
+    /// The member answered with a header that shows its cluster.
+    pub(crate) fn answered_from(&mut self, address: &Address, origin: Origin, now: Instant) {
+        let Some(node) = self.node(address) else { return };
+        node.foreign = origin.is_foreign();
+        node.was_own |= origin == Origin::Own;
+        if node.foreign { self.failed(address, now) } else { self.answered(address, now) }
+    }
+
+    pub(crate) fn is_foreign(&self, address: &Address) -> bool {
+        self.nodes.iter().any(|node| node.foreign && node.address == *address)
+    }
+
+    pub(crate) fn was_own(&self, address: &Address) -> bool {
+        self.nodes.iter().any(|node| node.was_own && node.address == *address)
+    }
+
+    /// The client has moved to another cluster, whose terms start anew.
+    pub(crate) fn forget_cluster(&mut self) {
+        (self.leader, self.term) = (None, 0);
+        for node in &mut self.nodes {
+            (node.foreign, node.heard) = (false, None);
+        }
+    }
+
+    /// Makes this member the client's home.
+    pub(crate) fn prefer(&mut self, address: &Address) {
+        self.home = self.nodes.iter().position(|node| node.address == *address).unwrap_or(self.home);
     }
 
     /// The member answered, whatever it said.
@@ -134,11 +170,16 @@ impl Router {
         let home = self.nodes.get(self.home).map(|node| node.address.clone());
         self.nodes.retain(|node| node.seed || members.contains(&node.address));
         for address in members {
-            if self.node(&address).is_none() {
-                self.nodes.push(Node::new(address, false));
+            match self.node(&address) {
+                Some(node) => node.was_own = true,
+                None => self.nodes.push(Node { was_own: true, ..Node::new(address, false) }),
             }
         }
         self.home = self.nodes.iter().position(|node| Some(&node.address) == home.as_ref()).unwrap_or(0);
+        // It was repaired, if it was foreign.
+        if let Some(node) = leader.as_ref().and_then(|leader| self.node(leader)) {
+            node.foreign = false;
+        }
         self.leader = leader;
     }
 

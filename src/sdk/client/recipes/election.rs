@@ -63,6 +63,7 @@ impl Election {
             name: self.name.clone(),
             views: sender,
             last: None,
+            moves: 0,
         };
         tokio::spawn(task.run());
         Observer { views }
@@ -123,6 +124,8 @@ struct ObserverTask {
     name: Bytes,
     views: mpsc::Sender<Result<LeaderView>>,
     last: Option<LeaderView>,
+    /// How often the client had moved to another cluster at the last view.
+    moves: u64,
 }
 
 impl ObserverTask {
@@ -144,7 +147,8 @@ impl ObserverTask {
                 sleep(backoff.pause()).await;
                 continue;
             };
-            match self.observe_at(&address).await {
+            let verdict = self.observe_at(&address).await;
+            match self.dispatcher.verified(&address, verdict).await {
                 Verdict::Final(error) => {
                     let _ = self.views.send(Err(error)).await;
                     return;
@@ -182,13 +186,13 @@ impl ObserverTask {
                 () = &mut out_of_touch => return Verdict::Unknown(Trouble::member("out of touch")),
             };
             let verdict = match answer {
-                Some(Ok(answer)) => match self.dispatcher.heard(address, &answer) {
-                    Ok(()) => {
+                Some(Ok(answer)) => match self.dispatcher.heard(address, answer.header).await {
+                    Ok(_) => {
                         began = true;
                         self.view(leader_view(answer)).await;
                         continue;
                     }
-                    Err(error) => Verdict::Final(error),
+                    Err(trouble) => Verdict::NotDone(trouble),
                 },
                 Some(Err(status)) => judge(&status, Subject::default()),
                 None => Verdict::Unknown(Trouble::member("the stream of an observer ended")),
@@ -202,6 +206,10 @@ impl ObserverTask {
 
     /// Hands a view on, unless it is older than the last one, or the same.
     async fn view(&mut self, view: LeaderView) {
+        let moves = self.dispatcher.moves();
+        if std::mem::replace(&mut self.moves, moves) != moves {
+            self.last = None;
+        }
         if let Some(last) = &self.last {
             let same = match (&last.leader, &view.leader) {
                 (None, None) => true,

@@ -84,8 +84,8 @@ impl LockGuard {
     }
 
     /// Releases the lock, and closes the session if it was opened for this lock. If the cluster
-    /// can't be told now, or the future is dropped, it is told in the background, as long as the
-    /// session would live.
+    /// can't be told now, or the future is dropped, it is told in the background, after any
+    /// outage.
     ///
     /// # Errors
     /// [`Error::NotHeld`] or [`Error::SessionLost`] if it was lost before: what was done under it

@@ -278,7 +278,7 @@ async fn stand_for_ever(shared: &Shared) -> Error {
 async fn stand_once(shared: &Shared) -> Result<()> {
     let client = &shared.client;
     let session = client.open_session(shared.options.clone()).await?;
-    let wait = QueueWait { what: "campaign", client, session: &session, bound: None };
+    let wait = QueueWait { name: &shared.name, client, session: &session, bound: None, queued: false };
     let request = |wait_ms, attempt| v1::ElectionCampaignRequest {
         name: shared.name.clone(),
         session_id: session.id(),

@@ -9,12 +9,18 @@ use bytes::Bytes;
 use ringfence_proto::v1;
 use tokio::time::{Instant, sleep};
 
-use super::{guard::LockGuard, queue::QueueWait};
+use super::{
+    guard::LockGuard,
+    queue::{QueueWait, contended, unanswered},
+};
 use crate::{
     api::{LockMode, claim_in, copy, lock_mode},
     call::{Backoff, Error, Result, Safety, random_number},
     session::{CleanupGuard, Client, Loss, Session, SessionOptions},
 };
+
+/// A member can't make a claim in less time, so it would report a free lock as contended.
+const QUEUE_TIME_MIN: Duration = Duration::from_millis(5);
 
 /// A lock about to be taken. From [`Client::lock`].
 ///
@@ -92,7 +98,8 @@ impl Lock {
         self
     }
 
-    /// Waits at most so long. Without it `acquire` waits for ever.
+    /// Limits the wait, outages included. Without it, `acquire` waits for ever. A request that is
+    /// under way at the end gets up to two more seconds.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = Some(wait);
         self
@@ -105,35 +112,31 @@ impl Lock {
     /// than the TTL the claim is made anew, with another session, at the end of the queue.
     ///
     /// # Errors
-    /// [`Error::Timeout`] if the bound of the wait has passed, [`Error::Unavailable`] if no member
-    /// answers at the beginning: within the bound of the wait, or else the client's deadline;
-    /// [`Error::SessionLost`] if the session ended meanwhile, [`Error::NotHeld`] if the claim was
-    /// released by force, and refusals.
+    /// At the end of [`Lock::wait`]: [`Error::Timeout`] if others hold the lock, and
+    /// [`Error::Unavailable`] if the cluster doesn't answer. [`Error::SessionLost`] if the session
+    /// ended meanwhile, [`Error::NotHeld`] if the claim was released by force, and refusals.
     pub async fn acquire(self) -> Result<LockGuard> {
         let began = Instant::now();
         if self.session.is_some() {
-            return self.claimant(false, None).await?.granted(began).await;
+            return self.claimant(false, began).await?.granted().await;
         }
         let mut backoff = Backoff::new(&self.client.dispatcher().retry);
-        let mut is_answered = false;
+        let mut has_warned = false;
         loop {
-            let left = self.wait.map(|wait| wait.saturating_sub(began.elapsed()));
-            if is_answered && left == Some(Duration::ZERO) {
-                return Err(Error::Timeout { message: "acquire: not granted through an outage".to_owned() });
-            }
-            // Opening the session counts as waiting.
-            let claimant = match self.clone().claimant(false, left).await {
-                Err(Error::Unavailable { .. }) if left.map_or(is_answered, |left| !left.is_zero()) => {
-                    sleep(backoff.pause()).await;
+            let claimant = match self.clone().claimant(false, began).await {
+                Err(error @ Error::Unavailable { .. }) if self.left(began) != Some(Duration::ZERO) => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        tracing::warn!(%error, "the wait goes on");
+                    }
+                    sleep(backoff.pause().min(self.left(began).unwrap_or(Duration::MAX))).await;
                     continue;
                 }
                 claimant => claimant?,
             };
-            is_answered = true;
-            let session = claimant.session.clone();
-            match claimant.granted(began).await {
-                Err(Error::SessionLost { .. }) if !session.is_valid() && session.lost().await == Loss::Lapsed => {
-                    tracing::debug!("the session of a wait has lapsed; the lock is claimed anew");
+            let (session, moves) = (claimant.session.clone(), self.client.dispatcher().moves());
+            match claimant.granted().await {
+                Err(Error::SessionLost { .. }) if is_outage(&session, moves).await => {
+                    tracing::debug!("an outage has ended the session of a wait; the lock is claimed anew");
                 }
                 granted => return granted,
             }
@@ -145,7 +148,7 @@ impl Lock {
     /// # Errors
     /// [`Error::LockHeld`] if it isn't, and as [`Lock::acquire`].
     pub async fn try_acquire(self) -> Result<LockGuard> {
-        self.claimant(true, None).await?.try_once().await
+        Self { wait: None, ..self }.claimant(true, Instant::now()).await?.try_once().await
     }
 
     /// The first half of taking the lock, for callers that need the session while they wait. Opens
@@ -154,24 +157,45 @@ impl Lock {
     ///
     /// # Errors
     /// [`Error::LockHeld`] if `only_if_free` is set and the lock isn't, [`Error::Unavailable`] if
-    /// no member answers within the client's deadline, and refusals.
+    /// no member answers within the client's deadline or [`Lock::wait`], and refusals.
     pub async fn begin(self, only_if_free: bool) -> Result<PendingLock> {
-        Ok(PendingLock(Claimant { own: false, ..self.claimant(only_if_free, None).await? }))
+        Ok(PendingLock(Claimant { own: false, ..self.claimant(only_if_free, Instant::now()).await? }))
+    }
+
+    /// The time that is left of the wait, if it has a limit.
+    fn left(&self, began: Instant) -> Option<Duration> {
+        self.wait.map(|wait| wait.saturating_sub(began.elapsed()))
+    }
+
+    /// Adds the lock's name to an error.
+    fn named(&self, error: Error) -> Error {
+        match error {
+            Error::Unavailable { message } => unanswered(&self.name, &message),
+            Error::LockHeld { message } => {
+                Error::LockHeld { message: format!("{:?}: {message}", String::from_utf8_lossy(&self.name)) }
+            }
+            other => other,
+        }
     }
 
     /// Uses the caller's session with a new suffix, or opens a session together with its claim.
-    /// That takes no longer than `left`.
-    async fn claimant(self, only_if_free: bool, left: Option<Duration>) -> Result<Claimant> {
+    /// That counts as waiting.
+    async fn claimant(self, only_if_free: bool, began: Instant) -> Result<Claimant> {
         if let Some(session) = self.session.clone() {
             let suffix = Bytes::from(format!("{:016x}", random_number()));
-            return Ok(Claimant { lock: self, session, own: false, suffix, claim: None });
+            return Ok(Claimant { lock: self, session, own: false, suffix, claim: None, began });
         }
         let ((mode, permits), name, value) = (lock_mode(self.mode), self.name.clone(), self.value.clone());
         let claim = v1::SessionClaim { session_id: 0, name, mode: mode.into(), permits, value, only_if_free };
-        let time = self.client.deadline().min(left.unwrap_or(Duration::MAX).max(Duration::from_millis(1)));
-        let (session, claim) = self.client.open_session_with_claim(&self.options, claim, time).await?;
-        Ok(Claimant { lock: self, session, own: true, suffix: Bytes::new(), claim })
+        let opened = self.client.open_session_with_claim(&self.options, claim, self.left(began)).await;
+        let (session, claim) = opened.map_err(|error| self.named(error))?;
+        Ok(Claimant { lock: self, session, own: true, suffix: Bytes::new(), claim, began })
     }
+}
+
+/// Whether an outage or a restore has ended the session, and not an operator.
+async fn is_outage(session: &Session, moves: u64) -> bool {
+    session.client().dispatcher().moves() != moves || (!session.is_valid() && session.lost().await == Loss::Lapsed)
 }
 
 /// A lock whose session is open, from [`Lock::begin`]. If it is dropped, its claim stays until the
@@ -186,12 +210,12 @@ impl PendingLock {
         &self.0.session
     }
 
-    /// Waits until the lock is granted.
+    /// Waits until the lock is granted. [`Lock::wait`] counts from [`Lock::begin`].
     ///
     /// # Errors
     /// As [`Lock::acquire`].
     pub async fn acquire(self) -> Result<LockGuard> {
-        self.0.granted(Instant::now()).await
+        self.0.granted().await
     }
 
     /// Like [`PendingLock::acquire`] for an exclusive lock, but as a candidate, so that the
@@ -200,8 +224,11 @@ impl PendingLock {
     /// # Errors
     /// As [`Lock::acquire`]. The claim may then stay until the session ends.
     pub async fn campaign(self) -> Result<LockGuard> {
-        let Claimant { lock, session, suffix, .. } = self.0;
-        let wait = QueueWait { what: "campaign", client: &lock.client, session: &session, bound: lock.wait };
+        if self.0.is_out_of_time() {
+            return self.0.granted().await;
+        }
+        let wait = self.0.queue_wait();
+        let Claimant { lock, session, suffix, .. } = &self.0;
         let repeated = AtomicBool::new(false);
         let request = |wait_ms, attempt| {
             repeated.store(attempt > 1, Ordering::Relaxed);
@@ -209,7 +236,7 @@ impl PendingLock {
             v1::ElectionCampaignRequest { name, session_id: session.id(), suffix, value, wait_ms, attempt }
         };
         let claim = claim_in(wait.granted(request).await?.claim, "campaign")?;
-        Ok(LockGuard::new(session, false, claim, repeated.into_inner()))
+        Ok(LockGuard::new(session.clone(), false, claim, repeated.into_inner()))
     }
 
     /// Takes the lock if that needs no wait.
@@ -231,18 +258,29 @@ struct Claimant {
     suffix: Bytes,
     /// The claim, if it was made together with the session.
     claim: Option<v1::Claim>,
+    began: Instant,
 }
 
 impl Claimant {
+    fn is_out_of_time(&self) -> bool {
+        self.lock.left(self.began).is_some_and(|left| left < QUEUE_TIME_MIN)
+    }
+
+    fn queue_wait(&self) -> QueueWait<'_> {
+        let Self { lock, session, claim, began, .. } = self;
+        let queued = claim.as_ref().is_some_and(|claim| !claim.owner);
+        QueueWait { name: &lock.name, client: &lock.client, session, bound: lock.left(*began), queued }
+    }
+
     /// Takes the lock if it is free.
     async fn try_once(self) -> Result<LockGuard> {
-        let Self { lock, session, own, suffix, claim } = self;
+        let Self { lock, session, own, suffix, claim, began } = self;
         if claim.as_ref().is_some_and(|claim| claim.owner) {
             return Ok(LockGuard::new(session, own, claim_in(claim, "try to acquire")?, false));
         }
         let mut guard = (!own).then(|| lock.client.clean_up_later(session.withdrawal(&lock.name, &suffix)));
         if claim.is_some() {
-            return Err(Error::LockHeld { message: "other claims are ahead in the queue".to_owned() });
+            return Err(lock.named(Error::LockHeld { message: "other claims are ahead in the queue".to_owned() }));
         }
         let (mode, permits) = lock_mode(lock.mode);
         let repeated = AtomicBool::new(false);
@@ -259,7 +297,8 @@ impl Claimant {
                 attempt: attempt.into(),
             }
         };
-        let plan = lock.client.write("try to acquire", Safety::Idempotent).about(session.id(), 0);
+        let plan =
+            lock.client.write("try to acquire", Safety::Idempotent).about(session.id(), 0).within(lock.left(began));
         let mut settled = || guard.as_mut().into_iter().for_each(CleanupGuard::disarm);
         match lock.client.dispatcher().call(plan, request).await {
             Ok(answer) => {
@@ -271,23 +310,26 @@ impl Claimant {
                 if matches!(failure.error, Error::LockHeld { .. }) && !failure.repeated {
                     settled();
                 }
-                Err(failure.error)
+                Err(lock.named(failure.error))
             }
         }
     }
 
     /// Claims, and waits for the grant.
-    async fn granted(self, began: Instant) -> Result<LockGuard> {
-        let Self { lock, session, own, suffix, claim } = self;
-        if claim.as_ref().is_some_and(|claim| claim.owner) && session.is_valid() {
-            return Ok(LockGuard::new(session, own, claim_in(claim, "acquire")?, false));
+    async fn granted(self) -> Result<LockGuard> {
+        if self.is_out_of_time() && self.session.is_valid() {
+            let name = self.lock.name.clone();
+            return match Box::pin(self.try_once()).await {
+                Err(Error::LockHeld { .. }) => Err(contended(&name)),
+                Err(Error::Unknown { message }) => Err(unanswered(&name, &message)),
+                granted => granted,
+            };
         }
-        let wait = QueueWait {
-            what: "acquire",
-            client: &lock.client,
-            session: &session,
-            bound: lock.wait.map(|wait| wait.saturating_sub(began.elapsed())),
-        };
+        if self.claim.as_ref().is_some_and(|claim| claim.owner) && self.session.is_valid() {
+            return Ok(LockGuard::new(self.session, self.own, claim_in(self.claim, "acquire")?, false));
+        }
+        let wait = self.queue_wait();
+        let Self { lock, session, own, suffix, claim, .. } = &self;
         // Closing an own session takes the claim along.
         let mut guard = (!own).then(|| lock.client.clean_up_later(session.withdrawal(&lock.name, &suffix)));
         let (mode, permits) = lock_mode(lock.mode);
@@ -308,6 +350,6 @@ impl Claimant {
         };
         let claim = claim_in(wait.granted(request).await?.claim, "acquire")?;
         guard.as_mut().into_iter().for_each(CleanupGuard::disarm);
-        Ok(LockGuard::new(session, own, claim, repeated.into_inner()))
+        Ok(LockGuard::new(session.clone(), *own, claim, repeated.into_inner()))
     }
 }

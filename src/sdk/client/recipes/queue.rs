@@ -17,22 +17,29 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::Futures
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::{
-    call::{Backoff, Error, Result, Subject, Toward, Trouble, Verdict, judge},
+    call::{Backoff, Cause, Error, Result, Subject, Toward, Trouble, Verdict, judge},
     session::{Client, Session},
-    wire::{Address, HasHeader, UnaryRequest, millis},
+    wire::{Address, HasHeader as _, UnaryRequest, millis},
 };
 
 /// The member ends a bounded wait itself; this much later it is ended here.
 const GRACE: Duration = Duration::from_millis(500);
+/// The longest bound that members take. A longer one is counted here.
+const BOUND_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// A claim that was seen waiting this recently shows that others hold the lock.
+const CONTENTION_AGE_MAX: Duration = Duration::from_secs(2);
 /// Calls open at a time for one wait.
 const OPEN_MAX: usize = 3;
 
 /// A waiter: its session, its claim and its deadline.
 pub(crate) struct QueueWait<'a> {
-    pub(crate) what: &'static str,
+    pub(crate) name: &'a [u8],
     pub(crate) client: &'a Client,
     pub(crate) session: &'a Session,
+    /// The time that is left.
     pub(crate) bound: Option<Duration>,
+    /// The cluster has just said that the claim waits behind others.
+    pub(crate) queued: bool,
 }
 
 struct EndedCall<A> {
@@ -44,6 +51,7 @@ struct EndedCall<A> {
 enum Turn<A> {
     Granted(A),
     Failed(Error),
+    OutOfTime,
     AskAgain,
     /// Granted, by what an older call says.
     Overtaken,
@@ -58,11 +66,11 @@ impl QueueWait<'_> {
         let mut backoff = Backoff::new(&dispatcher.retry);
         let mut tried: Vec<Address> = Vec::new();
         let mut open: FuturesUnordered<BoxFuture<'_, EndedCall<Q::Answer>>> = FuturesUnordered::new();
-        let mut number = 0;
+        let (mut number, mut cause) = (0, Cause::default());
         loop {
             let left = left(deadline);
             if left == Some(Duration::ZERO) {
-                return Err(self.timed_out());
+                return Err(self.timed_out(self.queued && cause.get().is_none(), &cause));
             }
             let Some(address) = dispatcher.pick(Toward::Leader, &tried) else {
                 tried.clear();
@@ -72,17 +80,24 @@ impl QueueWait<'_> {
             };
             tried.push(address.clone());
             number += 1;
+            let left = left.filter(|left| *left <= BOUND_MAX);
             let bound_ms = left.map_or(0, |left| millis(left).max(1));
             let call = self.ask(address.clone(), request(bound_ms, number), left.map(|left| left + GRACE));
             let asked = address.clone();
             open.push(call.map(move |result| EndedCall { number, address: asked, result }).boxed());
-            match self.turn(&mut open, number, &address, deadline).await {
+            match self.turn(&mut open, number, &address, deadline, &mut cause).await {
                 Turn::Granted(answer) => return Ok(answer),
                 Turn::Failed(error) => return Err(error),
+                Turn::OutOfTime => {
+                    drop(open);
+                    // A member without a leader also reports that the time is over.
+                    let is_recent = self.queued && self.bound.is_some_and(|bound| bound < CONTENTION_AGE_MAX);
+                    return Err(self.timed_out(is_recent || dispatcher.in_touch(&address).await, &cause));
+                }
                 Turn::AskAgain if open.len() >= OPEN_MAX => open.clear(),
                 Turn::AskAgain => {}
                 Turn::Overtaken => {
-                    tracing::debug!(call = self.what, "granted to an older call; asked for once more");
+                    tracing::debug!("granted to an older call; asked for once more");
                     tried.clear();
                 }
             }
@@ -96,18 +111,27 @@ impl QueueWait<'_> {
         timeout: Option<Duration>,
     ) -> Result<Q::Answer, Verdict> {
         let subject = Subject { session: self.session.id(), token: 0 };
-        let answer = self.client.dispatcher().member(&address).wait(request, timeout).await;
-        answer.map_err(|status| judge(&status, subject))
+        let dispatcher = self.client.dispatcher();
+        dispatcher.admit(&address).await.map_err(Verdict::NotDone)?;
+        match dispatcher.member(&address).wait(request, timeout).await {
+            Ok(answer) => {
+                let header = answer.header().copied();
+                dispatcher.heard(&address, header).await.map_err(Verdict::NotDone)?;
+                Ok(answer)
+            }
+            Err(status) => Err(dispatcher.verified(&address, judge(&status, subject)).await),
+        }
     }
 
     /// Waits for what comes first: an answer, the end of the session, the member falling out of
     /// touch, the deadline.
-    async fn turn<A: HasHeader>(
+    async fn turn<A>(
         &self,
         open: &mut FuturesUnordered<BoxFuture<'_, EndedCall<A>>>,
         newest: u64,
         address: &Address,
         deadline: Option<Instant>,
+        cause: &mut Cause,
     ) -> Turn<A> {
         let dispatcher = self.client.dispatcher();
         let out_of_touch = dispatcher.out_of_touch(address);
@@ -118,29 +142,26 @@ impl QueueWait<'_> {
                 _ = self.session.lost() => {
                     return Turn::Failed(Error::SessionLost { session: self.session.id() });
                 }
+                () = at(deadline) => return Turn::OutOfTime,
                 Some(ended) = open.next() => ended,
                 () = &mut out_of_touch => {
                     dispatcher.failed(address, &Trouble::member("out of touch"));
                     return Turn::AskAgain;
                 }
-                () = at(deadline) => return Turn::Failed(self.timed_out()),
             };
             match ended.result {
-                Ok(answer) => {
-                    return match dispatcher.heard(&ended.address, &answer) {
-                        Ok(()) if ended.number == newest => Turn::Granted(answer),
-                        Ok(()) => Turn::Overtaken,
-                        Err(error) => Turn::Failed(error),
-                    };
-                }
+                Ok(answer) if ended.number == newest => return Turn::Granted(answer),
+                Ok(_) => return Turn::Overtaken,
                 Err(Verdict::Final(error)) => {
                     if ended.number == newest || open.is_empty() {
-                        return Turn::Failed(error);
+                        let is_late = matches!(error, Error::Timeout { .. });
+                        return if is_late { Turn::OutOfTime } else { Turn::Failed(error) };
                     }
                 }
                 Err(Verdict::NotDone(trouble) | Verdict::Unknown(trouble)) => {
-                    tracing::debug!(call = self.what, address = %ended.address, message = %trouble.message, "wait goes on elsewhere");
+                    tracing::debug!(address = %ended.address, message = %trouble.message, "wait goes on elsewhere");
                     dispatcher.failed(&ended.address, &trouble);
+                    cause.note(&ended.address, &trouble);
                     if ended.number == newest || open.is_empty() {
                         return Turn::AskAgain;
                     }
@@ -149,9 +170,25 @@ impl QueueWait<'_> {
         }
     }
 
-    fn timed_out(&self) -> Error {
-        Error::Timeout { message: format!("{}: not granted within {:?}", self.what, self.bound.unwrap_or_default()) }
+    fn timed_out(&self, is_contended: bool, cause: &Cause) -> Error {
+        if is_contended {
+            return contended(self.name);
+        }
+        match cause.get() {
+            Some((address, message)) => unanswered(self.name, &format!("{address}: {message}")),
+            None => unanswered(self.name, "no answer from a member with a majority"),
+        }
     }
+}
+
+/// The error of a wait that timed out behind other claims.
+pub(super) fn contended(name: &[u8]) -> Error {
+    Error::Timeout { message: format!("others still hold the lock {:?}", String::from_utf8_lossy(name)) }
+}
+
+/// The error of a wait that timed out in an outage.
+pub(super) fn unanswered(name: &[u8], cause: &str) -> Error {
+    Error::Unavailable { message: format!("the lock {:?} wasn't granted: {cause}", String::from_utf8_lossy(name)) }
 }
 
 fn left(deadline: Option<Instant>) -> Option<Duration> {

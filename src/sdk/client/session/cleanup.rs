@@ -1,24 +1,34 @@
 //! Background cleanup: closes dropped sessions, and releases dropped claims.
 //!
 //! A destructor can't wait, and may run outside of the runtime. So it hands the work to a task that
-//! the client started.
+//! the client started. The task tries through any outage: the cluster's clock stops meanwhile, so a
+//! dead claim would block its lock for a whole TTL afterwards.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use ringfence_proto::v1;
 use tokio::{
     sync::{
-        OwnedRwLockReadGuard, RwLock,
+        Mutex, OwnedRwLockReadGuard, RwLock,
         mpsc::{UnboundedReceiver, UnboundedSender},
     },
     time::{Instant, sleep},
 };
 
-use crate::call::{Dispatcher, Failure, Plan, Safety, SessionId, Token};
+use crate::{
+    call::{Dispatcher, Error, Failure, Plan, Safety, SessionId, Token},
+    wire::UnaryRequest,
+};
 
-/// Nothing is pursued longer. A claim ends with its session, but the session may live on.
-const CLEANUP_TIME_MAX: Duration = Duration::from_secs(60);
+/// The time of one attempt with its retries. A flush waits for the first.
+const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(60);
+const ATTEMPT_PAUSE: Duration = Duration::from_millis(200);
+/// How long cleanups outlive their client, so that those for a cluster that is gone don't pile up.
+const TIME_WITHOUT_CLIENT: Duration = Duration::from_secs(600);
 /// A claim that was on its way when its wait was given up may arrive after the release, on a
 /// connection that had stalled. So that is repeated after these pauses.
 const RELEASE_AGAIN_AFTER: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(7)];
@@ -75,67 +85,96 @@ impl Drop for CleanupGuard {
     }
 }
 
-/// Does what is handed in until nobody is left who could.
+/// What all cleanups of a client share.
+struct Cleaner {
+    dispatcher: Arc<Dispatcher>,
+    /// Held by the one cleanup that keeps asking in a long outage. The others wait for it.
+    turn: Mutex<()>,
+    /// When the last clone of the client was dropped.
+    orphaned: OnceLock<Instant>,
+}
+
+/// Delays flushes until it is dropped.
+type FirstAttempt = Option<OwnedRwLockReadGuard<()>>;
+
+/// Starts the cleanups that are handed in, until the client is gone.
 pub(super) async fn run(dispatcher: Arc<Dispatcher>, mut queue: UnboundedReceiver<Cleanup>) {
+    let cleaner = Arc::new(Cleaner { dispatcher, turn: Mutex::default(), orphaned: OnceLock::new() });
     // Each cleanup shares this lock during its first attempt. A flush waits for all of them, and
     // shares a new lock with later cleanups, so that it doesn't delay them.
     let mut running = Arc::new(RwLock::new(()));
     while let Some(cleanup) = queue.recv().await {
         let earlier = matches!(cleanup, Cleanup::Flush(_)).then(|| std::mem::take(&mut running));
         let first_attempt = running.clone().read_owned().await;
-        let dispatcher = dispatcher.clone();
+        let cleaner = cleaner.clone();
         tokio::spawn(async move {
             if let Some(earlier) = earlier {
                 drop(earlier.write().await);
             }
-            clean_up(&dispatcher, cleanup, Some(first_attempt)).await;
+            cleaner.clean_up(cleanup, Some(first_attempt)).await;
         });
     }
+    let _ = cleaner.orphaned.set(Instant::now());
 }
 
-async fn clean_up(dispatcher: &Arc<Dispatcher>, cleanup: Cleanup, mut first_attempt: Option<OwnedRwLockReadGuard<()>>) {
-    match cleanup {
-        Cleanup::Flush(done) => drop(done),
-        Cleanup::Close { session, ttl } => {
-            let request = v1::SessionCloseRequest { session_id: session };
-            let done = dispatcher.call(plan("close session", ttl.min(CLEANUP_TIME_MAX)), |_| request).await;
-            #[cfg(madsim)]
-            if let Err(Failure { error: crate::call::Error::SessionLost { .. }, repeated: false }) = &done {
-                ringfence_probes::hit(ringfence_probes::marks::EXPIRED_WHILE_CUT_OFF);
+impl Cleaner {
+    async fn clean_up(&self, cleanup: Cleanup, mut first: FirstAttempt) {
+        match cleanup {
+            Cleanup::Flush(done) => drop(done),
+            Cleanup::Close { session, ttl } => {
+                let request = v1::SessionCloseRequest { session_id: session };
+                let _failure = self.insist(request, ttl.min(ATTEMPT_TIME_MAX), &mut first).await;
+                #[cfg(madsim)]
+                if let Some(Failure { error: Error::SessionLost { .. }, repeated: false }) = &_failure {
+                    ringfence_probes::hit(ringfence_probes::marks::EXPIRED_WHILE_CUT_OFF);
+                }
             }
-            log(done.err());
-        }
-        Cleanup::Abandon { session } => {
-            let request = v1::SessionCloseRequest { session_id: session };
-            for pause in [Duration::ZERO].into_iter().chain(RELEASE_AGAIN_AFTER) {
-                sleep(pause).await;
-                log(dispatcher.call(plan("close session", CLEANUP_TIME_MAX), |_| request).await.err());
-                first_attempt.take();
+            Cleanup::Abandon { session } => self.repeat(v1::SessionCloseRequest { session_id: session }, first).await,
+            Cleanup::Release { name, session, token } => {
+                let request = v1::LockReleaseRequest { name, session_id: session, token, suffix: Bytes::new() };
+                self.insist(request, ATTEMPT_TIME_MAX, &mut first).await;
             }
-        }
-        Cleanup::Release { name, session, token } => release(dispatcher, name, session, token, Bytes::new()).await,
-        Cleanup::Withdraw { name, session, suffix } => {
-            release(dispatcher, name.clone(), session, 0, suffix.clone()).await;
-            drop(first_attempt);
-            for pause in RELEASE_AGAIN_AFTER {
-                sleep(pause).await;
-                release(dispatcher, name.clone(), session, 0, suffix.clone()).await;
+            Cleanup::Withdraw { name, session, suffix } => {
+                self.repeat(v1::LockReleaseRequest { name, session_id: session, token: 0, suffix }, first).await;
             }
         }
     }
-}
 
-async fn release(dispatcher: &Arc<Dispatcher>, name: Bytes, session: SessionId, token: Token, suffix: Bytes) {
-    let request = v1::LockReleaseRequest { name, session_id: session, token, suffix };
-    log(dispatcher.call(plan("release", CLEANUP_TIME_MAX), |_| request.clone()).await.err());
-}
-
-fn plan(what: &'static str, time: Duration) -> Plan {
-    Plan::write(what, Safety::Idempotent, Instant::now() + time)
-}
-
-fn log(failure: Option<Failure>) {
-    if let Some(Failure { error, .. }) = failure {
-        tracing::debug!(%error, "a cleanup in the background came to nothing");
+    /// Undoes a request that may still be on its way.
+    async fn repeat<Q: UnaryRequest>(&self, request: Q, mut first: FirstAttempt) {
+        // The cleanup may have overtaken the request. A program that exits can't wait for a pause.
+        if self.insist(request.clone(), ATTEMPT_TIME_MAX, &mut first).await.is_some() {
+            self.insist(request.clone(), ATTEMPT_TIME_MAX, &mut first).await;
+        }
+        drop(first);
+        for pause in RELEASE_AGAIN_AFTER {
+            sleep(pause).await;
+            self.insist(request.clone(), ATTEMPT_TIME_MAX, &mut None).await;
+        }
     }
+
+    /// Sends the request until the cluster answers. Returns the refusal, if that is the answer.
+    async fn insist<Q: UnaryRequest>(&self, request: Q, time: Duration, first: &mut FirstAttempt) -> Option<Failure> {
+        let mut failure = self.attempt(request.clone(), time).await;
+        if is_unanswered(failure.as_ref()) {
+            first.take();
+            let _turn = self.turn.lock().await;
+            let is_wanted = || self.orphaned.get().is_none_or(|since| since.elapsed() < TIME_WITHOUT_CLIENT);
+            while is_unanswered(failure.as_ref()) && is_wanted() {
+                sleep(ATTEMPT_PAUSE).await;
+                failure = self.attempt(request.clone(), ATTEMPT_TIME_MAX).await;
+            }
+        }
+        failure.inspect(|failure| tracing::debug!(error = %failure.error, "a cleanup in the background failed"))
+    }
+
+    async fn attempt<Q: UnaryRequest>(&self, request: Q, time: Duration) -> Option<Failure> {
+        let plan = Plan::write("cleanup", Safety::Idempotent, Instant::now() + time);
+        self.dispatcher.call(plan, move |_| request.clone()).await.err()
+    }
+}
+
+fn is_unanswered(failure: Option<&Failure>) -> bool {
+    let error = failure.map(|failure| &failure.error);
+    matches!(error, Some(Error::Unavailable { .. } | Error::Unknown { .. } | Error::Timeout { .. }))
 }

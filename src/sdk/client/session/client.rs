@@ -169,8 +169,10 @@ impl Client {
         &self.shared.dispatcher
     }
 
-    pub(crate) fn deadline(&self) -> Duration {
-        self.deadline
+    /// How often the client has moved to another cluster, as after a restore. It moves when no
+    /// member of its cluster answers, and another cluster has a leader at their addresses.
+    pub fn cluster_changes(&self) -> u64 {
+        self.shared.dispatcher.moves()
     }
 
     /// When a call that begins now is out of time.

@@ -96,7 +96,7 @@ impl Client {
         Ok(self.adopt(&self.call(plan, options.request(None)).await.map_err(not_opened)?))
     }
 
-    /// Opens a session within `time`, and makes its first claim in the same log entry. Returns no
+    /// Opens a session within `left`, and makes its first claim in the same log entry. Returns no
     /// claim after a retry, or if the member is too old for this: the caller then claims as usual.
     ///
     /// Only the first attempt carries the claim, under an id that is drawn here. If that attempt
@@ -106,13 +106,13 @@ impl Client {
         &self,
         options: &SessionOptions,
         mut claim: v1::SessionClaim,
-        time: Duration,
+        left: Option<Duration>,
     ) -> Result<(Session, Option<v1::Claim>)> {
         // Sixteen hex digits and no sign bit, like the ids that members draw.
         let session = (random_number() >> 1) | (1 << 60);
         claim.session_id = session;
         let mut unanswered = self.clean_up_later(Cleanup::Abandon { session });
-        let plan = self.with_deadline(time).write("open session", Safety::Idempotent);
+        let plan = self.write("open session", Safety::Idempotent).within(left);
         let retried = AtomicBool::new(false);
         let request = |attempt| {
             retried.store(attempt > 1, Ordering::Relaxed);
@@ -120,8 +120,10 @@ impl Client {
         };
         let answer = self.dispatcher().call(plan, request).await.map_err(|failure| {
             let is_refused = matches!(failure.error, Error::LockHeld { .. } | Error::Refused { .. });
-            if is_refused && !failure.repeated {
+            if !failure.repeated && (is_refused || matches!(failure.error, Error::Unavailable { .. })) {
                 unanswered.disarm();
+            }
+            if is_refused && !failure.repeated {
                 drop(self.clean_up_later(Cleanup::Close { session, ttl: options.ttl }));
             }
             not_opened(failure)

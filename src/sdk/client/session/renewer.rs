@@ -6,6 +6,8 @@
 //! member is tried at once, and all that was not acknowledged is sent again with a new count from
 //! there.
 //!
+//! When the client moves to another cluster, all sessions are due at once.
+//!
 //! An explicit renewal makes its session due at once, and returns when a later message is
 //! acknowledged.
 
@@ -24,7 +26,7 @@ use super::{
     lease::{Lease, Loss, renewal_period},
 };
 use crate::{
-    call::{Backoff, Dispatcher, Moment, SessionId, Subject, Toward, Trouble, Verdict, judge},
+    call::{Backoff, Dispatcher, Moment, Origin, SessionId, Subject, Toward, Trouble, Verdict, judge},
     wire::Address,
 };
 
@@ -77,6 +79,8 @@ enum StreamEnd {
     Ended,
     /// There is nothing to renew.
     Idle,
+    /// The client has moved to another cluster.
+    Moved,
     Broken(Trouble),
 }
 
@@ -114,6 +118,10 @@ impl Renewer {
             match self.serve(&address).await {
                 StreamEnd::Ended => return,
                 StreamEnd::Idle => {}
+                StreamEnd::Moved => {
+                    self.tried.clear();
+                    self.leases.values_mut().for_each(|entry| entry.due = Instant::now());
+                }
                 StreamEnd::Broken(trouble) => {
                     tracing::debug!(%address, message = %trouble.message, "renewals go elsewhere");
                     self.dispatcher.failed(&address, &trouble);
@@ -183,6 +191,7 @@ impl Renewer {
                             Some(order) => self.obey(order),
                             None => return StreamEnd::Ended,
                         },
+                        () = self.dispatcher.moved.notified() => return StreamEnd::Moved,
                         () = sleep_until(due) => {}
                     }
                 }
@@ -212,15 +221,17 @@ impl Renewer {
                     None => return StreamEnd::Ended,
                 },
                 answer = answers.message() => match answer {
-                    Ok(Some(answer)) => {
-                        if let Err(error) = self.dispatcher.heard(address, &answer) {
-                            return StreamEnd::Broken(Trouble::member(error.to_string()));
+                    Ok(Some(answer)) => match self.dispatcher.heard(address, answer.header).await {
+                        Ok(Origin::Unproven) if answer.renewals.iter().any(|renewal| !renewal.alive) => {
+                            return StreamEnd::Broken(Trouble::member("it may belong to another cluster"));
                         }
-                        self.answered(answer);
-                    }
+                        Ok(_) => self.answered(answer),
+                        Err(trouble) => return StreamEnd::Broken(trouble),
+                    },
                     Ok(None) => return StreamEnd::Broken(Trouble::member("the stream of renewals ended")),
                     Err(status) => return StreamEnd::Broken(trouble_of(&status)),
                 },
+                () = self.dispatcher.moved.notified() => return StreamEnd::Moved,
                 room = sender.reserve(), if full => {
                     if room.is_err() {
                         return StreamEnd::Broken(Trouble::member("the stream of renewals ended"));

@@ -17,7 +17,8 @@ The command gets the variables of `ringfence help lock run`, and is ended in the
 attempt that was interrupted: give RINGFENCE_TOKEN to what it writes to, and let that refuse lower ones.
 
 Exit codes: 0 if the run has succeeded, here or elsewhere; else the command's own; 74 if another caller still runs it after --wait; 75 if
-the lock was lost; 76 if the command ended with 0 and the cluster couldn't be told, so that the next caller may run it again.
+the lock was lost; 76 if the command ended with 0 and the cluster couldn't be told, so that the next caller may run it again; 143 if
+the command ended with 0 after `ringfence` had passed on INT, TERM or QUIT, which doesn't count as a success.
 
 Examples:
   ringfence once nightly/$(date +%F) -- ./job.sh

@@ -3,7 +3,9 @@
 
 mod calls;
 mod holding;
+mod instances;
 mod levels;
 mod links;
 mod retries;
+mod waits;
 mod watches;

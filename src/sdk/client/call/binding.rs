@@ -1,0 +1,100 @@
+//! Which cluster a client belongs to.
+//!
+//! Two clusters can answer at a client's addresses: a member that lost its disk may found a second
+//! one, and a restore makes a new one. A client binds to the first cluster that has had a leader,
+//! and skips the members of others. `discovery` decides when it moves.
+
+use ringfence_proto::v1;
+
+/// Tells clusters apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Identity {
+    /// A hash of the name.
+    name: u64,
+    /// 0 from old members, and from members that haven't applied it yet.
+    instance: u64,
+}
+
+impl Identity {
+    fn of(header: &v1::ResponseHeader) -> Self {
+        Self { name: header.cluster_id, instance: header.instance_id }
+    }
+}
+
+/// Where an answer comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// The client's cluster.
+    Own,
+    /// A member without an instance id, such as one that waits with an empty disk.
+    Unproven,
+    /// Another cluster of the same name.
+    OtherInstance,
+    /// A cluster of another name.
+    OtherName,
+}
+
+impl Origin {
+    pub(crate) fn is_foreign(self) -> bool {
+        matches!(self, Self::OtherInstance | Self::OtherName)
+    }
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Binding {
+    own: Option<Identity>,
+    /// How often the client has moved to another cluster.
+    pub(super) moves: u64,
+}
+
+impl Binding {
+    /// Classifies an answer. The first one from a cluster that has had a leader binds the client.
+    pub(super) fn origin(&mut self, header: Option<&v1::ResponseHeader>) -> Origin {
+        let Some(header) = header.filter(|header| header.cluster_id != 0) else { return Origin::Unproven };
+        let seen = Identity::of(header);
+        if self.own.is_none() && (seen.instance != 0 || header.term != 0) {
+            self.own = Some(seen);
+        }
+        match &mut self.own {
+            None => Origin::Unproven,
+            Some(own) if own.name != seen.name => Origin::OtherName,
+            // An upgraded cluster gets its id while clients use it.
+            Some(own) if own.instance == 0 || own.instance == seen.instance => {
+                own.instance = seen.instance;
+                Origin::Own
+            }
+            Some(_) if seen.instance == 0 => Origin::Unproven,
+            Some(_) => Origin::OtherInstance,
+        }
+    }
+
+    pub(super) fn is_bound(&self) -> bool {
+        self.own.is_some()
+    }
+
+    pub(super) fn move_to(&mut self, header: &v1::ResponseHeader) {
+        self.own = Some(Identity::of(header));
+        self.moves += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_cluster_that_has_had_a_leader_binds_the_client() {
+        let mut binding = Binding::default();
+        let mut origin = |cluster_id, instance_id, term| {
+            binding.origin(Some(&v1::ResponseHeader { cluster_id, instance_id, term, ..Default::default() }))
+        };
+        assert_eq!(origin(2, 0, 0), Origin::Unproven, "an empty member that waits");
+        assert_eq!(origin(1, 0, 3), Origin::Own, "an old member");
+        assert_eq!(origin(1, 7, 3), Origin::Own, "after the upgrade");
+        assert_eq!(origin(1, 0, 3), Origin::Unproven);
+        assert_eq!(origin(1, 8, 9), Origin::OtherInstance);
+        assert_eq!(origin(2, 0, 0), Origin::OtherName);
+        assert_eq!(origin(1, 7, 4), Origin::Own);
+    }
+}

@@ -1,0 +1,186 @@
+//! Asks the members who leads, and which cluster they belong to.
+//!
+//! A client moves to another cluster only if that one has a leader and no member of its own
+//! answers, as after a restore. Its sessions are then renewed at once, so holders learn whether
+//! their locks exist there.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use ringfence_proto::v1::{self, Consistency};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
+
+use super::{
+    binding::Origin,
+    dispatcher::Dispatcher,
+    error::Error,
+    router::Toward,
+    verdict::{Trouble, Verdict},
+};
+use crate::wire::{Address, HasHeader, NO_ANSWER};
+
+/// The shortest time between two searches for the leader.
+const REFRESH_PAUSE: Duration = Duration::from_millis(200);
+/// How long a member may take to describe its cluster.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The next member is asked after this time, so that dead ones don't add up their timeouts.
+const HEDGE_DELAY: Duration = Duration::from_millis(200);
+/// A member that stays silent for this long doesn't keep the client from moving.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
+/// No member is replaced within this time of its last answer.
+const IDENTITY_AGE_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct Refresh {
+    running: bool,
+    last: Option<Instant>,
+}
+
+impl Dispatcher {
+    /// Notes an answer. Fails if it comes from another cluster and the client stays with its own.
+    pub(crate) async fn heard(
+        self: &Arc<Self>,
+        address: &Address,
+        header: Option<v1::ResponseHeader>,
+    ) -> Result<Origin, Trouble> {
+        let mut origin = self.note(address, header.as_ref());
+        if origin.is_foreign() {
+            Box::pin(self.survey()).await;
+            origin = self.note(address, header.as_ref());
+        }
+        if origin.is_foreign() {
+            return Err(foreign());
+        }
+        if header.is_some_and(|header| self.knows_no_leader_of(header.term)) {
+            self.refresh_soon();
+        }
+        Ok(origin)
+    }
+
+    /// Fails if the member was last seen in another cluster, unless it is back or the client moves.
+    pub(crate) async fn admit(&self, address: &Address) -> Result<(), Trouble> {
+        if self.is_foreign(address) {
+            Box::pin(self.survey()).await;
+        }
+        if self.is_foreign(address) { Err(foreign()) } else { Ok(()) }
+    }
+
+    /// Turns a refusal by another cluster into a failed attempt. Refusals carry no header, so this
+    /// asks the member. If it doesn't answer, the refusal stands.
+    pub(crate) async fn verified(self: &Arc<Self>, address: &Address, verdict: Verdict) -> Verdict {
+        let is_doubtful = match &verdict {
+            Verdict::Final(Error::SessionLost { .. } | Error::NotHeld { .. }) => true,
+            Verdict::Final(Error::LockHeld { .. } | Error::Compacted { .. } | Error::Refused { .. }) => {
+                !self.answered_within(address, IDENTITY_AGE_MAX)
+            }
+            _ => false,
+        };
+        if is_doubtful
+            && self.is_bound()
+            && let Ok(answer) = self.ask_members(address, Consistency::Stale, ANSWER_TIMEOUT).await
+            && let Err(trouble) = self.heard(address, answer.header).await
+        {
+            return Verdict::NotDone(trouble);
+        }
+        verdict
+    }
+
+    /// Asks all members at once, and moves to another cluster if only that one answers.
+    async fn survey(&self) {
+        let moves = self.moves();
+        let ask = |address: Address| async move {
+            let answer = self.ask_members(&address, Consistency::Stale, SURVEY_TIMEOUT).await;
+            (address, answer)
+        };
+        let mut answers: FuturesUnordered<_> = self.addresses().into_iter().map(ask).collect();
+        let mut successor = None;
+        while let Some((address, answer)) = answers.next().await {
+            let Ok(answer) = answer else { continue };
+            let may_succeed = match self.note(&address, answer.header()) {
+                Origin::Own => {
+                    self.learn(answer);
+                    return;
+                }
+                Origin::Unproven => false,
+                Origin::OtherInstance => true,
+                // A stray endpoint, such as one of a test cluster, never takes over.
+                Origin::OtherName => self.was_own(&address),
+            };
+            if may_succeed && answer.leader != 0 {
+                successor.get_or_insert((address, answer));
+            }
+        }
+        if let Some((address, answer)) = successor
+            && answer.header().is_some_and(|header| self.move_to(header, moves))
+        {
+            tracing::warn!(%address, "the cluster was restored or founded again; the client now uses the new one");
+            self.learn(answer);
+        }
+    }
+
+    /// Learns in the background who leads, unless that was asked a moment ago.
+    pub(crate) fn refresh_soon(self: &Arc<Self>) {
+        {
+            let mut refresh = self.refresh.lock();
+            let recent = refresh.last.is_some_and(|last| last + REFRESH_PAUSE > Instant::now());
+            if refresh.running || recent {
+                return;
+            }
+            refresh.running = true;
+        }
+        let dispatcher = Arc::clone(self);
+        tokio::spawn(async move {
+            dispatcher.find_leader().await;
+            let mut refresh = dispatcher.refresh.lock();
+            refresh.running = false;
+            refresh.last = Some(Instant::now());
+        });
+    }
+
+    /// Asks more and more members until one knows a leader.
+    async fn find_leader(&self) {
+        let (mut tried, mut answers) = (Vec::new(), FuturesUnordered::new());
+        loop {
+            let next = self.pick(Toward::Home, &tried);
+            let has_more = next.is_some();
+            if let Some(address) = next {
+                tried.push(address.clone());
+                answers.push(async move { self.probe(&address, Consistency::Stale, ANSWER_TIMEOUT).await });
+            }
+            tokio::select! {
+                biased;
+                knows_leader = answers.next() => if matches!(knows_leader, None | Some(Some(true))) {
+                    return;
+                },
+                () = sleep(HEDGE_DELAY), if has_more => {}
+            }
+        }
+    }
+
+    /// Asks a member about its cluster, and notes the result. Returns whether it knows a leader, or
+    /// `None` if it fails or belongs to another cluster.
+    pub(super) async fn probe(&self, address: &Address, consistency: Consistency, time: Duration) -> Option<bool> {
+        let Ok(answer) = self.ask_members(address, consistency, time).await else {
+            self.rest(address);
+            return None;
+        };
+        (!self.note(address, answer.header()).is_foreign()).then(|| self.learn(answer))
+    }
+
+    /// A member's account of who belongs to its cluster, and who leads.
+    pub(super) async fn ask_members(
+        &self,
+        address: &Address,
+        consistency: Consistency,
+        time: Duration,
+    ) -> Result<v1::ClusterMembersResponse, Status> {
+        let request = v1::ClusterMembersRequest { consistency: consistency.into() };
+        let answer = timeout(time, self.member(address).ask(request, time)).await;
+        answer.unwrap_or_else(|_| Err(Status::deadline_exceeded(NO_ANSWER)))
+    }
+}
+
+fn foreign() -> Trouble {
+    Trouble::unreached("it belongs to another cluster than the one that this client uses")
+}

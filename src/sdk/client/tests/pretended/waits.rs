@@ -1,0 +1,69 @@
+//! Waits and cleanups in outages.
+
+use std::{iter::repeat_n, time::Duration};
+
+use ringfence_client::{Error, RetryPolicy};
+use ringfence_client_fake::{Fault, Node, builder, client, cluster, no_leader};
+use tokio::time::sleep;
+
+#[tokio::test]
+async fn a_wait_without_a_limit_and_a_cleanup_outlast_the_retries_of_a_call() {
+    let (cluster, nodes) = cluster();
+    let client = builder(&nodes).retry(RetryPolicy { attempts_max: 3, ..Default::default() }).build().unwrap();
+    for node in &nodes {
+        node.faults("open", repeat_n(no_leader(), 3));
+        node.faults("close", repeat_n(no_leader(), 3));
+    }
+    drop(client.lock("l").acquire().await.unwrap());
+    while cluster.sessions() > 0 {
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
+#[tokio::test]
+async fn the_shortest_wait_gets_a_free_lock_and_names_a_held_one() {
+    let (_cluster, nodes) = cluster();
+    let client = client(&nodes).await;
+    let session = client.open_session(Default::default()).await.unwrap();
+    for lock in [client.lock("job"), client.lock("job").session(&session)] {
+        let lock = lock.wait(Duration::from_nanos(1));
+        let guard = lock.clone().acquire().await.unwrap();
+        let error = lock.clone().acquire().await.unwrap_err();
+        assert!(matches!(&error, Error::Timeout { message } if message.contains("job")), "{error:?}");
+        assert!(lock.try_acquire().await.unwrap_err().to_string().contains("job"));
+        guard.release().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_silent_or_dead_cluster_is_no_contention() {
+    let (_cluster, mut nodes) = cluster();
+    let client = client(&nodes).await;
+    let session = client.open_session(Default::default()).await.unwrap();
+    let lock = client.lock("job").wait(Duration::from_millis(50));
+    for node in &nodes {
+        node.faults("acquire", repeat_n(Fault::Hang, 100));
+        node.faults("try_acquire", repeat_n(Fault::Hang, 100));
+        node.faults("members", repeat_n(Fault::Hang, 100));
+    }
+    let silent = lock.clone().session(&session).acquire().await;
+    nodes.iter_mut().for_each(Node::kill);
+    for result in [silent, lock.acquire().await] {
+        assert!(matches!(&result, Err(Error::Unavailable { message }) if message.contains("job")), "{result:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_wait_leaves_a_silent_member_although_the_first_others_are_silent_too() {
+    let (cluster, mut nodes) = cluster();
+    nodes.extend((4..=5).map(|id| Node::start(id, &cluster)));
+    let client = client(&nodes).await;
+    let session = client.open_session(Default::default()).await.unwrap();
+    for node in &nodes[..4] {
+        node.faults("acquire", repeat_n(Fault::Hang, 100));
+        node.faults("members", repeat_n(Fault::Hang, 100));
+    }
+    cluster.lead(5);
+    let _guard = client.lock("l").session(&session).acquire().await.unwrap();
+    assert!(nodes[1..4].iter().all(|node| node.calls("acquire") == 0), "it went straight to the new leader");
+}
