@@ -3,7 +3,7 @@
 import { Election } from "./election";
 import { call, engine, run, type Handle } from "./engine";
 import { Kv } from "./kv";
-import { acquire, holding, Lock, Session, type Grant } from "./locks";
+import { acquire, holding, Lock, prepareClose, Session, type Grant } from "./locks";
 import {
   checked,
   splitWork,
@@ -51,7 +51,7 @@ export class Client {
   /** Opens a session, for `await using` or `close()`. */
   async session(options: SessionOptions = {}): Promise<Session> {
     const { signal, ...rest } = checked(options);
-    return new Session(await call("session", { ...rest, on: this.on }, signal));
+    return new Session(await call("session", { ...rest, on: this.on }, signal), this.on);
   }
 
   /** Returns the election with this name. */
@@ -66,6 +66,15 @@ export class Client {
     }
   }
 
+  /** As `watch`, but yields the changes of each revision together, so `after` can resume at any. */
+  async *watchRevisions(options: WatchOptions): AsyncGenerator<Change[], void> {
+    const changes: Change[] = [];
+    for await (const change of this.watch(options)) {
+      changes.push(change);
+      if (change.last) yield changes.splice(0);
+    }
+  }
+
   /**
    * Runs a job under the lock `name`. Returns false if that run has already succeeded.
    * If the job fails, the next caller repeats it.
@@ -74,16 +83,23 @@ export class Client {
     const [{ signal, ...rest }, job] = splitWork(args);
     const grant = await call<Grant | null>("once", { ...rest, on: this.on, name }, signal);
     if (grant === null) return false;
-    await holding(new Lock(grant), async (lock) => {
-      await job(lock);
+    await holding(new Lock(grant, this.on), async (lock) => {
+      const result = Object.prototype.toString.call(await job(lock));
+      if (result.endsWith("Generator]")) {
+        throw new TypeError("the job is a generator, so calling it runs nothing");
+      }
       lock.check();
-      engine.end(grant.handle, true);
+      engine().end(grant.handle, true);
     });
     return true;
   }
 
-  /** Releases this client's locks and sessions, and ends its watches and campaigns. */
+  /**
+   * Ends this client's watches, campaigns, locks and sessions. Functions that still run under a
+   * lock lose it, and release it when they end.
+   */
   async close(): Promise<void> {
+    prepareClose(this.on, "its client was closed");
     await call("close", { on: this.on });
   }
 

@@ -2,7 +2,7 @@
 
 import { call, callUntil, type Handle } from "./engine";
 import { LockLostError } from "./errors";
-import { Lock, type Grant } from "./locks";
+import { entryOf, Lock, type Grant } from "./locks";
 import {
   checked,
   splitWork,
@@ -28,10 +28,19 @@ export class Term extends Lock {
   }
 }
 
-/** True if the error only says that the term is over. Node's own functions wrap the reason. */
-function endsTerm(error: unknown, { held, signal }: Term): boolean {
-  if (error instanceof LockLostError) return !held;
-  return signal.aborted && [error, (error as Error | undefined)?.cause].includes(signal.reason);
+/** True if the term was lost or stopped. Libraries report that with errors of their own. */
+function isOver(error: unknown, term: Term): boolean {
+  const { controller, isReleased } = entryOf(term);
+  if (isReleased) return error instanceof LockLostError;
+  return controller.signal.aborted || !term.held;
+}
+
+/** True if the error says no more than that the term is over. Node's functions wrap the reason. */
+function isExpected(error: unknown, term: Term): boolean {
+  const { reason } = entryOf(term).controller.signal;
+  const { name, cause } = (error ?? {}) as Partial<Error>;
+  const isReason = reason !== undefined && [error, cause].includes(reason);
+  return isReason || error instanceof LockLostError || name === "AbortError";
 }
 
 export class Election {
@@ -40,14 +49,17 @@ export class Election {
     private readonly name: Data,
   ) {}
 
-  /** Runs `work` in each term of `lead`. An error that the end of the term causes is ignored. */
+  /** Runs `work` in each term of `lead`. After a loss, an error ends only the term. */
   async whileLeading(...args: Work<LeadOptions, Term, unknown>): Promise<void> {
     const [options, work] = splitWork(args);
     for await (const term of this.lead(options)) {
       try {
         await work(term);
       } catch (error) {
-        if (!endsTerm(error, term)) throw error;
+        if (!isOver(error, term)) throw error;
+        if (!isExpected(error, term)) {
+          process.emitWarning(`an error ended a term that was over: ${error}`, "RingfenceWarning");
+        }
       }
     }
   }
@@ -62,9 +74,10 @@ export class Election {
     for (;;) {
       const grant = await callUntil<Grant>("campaign", args, signal);
       if (grant === null) return;
-      const term = new Term(grant, signal);
+      const term = new Term(grant, this.on, signal);
+      entryOf(term).inBlock = true;
       try {
-        yield term;
+        if (term.held) yield term;
       } finally {
         await term.release().catch((error: unknown) => {
           if (!(error instanceof LockLostError)) throw error;

@@ -2,6 +2,7 @@
 
 import { addAbortListener } from "node:events";
 import { createRequire } from "node:module";
+import { MessageChannel } from "node:worker_threads";
 import * as errors from "./errors";
 
 /** A reference to a native client, lock, session or stream. */
@@ -25,6 +26,7 @@ interface Engine {
   run(operation: string, args: object): Outcome;
   check(handle: Handle): Outcome;
   end(handle: Handle, succeeded: boolean): void;
+  setWorking(handle: Handle, isWorking: boolean | null): void;
 }
 
 const native: { Engine: new (wake: (number: number) => void) => Engine } =
@@ -33,14 +35,26 @@ const native: { Engine: new (wake: (number: number) => void) => Engine } =
 const waiting = new Map<number, () => void>();
 let lastNumber = 0;
 let foregroundCalls = 0;
-// The engine never keeps the process alive. This timer does, while the program awaits a call.
-const keepAlive = setInterval(() => {}, 2 ** 30).unref();
+let started: Engine | undefined;
+// The engine never keeps the process alive. This channel does, while the program awaits a call.
+// A timer would upset fake timers.
+let keepAlive: MessageChannel | undefined;
 
-export const engine = new native.Engine((number) => waiting.get(number)?.());
+/** These run at the exit, before the engine releases its locks. */
+export const exitHooks: (() => void)[] = [];
 
-// Unlike "beforeExit", this event also follows process.exit() and uncaught exceptions.
-process.on("exit", () => run("exit", {}));
-void forwardWarnings();
+/** Starts the engine at its first use, so that importing the package starts nothing. */
+export function engine(): Engine {
+  if (started) return started;
+  started = new native.Engine((number) => waiting.get(number)?.());
+  // Unlike "beforeExit", this event also follows process.exit() and uncaught exceptions.
+  process.on("exit", () => {
+    for (const hook of exitHooks) hook();
+    run("exit", {});
+  });
+  void forwardWarnings();
+  return started;
+}
 
 async function forwardWarnings(): Promise<never> {
   for (;;) process.emitWarning(await inBackground<string>("log", {}), "RingfenceWarning");
@@ -61,7 +75,7 @@ export function unwrap<T>([failure, result]: Outcome): T {
 
 /** Runs an operation that doesn't wait for the cluster. */
 export function run<T>(operation: string, args: object): T {
-  return unwrap(engine.run(operation, args));
+  return unwrap(engine().run(operation, args));
 }
 
 /** Runs an operation without keeping the process alive. The signal cancels it. */
@@ -75,24 +89,24 @@ export async function inBackground<T>(
   const finished = new Promise<void>((resolve) => waiting.set(number, resolve));
   const listener = signal && addAbortListener(signal, () => waiting.get(number)?.());
   try {
-    engine.start(number, operation, args);
+    engine().start(number, operation, args);
     await finished;
     signal?.throwIfAborted();
-    return unwrap(engine.take(number));
+    return unwrap(engine().take(number));
   } finally {
     listener?.[Symbol.dispose]();
     waiting.delete(number);
-    engine.cancel(number);
+    engine().cancel(number);
   }
 }
 
 /** Runs an operation. The signal cancels it. */
 export async function call<T>(operation: string, args: object, signal?: AbortSignal): Promise<T> {
-  if (foregroundCalls++ === 0) keepAlive.ref();
+  if (foregroundCalls++ === 0) (keepAlive ??= new MessageChannel()).port1.ref();
   try {
     return await inBackground(operation, args, signal);
   } finally {
-    if (--foregroundCalls === 0) keepAlive.unref();
+    if (--foregroundCalls === 0) keepAlive?.port1.unref();
   }
 }
 

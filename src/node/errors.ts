@@ -21,7 +21,7 @@ export class UntrustedError extends RingfenceError {}
 /** The write may have been done. Check before you repeat it. */
 export class UnknownOutcomeError extends RingfenceError {}
 
-/** The timeout passed. The claim to the lock, if there was one, is withdrawn. */
+/** The timeout passed while others held the lock, or before a read was answered. */
 export class WaitTimeoutError extends RingfenceError {}
 
 /** The lock isn't free, and `timeout: 0` said not to wait. */

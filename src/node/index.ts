@@ -14,6 +14,7 @@ export type {
   ClientOptions,
   Data,
   LeadOptions,
+  ListOptions,
   LockOptions,
   OnceOptions,
   PutOptions,

@@ -1,7 +1,7 @@
 // Reads and writes keys.
 
 import { call, type Handle } from "./engine";
-import { checked, type Data, type PutOptions } from "./options";
+import { checked, type Data, type ListOptions, type PutOptions } from "./options";
 import { del, put, type Comparison, type Operation } from "./txn";
 
 export interface Key {
@@ -18,6 +18,8 @@ export interface Entry extends Key {
   modRevision: number;
   /** The id of the session that the key is bound to. */
   session: string | null;
+  /** True if the key belongs to a lock or an election. */
+  claim: boolean;
 }
 
 export interface PutResult extends Key {
@@ -39,7 +41,7 @@ export interface TxnResult<Put = PutResult> {
 }
 
 type NativePut = { key: Buffer; revision: number };
-type NativeEntry = Pick<Entry, "value" | "version" | "session"> & {
+type NativeEntry = Pick<Entry, "value" | "version" | "session" | "claim"> & {
   key: Buffer;
   create_revision: number;
   mod_revision: number;
@@ -69,8 +71,9 @@ export class Kv {
   }
 
   /** Returns all keys with this prefix, in order and at one revision. */
-  async list(prefix: Data): Promise<Entry[]> {
-    return (await call<NativeEntry[]>("list", { on: this.on, prefix })).map(toEntry);
+  async list(prefix: Data, options: ListOptions = {}): Promise<Entry[]> {
+    const args = { ...checked(options), on: this.on, prefix };
+    return (await call<NativeEntry[]>("list", args)).map(toEntry);
   }
 
   /** Writes a key. */
@@ -78,7 +81,7 @@ export class Kv {
     return decodeKey(await call<NativePut>("write", { ...put(key, value, options), on: this.on }));
   }
 
-  /** Deletes a key, or all keys with a prefix. Returns their number. */
+  /** Deletes a key, or all keys with a prefix except claims. Returns their number. */
   delete(key: Data | { prefix: Data }): Promise<number> {
     return call("write", { ...del(key), on: this.on });
   }

@@ -1,8 +1,8 @@
 // Locks and sessions while they are held.
 
-import { addAbortListener, setMaxListeners } from "node:events";
-import { call, engine, inBackground, unwrap, type Handle } from "./engine";
-import { LockLostError } from "./errors";
+import { addAbortListener, getEventListeners, setMaxListeners } from "node:events";
+import { call, engine, exitHooks, inBackground, unwrap, type Handle } from "./engine";
+import { LockLostError, SessionLostError } from "./errors";
 import { Kv } from "./kv";
 import { checked, splitWork, type ClaimOptions, type Data, type Work } from "./options";
 
@@ -10,30 +10,102 @@ import { checked, splitWork, type ClaimOptions, type Data, type Work } from "./o
 export interface Grant {
   handle: Handle;
   token: number;
+  /** Names it in errors. */
+  subject: string;
   session: string;
 }
 
-abstract class Hold {
-  readonly #controller = new AbortController();
+/** The package's own view of a lock or session that is held. */
+export interface Entry {
+  handle: Handle;
+  /** Its client and, if it has one, its session. */
+  owners: Handle[];
+  controller: AbortController;
+  /** Its error for a loss. */
+  lost(cause: string): Error;
+  /** Set by a close, which the engine hears of a moment later. */
+  loss?: Error;
+  /** A function runs under it, and will release it. */
+  inBlock: boolean;
+  /** The program has taken the signal, so work that outlives this thread may depend on it. */
+  isSignalTaken: boolean;
+  /** The program has released it while it was held. */
+  isReleased?: boolean;
+}
 
-  /** Aborts as soon as this is lost or released. Pass it to `fetch`, timers and processes. */
-  readonly signal: AbortSignal = this.#controller.signal;
+const entries = new Map<Handle, Entry>();
+
+/** Aborts the signals of a client's or session's locks. Those in a block stay until it ends. */
+export function prepareClose(owner: Handle, cause: string): void {
+  for (const entry of entries.values()) {
+    if (entry.isReleased || !entry.owners.includes(owner)) continue;
+    entry.loss ??= entry.lost(cause);
+    entry.controller.abort(entry.loss);
+    engine().setWorking(entry.handle, entry.inBlock);
+  }
+}
+
+// No JavaScript runs after the exit, but child processes do. An abort only asks them to end.
+exitHooks.push(() => {
+  const { getActiveResourcesInfo } = process as { getActiveResourcesInfo?: () => string[] };
+  const hasChildren = getActiveResourcesInfo?.().includes("ProcessWrap") ?? false;
+  for (const entry of entries.values()) {
+    const hasListeners = getEventListeners(entry.controller.signal, "abort").length > 0;
+    const mayGoOn = hasChildren || (entry.isSignalTaken && hasListeners);
+    engine().setWorking(entry.handle, mayGoOn ? null : false);
+    entry.controller.abort(entry.lost("the process exits"));
+  }
+});
+
+/** For the package's own use. */
+export let entryOf: (hold: Hold) => Entry;
+
+abstract class Hold {
+  readonly #entry: Entry;
+
+  static {
+    entryOf = (hold) => hold.#entry;
+  }
 
   /** `stop` aborts the signal early, while the lock stays held. */
   constructor(
     protected readonly grant: Grant,
+    owner: Handle,
     stop?: AbortSignal,
   ) {
-    setMaxListeners(Infinity, this.signal);
-    const listener = stop && addAbortListener(stop, () => this.#controller.abort(stop.reason));
-    void inBackground("ended", { on: grant.handle })
-      .catch((loss: unknown) => this.#controller.abort(loss))
-      .finally(() => listener?.[Symbol.dispose]());
+    const { handle, token, subject } = grant;
+    const controller = new AbortController();
+    const owners = [owner, ...(entries.get(owner)?.owners ?? [])];
+    const lost = (cause: string) =>
+      token === 0
+        ? new SessionLostError(`${subject} was lost: ${cause}`, "session_lost")
+        : new LockLostError(`${subject} was lost: ${cause}`, "not_held");
+    this.#entry = { handle, owners, controller, lost, inBlock: false, isSignalTaken: false };
+    entries.set(handle, this.#entry);
+    setMaxListeners(Infinity, controller.signal);
+    const listener = stop && addAbortListener(stop, () => controller.abort(stop.reason));
+    void inBackground("ended", { on: handle })
+      .catch((loss: unknown) => controller.abort(loss))
+      .finally(() => {
+        entries.delete(handle);
+        listener?.[Symbol.dispose]();
+      });
+  }
+
+  /** Aborts as soon as this is lost or released. Pass it to `fetch`, timers and processes. */
+  get signal(): AbortSignal {
+    const entry = this.#entry;
+    // A worker that is terminated can't abort the signal, so it must leave the lock to its TTL.
+    if (!entry.isSignalTaken && !entry.controller.signal.aborted) {
+      entry.isSignalTaken = true;
+      engine().setWorking(entry.handle, null);
+    }
+    return entry.controller.signal;
   }
 
   /** True while it is held. Reads the local clock, and sends no request. */
   get held(): boolean {
-    return engine.check(this.grant.handle)[0] === null;
+    return !this.#entry.loss && engine().check(this.grant.handle)[0] === null;
   }
 
   /** Keys whose writes take effect once, and only while this is held. */
@@ -44,22 +116,26 @@ abstract class Hold {
 
   /** Throws `LockLostError` or `SessionLostError` unless it is held. Sends no request. */
   check(): void {
-    unwrap(engine.check(this.grant.handle));
+    if (this.#entry.loss) throw this.#entry.loss;
+    unwrap(engine().check(this.grant.handle));
   }
 
   /** Sleeps for milliseconds, by default without end. Rejects as soon as `signal` aborts. */
   async sleep(duration?: number): Promise<void> {
-    await call("sleep", { on: this.grant.handle, duration }, this.signal);
+    await call("sleep", { on: this.grant.handle, duration }, this.#entry.controller.signal);
   }
 
   protected async end(): Promise<void> {
-    engine.end(this.grant.handle, false);
+    if (this instanceof Session) prepareClose(this.grant.handle, "its session was closed");
+    if (this.held) this.#entry.isReleased = true;
+    engine().end(this.grant.handle, false);
     try {
       this.check();
     } catch (reason) {
-      this.#controller.abort(reason);
+      this.#entry.controller.abort(reason);
     }
     await call("released", { on: this.grant.handle });
+    if (this.#entry.loss) throw this.#entry.loss;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -107,7 +183,7 @@ export class Session extends Hold {
 
 export async function acquire(on: Handle, name: Data, options: ClaimOptions): Promise<Lock> {
   const { signal, ...rest } = checked(options);
-  return new Lock(await call("lock", { ...rest, on, name }, signal));
+  return new Lock(await call("lock", { ...rest, on, name }, signal), on);
 }
 
 /** Runs `work`, then releases. A loss wins over the work's own error, which becomes its cause. */
@@ -116,7 +192,9 @@ export async function holding<Held extends Lock | Session, T>(
   work: (held: Held) => T | PromiseLike<T>,
 ): Promise<T> {
   let result: T;
+  entryOf(held).inBlock = true;
   try {
+    held.check();
     result = await work(held);
   } catch (cause) {
     await held[Symbol.asyncDispose]().catch((loss: Error) => {

@@ -62,9 +62,15 @@ export interface PutOptions {
   sequential?: boolean;
 }
 
+export interface ListOptions {
+  /** False leaves out the keys of locks and elections. */
+  claims?: boolean;
+}
+
 export type WatchOptions = ({ key: Data } | { prefix: Data }) &
+  ListOptions &
   Abortable & {
-    /** Resumes after this revision, without a state. */
+    /** Resumes after this revision, without a state. Take it from a change that is `last`. */
     after?: number;
   };
 

@@ -10,16 +10,26 @@ export interface State {
   keys: Map<string, Buffer>;
   /** The exact keys with their values, for keys that aren't text. */
   pairs: [Buffer, Buffer][];
+  /** The keys that belong to locks and elections. */
+  claims: Set<string>;
   revision: number;
+  last: true;
 }
 
-export interface Put extends Key {
+interface Marks {
+  /** True if the key belongs to a lock or an election. */
+  claim: boolean;
+  /** True if no more changes of this revision follow, so that a watch can resume after it. */
+  last: boolean;
+}
+
+export interface Put extends Key, Marks {
   type: "put";
   value: Buffer;
   revision: number;
 }
 
-export interface Delete extends Key {
+export interface Delete extends Key, Marks {
   type: "delete";
   revision: number;
 }
@@ -27,13 +37,14 @@ export interface Delete extends Key {
 export type Change = State | Put | Delete;
 
 export type NativeChange =
-  | { type: "state"; keys: [Buffer, Buffer][]; revision: number }
-  | { type: "put" | "delete"; key: Buffer; value: Buffer; revision: number };
+  | { type: "state"; keys: [Buffer, Buffer][]; claims: Buffer[]; revision: number }
+  | ({ type: "put" | "delete"; key: Buffer; value: Buffer; revision: number } & Marks);
 
 export function toChange(change: NativeChange): Change {
   if (change.type === "state") {
     const keys = new Map(change.keys.map(([key, value]) => [key.toString(), value]));
-    return { ...change, keys, pairs: change.keys };
+    const claims = new Set(change.claims.map(String));
+    return { ...change, keys, pairs: change.keys, claims, last: true };
   }
   const { type, value, ...rest } = decodeKey(change);
   return type === "put" ? { type, value, ...rest } : { type, ...rest };

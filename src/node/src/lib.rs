@@ -18,9 +18,10 @@ use crate::convert::{from_js, to_js};
 
 #[napi]
 pub struct Engine {
+    /// Dropped first, so that the engine's last act can withdraw the claims of these calls.
+    calls: RefCell<HashMap<i64, Call>>,
     engine: bindings::Engine,
     wake: Arc<ThreadsafeFunction<i64, (), i64, Status, false, true>>,
-    calls: RefCell<HashMap<i64, Call>>,
 }
 
 #[napi]
@@ -68,5 +69,10 @@ impl Engine {
     #[napi(catch_unwind)]
     pub fn end(&self, handle: &External<Handle>, succeeded: bool) {
         bindings::end(handle, succeeded);
+    }
+
+    #[napi(catch_unwind)]
+    pub fn set_working(&self, handle: &External<Handle>, is_working: Option<bool>) {
+        bindings::set_working(handle, is_working);
     }
 }

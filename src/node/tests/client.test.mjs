@@ -148,6 +148,114 @@ test("a worker thread that is terminated releases only its own lock", async () =
   });
 });
 
+function node(code) {
+  const load = `const load = () => require(${JSON.stringify(require.resolve("ringfence"))});`;
+  const { status, stdout, stderr } = spawnSync(process.execPath, ["-e", load + code]);
+  assert.equal(status, 0, String(stderr));
+  return String(stdout).trim();
+}
+
+test("a worker that is terminated during a claim leaves none behind", async () => {
+  const path = JSON.stringify(require.resolve("ringfence"));
+  const code = `
+    const client = new (require(${path}).Client)(), { parentPort } = require("worker_threads");
+    (async () => {
+      for (;;) await client.withLock("${name}", { ttl: ${ttl} }, () => parentPort.postMessage(0));
+    })();`;
+  for (let delay = 0; delay < 10; delay++) {
+    const worker = new Worker(code, { eval: true });
+    await once(worker, "message");
+    await setTimeout(delay);
+    await worker.terminate();
+    await claimsReach(0);
+  }
+});
+
+test("an exit aborts the signal, and leaves the lock to a child that may still run", async () => {
+  const said = node(`new (load().Client)().withLock("${name}", { ttl: ${ttl} }, ({ signal }) => {
+    const child = require("child_process").spawn("sleep", ["600"], { signal, stdio: "ignore" });
+    process.on("exit", () => console.log(signal.reason.name, child.killed));
+    process.exit();
+  })`);
+  assert.equal(said, "LockLostError true");
+  assert.equal((await client.kv.list(`${name}/`)).length, 1);
+});
+
+test("a close aborts the signal, and releases only after the work", async () => {
+  const other = new rf.Client();
+  await other.lock(`${name}/idle`, { ttl });
+  let seen;
+  const work = other.withLock(name, { ttl }, async (lock) => {
+    await other.close();
+    await claimsReach(1);
+    seen = [lock.signal.aborted, (await client.kv.list(`${name}/idle/`)).length];
+  });
+  await assert.rejects(work, rf.LockLostError);
+  assert.deepEqual(seen, [true, 0]);
+  await claimsReach(0);
+});
+
+test("an import starts nothing, and a close keeps no socket", () => {
+  const said = node(`
+    const fs = require("fs"), threads = () => fs.readdirSync("/proc/self/task").length;
+    const link = (fd) => { try { return fs.readlinkSync("/proc/self/fd/" + fd); } catch {} };
+    const sockets = () => fs.readdirSync("/proc/self/fd").filter((fd) => /^socket/.test(link(fd)));
+    globalThis.setInterval = () => process.exit(1);
+    const before = threads(), { Client } = load();
+    console.log(threads() - before);
+    (async () => {
+      const client = new Client(), open = sockets().length;
+      globalThis.kept = [await client.lock("${name}"), client.watch({ key: "${name}" })];
+      await kept[1].next();
+      await client.close();
+      while (sockets().length > open) await require("timers/promises").setTimeout(20);
+      console.log("closed");
+    })();`);
+  assert.equal(said, "0\nclosed");
+});
+
+test("after a loss, any error ends only the term", async () => {
+  let terms = 0;
+  const leading = client.election(name).whileLeading(async (term) => {
+    if (++terms === 2) throw new SyntaxError("while it leads");
+    const aborted = once(term.signal, "abort");
+    revoke(term);
+    await Promise.all([aborted, term.sleep().catch(() => {})]);
+    throw new Error("a library's own word for an abort");
+  });
+  await assert.rejects(leading, SyntaxError);
+});
+
+test("once counts neither a generator nor a job that a close cut short", async () => {
+  for (const job of [function* () {}, async function* () {}]) {
+    await assert.rejects(client.once(name, job), /generator/);
+  }
+  const other = new rf.Client();
+  const cutShort = other.once(name, ({ signal }) => {
+    void other.close();
+    assert.ok(signal.aborted);
+  });
+  await assert.rejects(cutShort, rf.LockLostError);
+  assert.ok(await client.once(name, () => {}));
+});
+
+test("claims are marked or left out, and watches offer whole revisions", async () => {
+  const prefix = `${name}/`;
+  const { revision: after } = await client.kv.put(name, "");
+  await client.withLock(name, async ({ kv }) => {
+    await kv.txn({ then: [rf.put(`${prefix}!`, ""), rf.put(`${prefix}z`, "")] });
+    const marks = (await kv.list(prefix)).map(({ claim }) => claim);
+    assert.deepEqual(marks, [false, true, false]);
+    assert.equal((await kv.list(prefix, { claims: false })).length, 2);
+    assert.equal(await kv.delete({ prefix }), 2);
+  });
+  const seen = [];
+  for await (const changes of client.watchRevisions({ prefix, after, claims: false })) {
+    if (seen.push(changes.map(({ type }) => type).join()) === 2) break;
+  }
+  assert.deepEqual(seen, ["put,put", "delete,delete"]);
+});
+
 test("bad input and panics become errors", async () => {
   const cycle = {};
   cycle.cycle = cycle;

@@ -1,13 +1,16 @@
 """The parts of clients, locks and streams that threads and asyncio share."""
 
 import os
+import sys
+import threading
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from types import AsyncGeneratorType, GeneratorType
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from ._engine import logger, run
-from ._native import Handle
+from ._engine import logger, prepare_close, process, run
+from ._native import Handle, Interrupted
 from ._types import Seconds
 from .errors import ForkedError, LockLostError, RingfenceError, _unwrap
 
@@ -75,6 +78,12 @@ class BaseHold:
         self._loss: RingfenceError | None = None
         self._succeeded = False
         self._pid: int | None = None
+        # The thread that took it, or that runs its block.
+        self._thread: threading.Thread | None = None
+        self._in_block = False
+        self._idle_at_exit = False
+        # The exception that was being handled when the block began.
+        self._earlier_error: BaseException | None = None
 
     @property
     def held(self) -> bool:
@@ -91,6 +100,31 @@ class BaseHold:
         self._pid = os.getpid()
         return {"on": self._source(), **self._arguments}
 
+    def _adopt(self) -> None:
+        """Tells the engine that work may run from now on. Raises if a close came first."""
+        self._thread = threading.current_thread()
+        self._target().set_working(None)
+        process().holds.add(self)
+        self.check()
+
+    def _begin_block(self) -> None:
+        self._thread, self._earlier_error = threading.current_thread(), sys.exception()
+        self._in_block = True
+        self._target().set_working(True)
+
+    def _belongs_to(self, owner: object) -> bool:
+        parent = getattr(self._source, "__self__", None)
+        return parent is owner or (isinstance(parent, BaseHold) and parent._belongs_to(owner))
+
+    def _prepare_close(self, is_exit: bool) -> None:
+        """Allows a release at once, unless a block or another thread may still work."""
+        is_elsewhere = self._thread is not threading.current_thread()
+        if is_elsewhere and self._thread in threading.enumerate():
+            return
+        if is_exit or not self._in_block:
+            self._idle_at_exit = is_exit
+            self._target().set_working(False)
+
     def _granted(self) -> dict[str, Any]:
         if self._grant is None:
             raise RuntimeError("this lock or session isn't held yet; use it in a `with` block")
@@ -102,20 +136,35 @@ class BaseHold:
 
     def _end(self) -> None:
         """Starts the release, and doesn't wait for it."""
-        if self._grant is not None:
+        if self._grant is not None and self._pid == os.getpid():
             self._target().end(self._succeeded)
+            process().holds.discard(self)
 
     def _record_end(self, outcome: list[Any]) -> bool:
-        """Returns True if the end was a loss."""
+        """Returns True if the end was a loss that the program must hear of."""
+        process().holds.discard(self)
         try:
             _unwrap(outcome)
         except RingfenceError as loss:
             self._loss = loss
-        return self._loss is not None
+        return self._loss is not None and not self._idle_at_exit
 
     def _report_loss(self) -> object:
-        logger().warning("%s", self._loss)
+        if not process().exiting:
+            logger().warning("%s", self._loss)
         return self._on_lost(self._loss) if self._on_lost and self._loss else None
+
+    def _resume_exit(self, error: BaseException | None) -> None:
+        """Raises the exit that the block was carrying out when a loss replaced it with `error`."""
+        if not isinstance(error, Exception | Interrupted):
+            return
+        seen = {id(self._earlier_error)}
+        replaced = error.__context__
+        while replaced is not None and id(replaced) not in seen:
+            if isinstance(replaced, SystemExit | KeyboardInterrupt) or _is_greenlet_exit(replaced):
+                raise replaced from None
+            seen.add(id(replaced))
+            replaced = replaced.__context__
 
     def _conclude(self, loss: RingfenceError, error: BaseException | None, ours: bool) -> bool:
         """Ends a block after a loss. Returns True to suppress `error`, the block's exception.
@@ -130,6 +179,11 @@ class BaseSession(BaseHold):
     def id(self) -> str:
         """The id that `ringfence session list` shows."""
         return str(self._granted()["session"])
+
+    def _end(self) -> None:
+        if self._pid == os.getpid():
+            prepare_close(self)
+        super()._end()
 
     def _conclude(self, loss: RingfenceError, error: BaseException | None, ours: bool) -> bool:
         if error is None:
@@ -156,9 +210,14 @@ class BaseLock(BaseHold):
 
 class BaseTerm(BaseLock):
     def _conclude(self, loss: RingfenceError, error: BaseException | None, ours: bool) -> bool:
-        if isinstance(error, BaseExceptionGroup):
-            return error.split(LockLostError)[1] is None
-        return ours or isinstance(error, LockLostError)
+        if ours or error is None:
+            return ours
+        errors = BaseExceptionGroup("", [error])
+        if errors.split((Exception, Interrupted))[1]:
+            return False
+        if errors.split((LockLostError, Interrupted))[1]:
+            logger().warning("an error ended a term that was lost", exc_info=error)
+        return True
 
 
 class BaseStream(Generic[T]):
@@ -174,10 +233,27 @@ class BaseStream(Generic[T]):
             self._seen += 1
             self._items += items
 
+    def _pop_revision(self) -> list[T]:
+        """Takes the rest of the first revision. A batch holds only whole ones."""
+        changes = [self._items.popleft()]
+        while not getattr(changes[-1], "last", True):
+            changes.append(self._items.popleft())
+        return changes
+
     def _stop(self) -> None:
         self._items.clear()
         with suppress(ForkedError):
             run("stop", on=self._handle)
+
+
+def _is_greenlet_exit(error: BaseException) -> bool:
+    return type(error).__name__ == "GreenletExit"
+
+
+def check_ran(result: object) -> None:
+    """Refuses the result of a job whose body hasn't run."""
+    if isinstance(result, GeneratorType | AsyncGeneratorType):
+        raise TypeError("`job` is a generator, so calling it runs nothing; pass a plain function")
 
 
 def takes_lock(job: Callable[..., object]) -> bool:

@@ -3,11 +3,21 @@
 from collections.abc import Awaitable, Callable, Generator
 from typing import Self, cast
 
-from ._base import BaseClient, BaseLock, BaseSession, BaseTerm, OnLost, Target, takes_lock
-from ._engine import run, wait
+from ._base import (
+    BaseClient,
+    BaseLock,
+    BaseSession,
+    BaseTerm,
+    OnLost,
+    Target,
+    check_ran,
+    takes_lock,
+)
+from ._engine import prepare_close, run, wait
 from ._hold import Hold
 from ._kv import Kv, Stream
 from ._types import Change, Data, Leader, Seconds, to_change, to_leader
+from .errors import LockLostError
 
 
 class Lock(BaseLock, Hold):
@@ -103,8 +113,11 @@ class Election:
         while True:
             term = Term("campaign", self._target, on_lost, interrupt, **options)
             try:
-                if not term._take():
-                    return
+                try:
+                    if not term._take():
+                        return
+                except LockLostError:
+                    continue  # The term ended before it began.
                 yield term
             finally:
                 term._end()
@@ -165,13 +178,19 @@ class Client(BaseClient):
         return Election(self._target, name)
 
     def watch(
-        self, key: Data | None = None, *, prefix: Data | None = None, after: int | None = None
+        self,
+        key: Data | None = None,
+        *,
+        prefix: Data | None = None,
+        after: int | None = None,
+        claims: bool = True,
     ) -> Stream[Change]:
         """Yields the `State` of a key or a prefix, then each `Put` and `Delete`.
 
-        With `after`, it yields no state, and resumes after that revision.
+        With `after`, it yields no state, and resumes after that revision: store only those of
+        `revisions()`, or of a change that is `last`. `claims=False` leaves out the keys of locks.
         """
-        handle = run("watch", on=self._target(), key=key, prefix=prefix, after=after)
+        handle = run("watch", on=self._target(), key=key, prefix=prefix, after=after, claims=claims)
         return Stream(handle, to_change)
 
     def once(
@@ -200,6 +219,7 @@ class Client(BaseClient):
                 result = cast(Callable[..., object], job)(*arguments)
                 if isinstance(result, Awaitable):
                     raise TypeError("`job` is asynchronous; use ringfence.aio.Client")
+                check_ran(result)
                 lock.check()
                 lock._succeeded = True
         finally:
@@ -207,7 +227,11 @@ class Client(BaseClient):
         return True
 
     def close(self) -> None:
-        """Releases this client's locks and sessions, and ends its watches and campaigns."""
+        """Ends this client's watches, campaigns, locks and sessions.
+
+        Blocks that still run lose their locks, and release them when they end.
+        """
+        prepare_close(self)
         wait("close", on=self._target())
 
     def __enter__(self) -> Self:

@@ -1,11 +1,14 @@
 """Keeps one native engine per process, and waits for its calls."""
 
+import _socket
+import _thread
 import atexit
 import itertools
 import os
 import socket
 import sys
 import threading
+import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
@@ -16,7 +19,16 @@ from .errors import ForkedError, _unwrap
 if TYPE_CHECKING:
     from logging import Logger
 
+    from ._base import BaseHold
+
 Callback = Callable[[list[Any]], None]
+# Seconds between two attempts to interrupt a thread.
+_RETRY_PAUSE = 0.001
+# Each attempt waits for the GIL, which a busy thread usually keeps for 5 ms.
+_RETRY_SWITCH_INTERVAL = 0.0002
+# Seconds after an unexpected error, so that a lasting one doesn't make a thread spin.
+_ERROR_PAUSE = 0.1
+_GREEN = ("gevent", "eventlet")
 
 
 def logger() -> "Logger":
@@ -28,13 +40,17 @@ def logger() -> "Logger":
 
 def uses_greenlets() -> bool:
     """True if gevent or eventlet has replaced the standard sockets."""
-    return socket.socket.__module__.startswith(("gevent", "eventlet"))
+    return socket.socket.__module__.startswith(_GREEN)
+
+
+def _threads_are_greenlets() -> bool:
+    return _thread.start_new_thread.__module__.startswith(_GREEN)
 
 
 class _Socket(socket.socket):
-    def __del__(self) -> None:
-        # It lives as long as its thread or event loop, so a ResourceWarning would be noise.
-        self.close()
+    # It lives as long as its thread or event loop, so a ResourceWarning would be noise. This isn't
+    # Python code, in which a signal's exception would be lost.
+    __del__ = _socket.socket.close
 
 
 class Inbox:
@@ -50,6 +66,9 @@ class Inbox:
         self._pid = os.getpid()
         self._numbers = itertools.count()
         self._calls: dict[int, tuple[Call, Callback]] = {}
+        # Attempts that `serve` repeats until they return True.
+        self.retries: list[Callable[[], bool]] = []
+        self._usual_interval: float | None = None
 
     def receive(self) -> None:
         """Waits for the socket, then runs the callbacks of finished calls."""
@@ -62,6 +81,47 @@ class Inbox:
         for number in self.mailbox.drain():
             self.deliver(number)
 
+    def serve(self) -> None:
+        """Runs callbacks and retries for the life of the process. No exception ends this."""
+        while self._pid == os.getpid():
+            try:
+                self._serve_once()
+            except ForkedError:
+                pass
+            except BaseException as error:
+                if type(error).__name__ == "GreenletExit":
+                    return
+                self._recover(error)
+        # In a forked child, each call fails with `ForkedError`.
+        for number in list(self._calls):
+            self.deliver(number)
+
+    def _serve_once(self) -> None:
+        if self.retries and self._usual_interval is None:
+            self._usual_interval = sys.getswitchinterval()
+            sys.setswitchinterval(min(self._usual_interval, _RETRY_SWITCH_INTERVAL))
+        elif not self.retries and self._usual_interval is not None:
+            sys.setswitchinterval(self._usual_interval)
+            self._usual_interval = None
+        self.socket.settimeout(_RETRY_PAUSE if self.retries else None)
+        with suppress(TimeoutError):
+            self.receive()
+        for _ in range(len(self.retries)):
+            if not (attempt := self.retries.pop(0))():
+                self.retries.append(attempt)
+
+    def _recover(self, error: BaseException) -> None:
+        with suppress(BaseException):
+            # The error may have come between draining the mailbox and delivering.
+            for number in list(self._calls):
+                self.mailbox.post(number)
+            if self.cooperative and not isinstance(error, Exception) and "gevent" in sys.modules:
+                # A signal's handler has run in this greenlet, but means the main one.
+                sys.modules["gevent"].get_hub().handle_system_error(type(error), error)
+            else:
+                logger().error("an error in Ringfence's thread, which goes on", exc_info=error)
+                time.sleep(_ERROR_PAUSE)
+
     def start(self, operation: str, arguments: Mapping[str, object], callback: Callback) -> int:
         number = next(self._numbers)
         call = self._engine.start(operation, arguments, self.mailbox, number)
@@ -70,7 +130,7 @@ class Inbox:
 
     def deliver(self, number: int) -> None:
         if (pending := self._calls.get(number)) and (outcome := pending[0].take()):
-            del self._calls[number]
+            self._calls.pop(number, None)
             pending[1](outcome)
 
     def cancel(self, number: int) -> None:
@@ -87,28 +147,66 @@ class Process:
         self._local = threading.local()
         self._waiting: dict[int, Mailbox] = {}
         self._monitor = Inbox(self.engine)
+        # For all greenlets of the main thread.
+        self._shared: Inbox | None = None
+        self._start_real_thread = None if _threads_are_greenlets() else _thread.start_new_thread
+        self.holds: set[BaseHold] = set()
 
     def start_threads(self) -> None:
         # They are separate, so that a slow log handler can't delay the report of a loss.
-        threading.Thread(target=self._run_monitor, name="ringfence-locks", daemon=True).start()
+        threading.Thread(target=self._monitor.serve, name="ringfence-locks", daemon=True).start()
         threading.Thread(target=self._run_log, name="ringfence-log", daemon=True).start()
-
-    def _run_monitor(self) -> None:
-        with suppress(ForkedError):
-            while True:
-                self._monitor.receive()
 
     def _run_log(self) -> None:
         with suppress(ForkedError):
             while message := _unwrap(self.wait("log", {})):
-                logger().warning("%s", message)
+                with suppress(Exception):
+                    logger().warning("%s", message)
 
     def monitor(self, operation: str, arguments: Mapping[str, object], callback: Callback) -> None:
         """Starts an operation, and passes its outcome to a callback that must not block."""
         # The monitor misses a call that finishes before it is registered.
-        self._monitor.deliver(self._monitor.start(operation, arguments, callback))
+        self._monitor.mailbox.post(self._monitor.start(operation, arguments, callback))
+
+    def retry(self, attempt: Callable[[], bool]) -> None:
+        """Repeats an attempt until it returns True. Only the monitor's callbacks may call this."""
+        self._monitor.retries.append(attempt)
+
+    def run_aside(self, report: Callable[[], object]) -> None:
+        """Runs the program's code without holding up the monitor."""
+        try:
+            if self._start_real_thread and _threads_are_greenlets():
+                # gevent was patched in late. A greenlet of the monitor's thread would never finish.
+                self._start_real_thread(report, ())
+            else:
+                threading.Thread(target=report, name="ringfence-lost", daemon=False).start()
+        except RuntimeError:
+            # The system has no thread left, or Python is shutting down.
+            report()
+
+    def _wait_in_greenlet(self, operation: str, arguments: Mapping[str, object]) -> list[Any]:
+        if (inbox := self._shared) is None:
+            inbox = self._shared = Inbox(self.engine)
+            _thread.start_new_thread(inbox.serve, ())
+        outcomes: list[list[Any]] = []
+        finished = _thread.allocate_lock()
+        finished.acquire()
+
+        def finish(outcome: list[Any]) -> None:
+            outcomes.append(outcome)
+            finished.release()
+
+        number = inbox.start(operation, arguments, finish)
+        try:
+            finished.acquire()
+            return outcomes.pop()
+        finally:
+            inbox.cancel(number)
+            outcomes.clear()
 
     def wait(self, operation: str, arguments: Mapping[str, object]) -> list[Any]:
+        if uses_greenlets() and _threads_are_greenlets() and _thread.get_native_id() == os.getpid():
+            return self._wait_in_greenlet(operation, arguments)
         # The wait takes the inbox away, so that a signal handler or a greenlet gets its own.
         inbox: Inbox | None = self._local.__dict__.pop("inbox", None)
         if inbox is None or inbox.cooperative != uses_greenlets():
@@ -156,13 +254,22 @@ def wait(operation: str, /, **arguments: object) -> Any:
     current = process()
     outcome = current.wait(operation, arguments)
     if current.exiting and threading.current_thread().daemon:
-        # The exit has released this thread's locks. It ends quietly, before it takes new ones.
+        # The exit has ended this thread's locks. It ends quietly, before it takes new ones.
         sys.exit()
     return _unwrap(outcome)
+
+
+def prepare_close(owner: object) -> None:
+    """Lets the close of a client or session release its locks under which no work can run."""
+    for hold in process().holds.copy():
+        if hold._belongs_to(owner):
+            hold._prepare_close(is_exit=False)
 
 
 @atexit.register
 def _release_all() -> None:
     if current := _processes.get(os.getpid()):
         current.exiting = True
+        for hold in current.holds.copy():
+            hold._prepare_close(is_exit=True)
         run("exit")

@@ -8,6 +8,7 @@ from typing import Any
 
 from ._base import BaseHold
 from ._engine import process, uses_greenlets, wait
+from ._interruption import is_safe
 from ._native import Block, Interrupted
 from .errors import LockLostError, SessionLostError
 
@@ -27,30 +28,45 @@ class Hold(BaseHold, Block):
     _outer: Sequence["Hold"] = ()
 
     def _take(self) -> bool:
-        self._grant = wait(self._operation, **self._request())
-        if self._grant is not None:
+        request = self._request()
+        try:
+            self._grant = wait(self._operation, **request)
+            if self._grant is None:
+                return False
+            self._adopt()
             process().monitor("ended", {"on": self._target()}, self._ended)
-        return self._grant is not None
+        except BaseException:
+            self._end()
+            raise
+        return True
 
     def _release(self) -> None:
         self._end()
         wait("released", on=self._target())
 
     def _ended(self, outcome: list[Any]) -> None:
-        if process().exiting or not self._record_end(outcome):
-            return
-        if (thread := self._interrupt()) is not None:
+        if self._record_end(outcome):
+            if not self._try_interrupt():
+                process().retry(self._try_interrupt)
+            process().run_aside(self._report_loss)
+
+    def _try_interrupt(self) -> bool:
+        """Returns False if the block's thread is at a place where that isn't safe."""
+        thread = self._doom()
+        if thread is None or (frame := sys._current_frames().get(thread)) is None:
+            return True
+        code, offset, line = frame.f_code, frame.f_lasti, frame.f_lineno
+        if not is_safe(frame, offset, line):
+            return False
+        if sent := self._interrupt_at(sys._current_frames, code, offset):
             process().wake(thread)
-        try:
-            threading.Thread(target=self._report_loss, name="ringfence-lost", daemon=False).start()
-        except RuntimeError:
-            # The system has no thread left, or Python is shutting down.
-            self._report_loss()
+        return sent
 
     def _enter(self) -> int | None:
         """Returns the thread to interrupt."""
         if self._grant is None:
             self._take()
+        self._begin_block()
         thread = threading.get_ident()
         self._outer = [
             hold for hold, owner in _blocks.copy().items() if owner == thread and not hold._loss
@@ -74,6 +90,7 @@ class Hold(BaseHold, Block):
             loss = failure
         else:
             return False
+        self._resume_exit(error)
         outer_is_lost = any(hold._loss and hold in _blocks for hold in self._outer)
         if outer_is_lost and isinstance(error, Interrupted | Exception | None):
             # A thread has one pending exception at most, so two losses may have shared it.

@@ -1,12 +1,12 @@
 """Keys and watches, for threads."""
 
-from collections.abc import Sequence
+from collections.abc import Generator, Sequence
 from typing import Self
 
 from . import txn
 from ._base import BaseStream, T, Target
 from ._engine import wait
-from ._types import Data, Entry, PutResult, TxnResult, to_txn_result
+from ._types import Data, Entry, PutResult, TxnResult, to_entry, to_txn_result
 from .txn import Comparison, Operation
 
 
@@ -24,11 +24,15 @@ class Kv:
     def entry(self, key: Data) -> Entry | None:
         """Returns the value with its version and revisions, or None if the key is absent."""
         fields = wait("entry", on=self._target(), key=key)
-        return Entry(**fields) if fields else None
+        return to_entry(fields) if fields else None
 
-    def list(self, prefix: Data) -> list[Entry]:
-        """Returns all keys with this prefix, in order and at one revision."""
-        return [Entry(**fields) for fields in wait("list", on=self._target(), prefix=prefix)]
+    def list(self, prefix: Data, *, claims: bool = True) -> list[Entry]:
+        """Returns all keys with this prefix, in order and at one revision.
+
+        `claims=False` leaves out the keys of locks and elections.
+        """
+        entries = wait("list", on=self._target(), prefix=prefix, claims=claims)
+        return [to_entry(fields) for fields in entries]
 
     def put(
         self, key: Data, value: Data, *, bind: bool = False, sequential: bool = False
@@ -38,7 +42,7 @@ class Kv:
         return PutResult(**wait("write", on=self._target(), **operation))
 
     def delete(self, key: Data | None = None, *, prefix: Data | None = None) -> int:
-        """Deletes a key, or all keys with a prefix. Returns their number."""
+        """Deletes a key, or all keys with a prefix except claims. Returns their number."""
         return int(wait("write", on=self._target(), **txn.delete(key, prefix=prefix)))
 
     def txn(
@@ -60,13 +64,23 @@ class Stream(BaseStream[T]):
         return self
 
     def __next__(self) -> T:
+        if not self._fill():
+            raise StopIteration
+        return self._items.popleft()
+
+    def revisions(self) -> Generator[list[T], None, None]:
+        """Yields the changes of each revision together, so that a watch can resume after any."""
+        while self._fill():
+            yield self._pop_revision()
+
+    def _fill(self) -> bool:
         while not self._items:
             seen = self._seen
             batch = wait("next", on=self._handle, seen=seen)
             if batch is None:
-                raise StopIteration
+                return False
             self._store(seen, batch)
-        return self._items.popleft()
+        return True
 
     def close(self) -> None:
         """Ends the stream, and any loop that waits for it."""

@@ -7,15 +7,21 @@ Data: TypeAlias = str | bytes | bytearray | memoryview
 Seconds: TypeAlias = float | timedelta
 
 
-class Entry(NamedTuple):
-    """A key with its value. `session` is the id of the session that it is bound to."""
-
+# Programs unpack and compare these tuples, so newer fields are attributes of subclasses.
+class _Entry(NamedTuple):
     key: bytes
     value: bytes
     version: int
     create_revision: int
     mod_revision: int
     session: str | None
+
+
+class Entry(_Entry):
+    """A key with its value. `session` is the id of the session that it is bound to."""
+
+    claim: bool = False
+    """True if the key belongs to a lock or an election."""
 
 
 class PutResult(NamedTuple):
@@ -44,37 +50,67 @@ class Leader(NamedTuple):
     owner: str
 
 
-class State(NamedTuple):
-    """All watched keys. It replaces everything that the watch reported before."""
-
+class _State(NamedTuple):
     keys: dict[bytes, bytes]
     revision: int
 
 
-class Put(NamedTuple):
-    """A watched key was written."""
+class State(_State):
+    """All watched keys. It replaces everything that the watch reported before."""
 
+    claims: frozenset[bytes] = frozenset()
+    """The keys that belong to locks and elections."""
+    last: bool = True
+    """A state is always a whole revision."""
+
+
+class _Marks:
+    claim: bool = False
+    """True if the key belongs to a lock or an election."""
+    last: bool = True
+    """True if no more changes of this revision follow, so that a watch can resume after it."""
+
+
+class _Put(NamedTuple):
     key: bytes
     value: bytes
     revision: int
 
 
-class Delete(NamedTuple):
-    """A watched key was deleted."""
+class Put(_Put, _Marks):
+    """A watched key was written."""
 
+
+class _Delete(NamedTuple):
     key: bytes
     revision: int
+
+
+class Delete(_Delete, _Marks):
+    """A watched key was deleted."""
 
 
 Change: TypeAlias = State | Put | Delete
 
 
+def to_entry(fields: dict[str, Any]) -> Entry:
+    is_claim = fields.pop("claim")
+    entry = Entry(**fields)
+    if is_claim:
+        entry.claim = True
+    return entry
+
+
 def to_change(fields: dict[str, Any]) -> Change:
     if fields["type"] == "state":
-        return State(dict(fields["keys"]), fields["revision"])
-    if fields["type"] == "put":
-        return Put(fields["key"], fields["value"], fields["revision"])
-    return Delete(fields["key"], fields["revision"])
+        state = State(dict(fields["keys"]), fields["revision"])
+        state.claims = frozenset(fields["claims"])
+        return state
+    key, revision = fields["key"], fields["revision"]
+    is_put = fields["type"] == "put"
+    change = Put(key, fields["value"], revision) if is_put else Delete(key, revision)
+    change.claim, change.last = fields["claim"], fields["last"]
+    return change
 
 
 def to_leader(fields: dict[str, Any] | None) -> Leader | None:

@@ -28,7 +28,7 @@ class UnknownOutcomeError(RingfenceError):
 
 
 class WaitTimeoutError(RingfenceError, TimeoutError):
-    """The timeout passed. The claim to the lock, if there was one, is withdrawn."""
+    """The timeout passed while others held the lock, or before a read was answered."""
 
 
 class LockHeldError(RingfenceError):

@@ -22,7 +22,9 @@ struct State {
     entered: bool,
     /// The thread to interrupt, while it is inside the block.
     thread: Option<u64>,
+    /// The lock is lost. The exception may be pending, delivered, or not sent yet.
     interrupted: bool,
+    sent: bool,
 }
 
 /// The base of a class with the methods `_enter`, `_exit` and `_leave`.
@@ -48,7 +50,7 @@ impl Block {
         this.get().0.lock().thread = thread;
         let was_lost = this.get().0.lock().interrupted;
         if was_lost {
-            this.get()._interrupt(this.py());
+            this.get().send(this.py());
         }
         Ok(this)
     }
@@ -69,17 +71,40 @@ impl Block {
         suppress.or_else(|error| call(&this, "_leave", None).and(Err(error)))
     }
 
-    /// Raises `Interrupted` in the block, now or as it begins. Returns the thread that is inside.
-    fn _interrupt(&self, py: Python<'_>) -> Option<u64> {
+    /// Notes a loss. Returns the thread that is inside the block and still has to be interrupted.
+    /// A block that hasn't begun is interrupted as it begins.
+    fn _doom(&self) -> Option<u64> {
+        let mut state = self.0.lock();
+        state.interrupted = true;
+        state.thread.filter(|_| !state.sent)
+    }
+
+    /// Raises `Interrupted` in the block if its thread is still at this instruction of this code.
+    /// Nothing here releases the GIL, so the thread can't move on after the check.
+    fn _interrupt_at(&self, frames: &Bound<'_, PyAny>, code: &Bound<'_, PyAny>, offset: i64) -> PyResult<bool> {
+        let Some(thread) = self._doom() else { return Ok(false) };
+        let frames = frames.call0()?;
+        let frame = frames.get_item(thread)?;
+        let is_there = frame.getattr("f_code")?.is(code) && frame.getattr("f_lasti")?.extract::<i64>()? == offset;
+        if is_there {
+            self.send(code.py());
+        }
+        Ok(is_there)
+    }
+}
+
+impl Block {
+    fn send(&self, py: Python<'_>) {
         let thread = {
             let mut state = self.0.lock();
-            state.interrupted = true;
-            state.thread?
+            state.sent = true;
+            state.thread
         };
-        // SAFETY: `py` proves that this thread holds the GIL, and the pointer is an exception class
-        // that lives as long as the module. Python ignores the id of a thread that has ended.
-        unsafe { ffi::PyThreadState_SetAsyncExc(thread as c_long, py.get_type::<Interrupted>().as_ptr()) };
-        Some(thread)
+        if let Some(thread) = thread {
+            // SAFETY: `py` proves that this thread holds the GIL, and the pointer is an exception
+            // class that lives as long as the module. Python ignores a thread that has ended.
+            unsafe { ffi::PyThreadState_SetAsyncExc(thread as c_long, py.get_type::<Interrupted>().as_ptr()) };
+        }
     }
 }
 

@@ -1,9 +1,13 @@
 //! Converts between Python's objects and the engine's values.
+//!
+//! Python runs signal handlers inside `str()` and inside any method. So this file ignores no error
+//! of such a call: it may be the handler's.
 
 use pyo3::{
     IntoPyObjectExt as _,
+    exceptions::PyTypeError,
     prelude::*,
-    types::{PyBool, PyByteArray, PyBytes, PyDict, PyList, PyMemoryView, PyString, PyTuple},
+    types::{PyBool, PyByteArray, PyBytes, PyDict, PyFloat, PyInt, PyList, PyMemoryView, PyString, PyTuple},
 };
 use ringfence_bindings::{self as bindings, DEPTH_MAX, Value};
 
@@ -18,6 +22,10 @@ impl Handle {
 
     fn end(&self, succeeded: bool) {
         bindings::end(&self.0, succeeded);
+    }
+
+    fn set_working(&self, is_working: Option<bool>) {
+        bindings::set_working(&self.0, is_working);
     }
 }
 
@@ -38,21 +46,40 @@ pub fn from_python(object: &Bound<'_, PyAny>, depth: usize) -> PyResult<Value> {
         let fields = dict
             .copy()?
             .into_iter()
-            .map(|(name, value)| Ok((name.to_string().into(), from_python(&value, depth + 1)?)));
+            .map(|(name, value)| Ok((name.str()?.to_str()?.to_owned().into(), from_python(&value, depth + 1)?)));
         Value::Map(fields.collect::<PyResult<_>>()?)
     } else if may_nest && (object.is_instance_of::<PyList>() || object.is_instance_of::<PyTuple>()) {
         Value::List(object.try_iter()?.map(|item| from_python(&item?, depth + 1)).collect::<PyResult<_>>()?)
     } else if object.is_instance_of::<PyByteArray>() || object.is_instance_of::<PyMemoryView>() {
         Value::Bytes(PyByteArray::from(object)?.to_vec().into())
-    } else if let Ok(number) = object.extract() {
-        Value::Integer(number)
-    } else if let Ok(number) = object.extract() {
-        Value::Float(number)
-    } else if object.hasattr("total_seconds")? {
-        Value::Float(object.call_method0("total_seconds")?.extract()?)
+    } else if let Some(number) = number(object)? {
+        number
     } else {
-        Value::Other(object.get_type().name()?.to_string())
+        Value::Other(object.get_type().name()?.to_str()?.to_owned())
     })
+}
+
+/// Converts numbers, their look-alikes such as NumPy's, and `timedelta`.
+fn number(object: &Bound<'_, PyAny>) -> PyResult<Option<Value>> {
+    let exact = |number: &Bound<'_, PyAny>| -> PyResult<Option<Value>> {
+        if number.is_instance_of::<PyInt>() {
+            // An integer fails only by being out of range.
+            return Ok(Some(number.extract().map(Value::Integer).or_else(|_| number.extract().map(Value::Float))?));
+        }
+        Ok(number.cast::<PyFloat>().ok().map(|number| Value::Float(number.value())))
+    };
+    if let Some(number) = exact(object)? {
+        return Ok(Some(number));
+    }
+    for method in ["__index__", "__float__", "total_seconds"] {
+        if object.hasattr(method)? {
+            match object.call_method0(method) {
+                Err(error) if error.is_instance_of::<PyTypeError>(object.py()) => {}
+                number => return exact(&number?),
+            }
+        }
+    }
+    Ok(None)
 }
 
 pub fn to_python(py: Python<'_>, value: Value) -> PyResult<Bound<'_, PyAny>> {

@@ -108,3 +108,40 @@ def test_a_panic_fails_only_its_call(client, name):
 def test_warnings_of_the_rust_client_reach_the_logger(cluster, tmp_path, caplog):
     rf.Client(credentials=tmp_path / "missing").kv.get("k")
     until(lambda: "the token can't be read" in caplog.text)
+
+
+def test_claims_are_marked_left_out_and_never_deleted(client, name):
+    prefix = f"{name}/"
+    marked, plain = client.watch(prefix=prefix), client.watch(prefix=prefix, claims=False)
+    start = next(marked).revision
+    next(plain)
+    with client.lock(name) as lock, client.lock(f"{name}/m"):
+        for delete in [
+            lambda: client.kv.delete(prefix=prefix),
+            lambda: lock.kv.txn(then=[rf.delete(prefix=prefix), rf.get(name)]).results[0],
+        ]:
+            for key in ["!", "k", "z"]:
+                client.kv.put(prefix + key, "")
+            assert [e.claim for e in client.kv.list(prefix)] == [False, True, False, True, False]
+            assert len(client.kv.list(prefix, claims=False)) == delete() == 3
+        assert lock.kv.delete(prefix=prefix) == 0
+        state = next(client.watch(prefix=prefix))
+        assert state.claims == state.keys.keys() and len(state.claims) == 2
+        assert next(client.watch(prefix=prefix, claims=False)).keys == {}
+    client.kv.put(prefix + "end", "")
+    for watch in [marked, client.watch(prefix=prefix, after=start)]:
+        assert [next(watch).claim for _ in range(17)] == [True] * 2 + [False] * 12 + [True] * 2 + [
+            False
+        ]
+    assert [next(plain) for _ in range(13)][-1].key.endswith(b"end")
+
+
+def test_a_watch_offers_whole_revisions(client, name):
+    start = client.kv.put(name, "").revision
+    for keys in ["ab", "c"]:
+        client.kv.txn(then=[rf.put(name + key, "") for key in keys])
+    revisions = client.watch(prefix=name, after=start).revisions()
+    assert [[change.last for change in next(revisions)] for _ in range(2)] == [
+        [False, True],
+        [True],
+    ]

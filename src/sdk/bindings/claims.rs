@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use ringfence_client::{Error, Lock, LockGuard, LockMode, OnceTurn, SessionOptions};
+use ringfence_client::{Error, Lock, LockGuard, LockMode, Once, OnceTurn, SessionOptions};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -20,6 +20,8 @@ const CAMPAIGN_PAUSE: Duration = Duration::from_millis(500);
 /// The arguments that locks, elections and runs have in common.
 struct Request {
     connection: Arc<Connection>,
+    /// The session that the lock uses, if it has none of its own.
+    parent: Option<Arc<Hold>>,
     name: Bytes,
     lock: Lock,
 }
@@ -31,13 +33,13 @@ impl Request {
         let value = arguments.optional("value", Arguments::bytes)?.unwrap_or_default();
         let mut lock = connection.client()?.lock(&name).value(value);
         if let Some(hold) = session {
-            return Ok(Self { connection, name, lock: lock.session(&hold.session) });
+            return Ok(Self { connection, name, lock: lock.session(&hold.session()?), parent: Some(hold) });
         }
         if let Some(ttl) = arguments.optional("ttl", Arguments::positive_duration)? {
             lock = lock.ttl(ttl);
         }
         let owner = arguments.optional("owner", Arguments::text)?.unwrap_or_default();
-        Ok(Self { connection, name, lock: lock.owner(owner) })
+        Ok(Self { connection, parent: None, name, lock: lock.owner(owner) })
     }
 }
 
@@ -57,11 +59,11 @@ pub async fn session(mut arguments: Arguments) -> Result<Value> {
     }
     arguments.finish()?;
     let session = connection.while_open(async { Ok(connection.client()?.open_session(options).await?) }).await?;
-    Ok(Hold::start(connection, Owned::Session(session)))
+    Ok(Hold::start(connection, None, Owned::Session(session)))
 }
 
 pub async fn lock(mut arguments: Arguments) -> Result<Value> {
-    let Request { connection, lock, .. } = Request::new(&mut arguments)?;
+    let Request { connection, parent, lock, .. } = Request::new(&mut arguments)?;
     let timeout = arguments.optional("timeout", Arguments::duration)?;
     let mode = match (arguments.flag("shared")?, arguments.optional("permits", Arguments::integer)?) {
         (false, None) => LockMode::Exclusive,
@@ -73,17 +75,25 @@ pub async fn lock(mut arguments: Arguments) -> Result<Value> {
         },
     };
     arguments.finish()?;
-    let guard = connection.while_open(acquire(lock.mode(mode), timeout)).await?;
-    Ok(Hold::start(connection, Owned::Lock(guard, None)))
+    let granted = async {
+        let Some(parent) = &parent else { return acquire(lock.mode(mode), timeout).await };
+        tokio::select! {
+            biased;
+            failure = parent.failed() => Err(failure),
+            granted = acquire(lock.mode(mode), timeout) => granted,
+        }
+    };
+    let guard = connection.while_open(granted).await?;
+    Ok(Hold::start(connection, parent.as_deref(), Owned::Lock(guard, None)))
 }
 
 /// Waits for leadership through any outage. Returns null once the client is closed.
 pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
     let elected = async {
-        let Request { connection, name, lock } = Request::new(&mut arguments)?;
+        let Request { connection, name, lock, .. } = Request::new(&mut arguments)?;
         arguments.finish()?;
         let guard = connection.while_open(acquire_through_outages(&name, lock)).await?;
-        Result::Ok(Hold::start(connection, Owned::Lock(guard, None)))
+        Result::Ok(Hold::start(connection, None, Owned::Lock(guard, None)))
     };
     elected.await.or_else(null_if_closed)
 }
@@ -104,9 +114,22 @@ fn is_interruption(error: &Error) -> bool {
     matches!(error, Error::NotHeld { .. } | Error::SessionLost { .. } | Error::Unknown { .. })
 }
 
+/// An outage reads as "no", because the wait for the lock then outlasts it or reports it.
+async fn has_succeeded(once: &Once, timeout: Option<Duration>) -> Result<bool> {
+    let finished = match timeout {
+        Some(Duration::ZERO) => return Ok(once.finished().await?.is_some()),
+        Some(timeout) => tokio::time::timeout(timeout, once.finished()).await.unwrap_or(Ok(None)),
+        None => once.finished().await,
+    };
+    match finished {
+        Err(error) if error.is_transient() => Ok(false),
+        finished => Ok(finished?.is_some()),
+    }
+}
+
 /// Waits for the caller's turn. Returns null if the run has already succeeded.
 pub async fn once(mut arguments: Arguments) -> Result<Value> {
-    let Request { connection, name, lock } = Request::new(&mut arguments)?;
+    let Request { connection, name, lock, .. } = Request::new(&mut arguments)?;
     let timeout = arguments.optional("timeout", Arguments::duration)?;
     let mut once = connection.client()?.once(name);
     if let Some(keep) = arguments.optional("keep", Arguments::positive_duration)? {
@@ -114,13 +137,19 @@ pub async fn once(mut arguments: Arguments) -> Result<Value> {
     }
     arguments.finish()?;
     let turn = connection.while_open(async {
+        let began = Instant::now();
         // Late callers need no lock, so they don't fail each other's `timeout`.
-        if once.finished().await?.is_some() {
+        if has_succeeded(&once, timeout).await? {
             return Ok(None);
         }
-        let began = Instant::now();
         loop {
-            let guard = acquire(lock.clone(), timeout.map(|timeout| timeout.saturating_sub(began.elapsed()))).await?;
+            let guard = match timeout.filter(|timeout| !timeout.is_zero()) {
+                Some(timeout) => match lock.clone().wait(timeout.saturating_sub(began.elapsed())).acquire().await {
+                    Err(Error::Timeout { .. }) if once.finished().await?.is_some() => return Ok(None),
+                    granted => Box::new(granted?),
+                },
+                None => acquire(lock.clone(), timeout).await?,
+            };
             match once.begin(&guard).await {
                 Ok(OnceTurn::Ours(run)) => return Ok(Some(Owned::Lock(guard, Some(run)))),
                 Err(error) if is_interruption(&error) => {}
@@ -132,5 +161,5 @@ pub async fn once(mut arguments: Arguments) -> Result<Value> {
         }
     });
     let owned = turn.await?;
-    Ok(owned.map(|owned| Hold::start(connection, owned)).into())
+    Ok(owned.map(|owned| Hold::start(connection, None, owned)).into())
 }

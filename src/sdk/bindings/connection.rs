@@ -1,9 +1,12 @@
 //! Makes clients, and releases their locks when they are closed or the program exits.
 
 use std::{
+    collections::BTreeMap,
     path::PathBuf,
-    sync::{Arc, Weak},
-    time::Duration,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use futures::future::join_all;
@@ -12,56 +15,48 @@ use ringfence_client::{
     Client, Error,
     environment::{Settings, endpoints, endpoints::Endpoints},
 };
-use tokio::{sync::watch, time::timeout};
+use tokio::{sync::oneshot, time::timeout};
 
 use crate::{
     arguments::{Arguments, mismatch},
     failure::{Failure, Result},
+    scope::{STOP_TIME_MAX, Scope},
     value::Value,
 };
 
-/// An exit waits no longer for the cluster. Locks that are left expire with their TTL.
-const EXIT_TIME_MAX: Duration = Duration::from_secs(1);
-
 pub struct Connection {
-    /// `None` once it is closed.
-    client: Mutex<Option<Client>>,
-    /// Each wait and each held lock has a receiver, and drops it when it has ended.
-    closing: Mutex<watch::Sender<()>>,
+    /// `None` once it is closed. Dropping the sender lets [`Connections`] forget the client.
+    client: Mutex<Option<(Client, oneshot::Sender<()>)>>,
+    /// Ends when the client is closed or the program exits.
+    pub scope: Arc<Scope>,
 }
 
 impl Connection {
     pub fn client(&self) -> Result<Client> {
-        self.client.lock().clone().ok_or_else(Failure::closed)
-    }
-
-    /// Changes when the client is closed or the program exits. Both wait until it is dropped.
-    pub fn closing(&self) -> watch::Receiver<()> {
-        self.closing.lock().subscribe()
+        self.client.lock().as_ref().map(|(client, _)| client.clone()).ok_or_else(Failure::closed)
     }
 
     /// Runs a wait that ends early if the client is closed or the program exits.
     pub async fn while_open<T>(&self, wait: impl Future<Output = Result<T>>) -> Result<T> {
         self.client()?;
-        let mut closing = self.closing();
+        let mut ending = self.scope.join();
         tokio::select! {
             biased;
-            _ = closing.changed() => Err(Failure::closed()),
+            _ = ending.changed() => Err(Failure::closed()),
             result = wait => result,
         }
     }
-
-    /// Ends the present waits and locks. Later ones, such as an exit handler's, are unaffected.
-    async fn release_all(&self) {
-        let closing = std::mem::take(&mut *self.closing.lock());
-        closing.send_replace(());
-        closing.closed().await;
-    }
 }
 
-/// The clients of one engine.
+/// The clients of one engine. Each stays until it has withdrawn its claims, so that an exit can
+/// wait for that.
 #[derive(Default)]
-pub struct Connections(Mutex<Vec<Weak<Connection>>>);
+pub struct Connections {
+    last_number: AtomicU64,
+    all: Arc<Mutex<BTreeMap<u64, Known>>>,
+}
+
+type Known = (Client, Arc<Scope>);
 
 impl Connections {
     /// Returns the handle, and the settings with which another process reaches the same cluster.
@@ -85,23 +80,40 @@ impl Connections {
         if let Some(deadline) = deadline {
             builder = builder.deadline(deadline);
         }
-        let connection = Arc::new(Connection { client: Mutex::new(Some(builder.build()?)), closing: Mutex::default() });
-        let mut all = self.0.lock();
-        all.retain(|known| known.strong_count() > 0);
-        all.push(Arc::downgrade(&connection));
+        let connection = Arc::new(self.register(builder.build()?));
         Ok(Value::map([("handle", Value::handle(connection)), ("settings", describe(settings))]))
     }
 
+    fn register(&self, client: Client) -> Connection {
+        let (number, all) = (self.last_number.fetch_add(1, Ordering::Relaxed), self.all.clone());
+        let (scope, (in_use, unused)) = (Arc::<Scope>::default(), oneshot::channel());
+        all.lock().insert(number, (client.clone(), scope.clone()));
+        let connection = Connection { client: Mutex::new(Some((client.clone(), in_use))), scope: scope.clone() };
+        tokio::spawn(async move {
+            let _ = unused.await;
+            scope.emptied().await;
+            client.flush().await;
+            all.lock().remove(&number);
+        });
+        connection
+    }
+
+    /// Locks that the cluster doesn't hear of in time expire with their TTL.
     pub async fn release_all(&self) {
-        let all: Vec<_> = self.0.lock().iter().filter_map(Weak::upgrade).collect();
-        let _ = timeout(EXIT_TIME_MAX, join_all(all.iter().map(|connection| connection.release_all()))).await;
+        let all: Vec<_> = self.all.lock().values().cloned().collect();
+        let release = |(client, scope): Known| async move {
+            scope.end().await;
+            client.flush().await;
+        };
+        let _ = timeout(STOP_TIME_MAX, join_all(all.into_iter().map(release))).await;
     }
 }
 
 pub async fn close(mut arguments: Arguments) -> Result<Value> {
     let connection = arguments.target()?.require::<Connection>()?;
-    connection.client.lock().take();
-    connection.release_all().await;
+    let Some((client, _in_use)) = connection.client.lock().take() else { return Ok(Value::Null) };
+    connection.scope.end().await;
+    let _ = timeout(STOP_TIME_MAX, client.flush()).await;
     Ok(Value::Null)
 }
 

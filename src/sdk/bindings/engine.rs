@@ -1,6 +1,12 @@
 //! Runs calls on a thread of its own.
 
-use std::{any::Any, io, panic::AssertUnwindSafe, sync::Arc, thread};
+use std::{
+    any::Any,
+    io,
+    panic::AssertUnwindSafe,
+    sync::{Arc, mpsc},
+    thread,
+};
 
 use futures::FutureExt as _;
 use tokio::{runtime, sync::oneshot, task::AbortHandle};
@@ -9,7 +15,7 @@ use crate::{
     arguments::{Arguments, TimeUnit},
     connection::Connections,
     failure::{Failure, Result},
-    hold::Hold,
+    hold::{Hold, Work},
     log,
     operations::{self, Context},
     process::PerProcess,
@@ -58,9 +64,10 @@ impl Engine {
 
     /// Runs a short operation, and blocks until it has the outcome.
     pub fn run(&self, operation: String, arguments: Value) -> Value {
-        let (sender, outcome) = oneshot::channel();
+        // Tokio's channels panic once a thread's locals are gone, as in uWSGI's exit handlers.
+        let (sender, outcome) = mpsc::sync_channel(1);
         self.spawn(operation, arguments, move |outcome| drop(sender.send(outcome)));
-        outcome.blocking_recv().unwrap_or_else(|_| Err(Failure::internal("the engine has stopped"))).into()
+        outcome.recv().unwrap_or_else(|_| Err(Failure::internal("the engine has stopped"))).into()
     }
 
     fn spawn(
@@ -112,6 +119,18 @@ impl Drop for Pending {
 /// Checks a lock or session against the local clock. The outcome is an error unless it is held.
 pub fn check(handle: &Handle) -> Value {
     handle.require::<Hold>().and_then(|hold| hold.check()).map(|()| Value::Null).into()
+}
+
+/// Says whether work runs under a lock or session: yes, no, or `None` if that isn't known. A close
+/// or an exit releases only after the work.
+pub fn set_working(handle: &Handle, is_working: Option<bool>) {
+    if let Ok(hold) = handle.require::<Hold>() {
+        hold.set_work(match is_working {
+            Some(true) => Work::Running,
+            Some(false) => Work::Idle,
+            None => Work::Unknown,
+        });
+    }
 }
 
 /// Starts to release a lock or session. This isn't a call, so no cancellation can prevent it.

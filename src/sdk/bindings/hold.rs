@@ -1,7 +1,11 @@
 //! A lock or a session while it is held. A task owns it, so that a loss is noticed at once.
+//!
+//! A close or an exit reports a loss first, and releases only after the [`Work`] has ended.
 
-use std::{future::pending, sync::Arc};
+use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
+use futures::future::select_all;
+use parking_lot::Mutex;
 use ringfence_client::{Claim, Error, LockGuard, Loss, OnceRun, Session};
 use tokio::{sync::watch, time::timeout};
 
@@ -9,11 +13,27 @@ use crate::{
     arguments::Arguments,
     connection::Connection,
     failure::{Failure, Result},
+    scope::{Ending, STOP_TIME_MAX, Scope},
     value::{Handle, Value},
 };
 
 const LAPSED: &str = "its lease ran out before the cluster confirmed a renewal";
+const CLIENT_CLOSED: &str = "its client was closed";
+const SESSION_ENDED: &str = "its session was closed, or expired";
 pub const REVOKED: &str = "it was released by force, or its session ended";
+/// Before a proclamation is repeated, so that quick failures don't make it spin.
+const PROCLAIM_PAUSE: Duration = Duration::from_millis(100);
+
+/// What the package knows of the work that a hold protects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Work {
+    /// None runs, so a close or an exit releases at once.
+    Idle,
+    /// A block runs, and the package will report its end.
+    Running,
+    /// Some may run, and nobody may report its end. It gets one TTL.
+    Unknown,
+}
 
 /// The thing that the task owns.
 pub enum Owned {
@@ -21,10 +41,13 @@ pub enum Owned {
     Lock(Box<LockGuard>, Option<OnceRun>),
 }
 
-/// The package's view of it. Dropping this releases it.
+/// The package's view of it. Dropping this releases it, unless work may still run.
 pub struct Hold {
     pub connection: Arc<Connection>,
-    pub session: Session,
+    /// `None` after the end, because a session keeps its client's sockets open.
+    session: Arc<Mutex<Option<Session>>>,
+    /// The locks of a session.
+    scope: Arc<Scope>,
     /// `None` for a session.
     pub claim: Option<Claim>,
     state: State,
@@ -41,6 +64,7 @@ enum End {
 #[derive(Clone)]
 struct State {
     end: watch::Sender<Option<End>>,
+    work: watch::Sender<Work>,
     /// The error for a loss, whose message so far only names the lock or session.
     subject: Failure,
 }
@@ -57,6 +81,13 @@ impl State {
         end.expect("`self` keeps the channel open")
     }
 
+    /// Waits until no work runs, or until work that nobody reports has had its time.
+    async fn stopped(&self, ttl: Duration) {
+        let mut work = self.work.subscribe();
+        let _ = work.wait_for(|work| *work != Work::Running).await;
+        let _ = timeout(ttl, work.wait_for(|work| *work == Work::Idle)).await;
+    }
+
     fn failure(&self, end: End) -> Failure {
         let message = match end {
             End::Released { .. } => format!("{} was already released", self.subject.message),
@@ -68,7 +99,8 @@ impl State {
 
 impl Hold {
     /// Starts the task, and describes the hold to the package.
-    pub fn start(connection: Arc<Connection>, owned: Owned) -> Value {
+    /// `parent` is the session that a lock uses, if it has none of its own.
+    pub fn start(connection: Arc<Connection>, parent: Option<&Self>, owned: Owned) -> Value {
         let session = owned.session().clone();
         let (claim, subject) = match &owned {
             Owned::Session(_) => {
@@ -80,14 +112,31 @@ impl Hold {
                 (Some(guard.claim().clone()), Failure::new("LockLostError", "not_held", subject))
             }
         };
-        let state = State { end: watch::Sender::new(None), subject };
+        let state = State { end: watch::Sender::new(None), work: watch::Sender::new(Work::Idle), subject };
         let (report, released) = watch::channel(None);
-        tokio::spawn(keep(owned, state.clone(), report, connection.clone(), connection.closing()));
+        let mut endings = vec![(connection.scope.join(), CLIENT_CLOSED)];
+        endings.extend(parent.map(|parent| (parent.scope.join(), SESSION_ENDED)));
+        if parent.is_some_and(|parent| parent.check().is_err()) {
+            state.end(End::Lost(SESSION_ENDED));
+        }
+        let (id, session, scope) = (session.id(), Arc::new(Mutex::new(Some(session))), Arc::<Scope>::default());
+        let keeper = Keeper { state: state.clone(), session: session.clone(), scope: scope.clone(), endings, report };
+        tokio::spawn(keeper.keep(owned));
         Value::map([
             ("token", claim.as_ref().map_or(0, |claim| claim.token).into()),
-            ("session", Value::session(session.id())),
-            ("handle", Value::handle(Arc::new(Self { connection, session, claim, state, released }))),
+            ("subject", state.subject.message.clone().into()),
+            ("session", Value::session(id)),
+            ("handle", Value::handle(Arc::new(Self { connection, session, scope, claim, state, released }))),
         ])
+    }
+
+    pub fn session(&self) -> Result<Session> {
+        let session = self.session.lock().clone();
+        session.ok_or_else(|| self.lose(SESSION_ENDED))
+    }
+
+    pub fn set_work(&self, work: Work) {
+        self.state.work.send_replace(work);
     }
 
     /// Resolves a handle that is either a client or a hold, which must still be held.
@@ -103,7 +152,7 @@ impl Hold {
         let end = *self.state.end.borrow();
         match end {
             Some(end) => Err(self.state.failure(end)),
-            None if self.session.is_valid() => Ok(()),
+            None if self.session.lock().as_ref().is_some_and(Session::is_valid) => Ok(()),
             None => Err(self.lose("its session is over")),
         }
     }
@@ -117,6 +166,12 @@ impl Hold {
         if self.check().is_ok() {
             self.state.end(End::Released { succeeded });
         }
+        self.set_work(Work::Idle);
+    }
+
+    /// Waits for the end, and returns the error of later calls.
+    pub async fn failed(&self) -> Failure {
+        self.state.failure(self.state.ended().await)
     }
 
     /// Runs a request, and fails as soon as the hold ends.
@@ -125,7 +180,7 @@ impl Hold {
         let answer = tokio::select! {
             biased;
             answer = request => answer,
-            end = self.state.ended() => return Err(self.state.failure(end)),
+            failure = self.failed() => return Err(failure),
         };
         answer.map_err(|error| match error {
             Error::NotHeld { .. } | Error::SessionLost { .. } => self.lose(REVOKED),
@@ -136,47 +191,89 @@ impl Hold {
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        self.release(false);
+        if *self.state.work.borrow() == Work::Idle {
+            return self.release(false);
+        }
+        self.state.end(End::Lost(CLIENT_CLOSED));
+        self.set_work(Work::Unknown);
     }
 }
 
-/// Owns a lock or session until it ends. Keeps the connection alive so that an exit waits for it.
-async fn keep(
-    mut owned: Owned,
+/// The task that owns a lock or session until it ends.
+struct Keeper {
     state: State,
+    session: Arc<Mutex<Option<Session>>>,
+    scope: Arc<Scope>,
+    /// The scopes of its client and its session, each with the loss that its end means.
+    endings: Vec<(Ending, &'static str)>,
     report: watch::Sender<Option<Result<()>>>,
-    _connection: Arc<Connection>,
-    mut closing: watch::Receiver<()>,
-) {
-    let end = state.end(tokio::select! {
-        biased;
-        end = state.ended() => end,
-        _ = closing.changed() => End::Lost("its client was closed"),
-        loss = owned.lost() => End::Lost(match loss {
-            Loss::Lapsed => LAPSED,
-            Loss::Revoked => REVOKED,
-            _ => "its session was closed, or expired",
-        }),
-    });
-    let End::Released { succeeded } = end else {
-        report.send_replace(Some(Err(state.failure(end))));
-        let _ = owned.release().await;
-        return;
-    };
-    let result = if let Owned::Lock(_, run) = &mut owned
-        && let Some(run) = run.take_if(|_| succeeded)
-    {
-        // Once the mark is written, the run counts, even if the release fails.
-        let finished = run.finish().await;
-        let _ = owned.release().await;
-        finished
-    } else {
-        owned.release().await
-    };
-    report.send_replace(Some(result.map_err(|error| match error {
-        Error::NotHeld { .. } | Error::SessionLost { .. } => state.failure(End::Lost(REVOKED)),
-        other => other.into(),
-    })));
+}
+
+impl Keeper {
+    async fn keep(mut self, mut owned: Owned) {
+        let scopes = self.endings.iter_mut().map(|(ending, cause)| {
+            Box::pin(async move {
+                let _ = ending.changed().await;
+                *cause
+            })
+        });
+        let end = self.state.end(tokio::select! {
+            biased;
+            end = self.state.ended() => end,
+            (cause, ..) = select_all(scopes) => End::Lost(cause),
+            loss = owned.lost() => End::Lost(match loss {
+                Loss::Lapsed => LAPSED,
+                Loss::Revoked => REVOKED,
+                _ => SESSION_ENDED,
+            }),
+        });
+        self.session.lock().take();
+        let is_ours = matches!(end, End::Released { .. } | End::Lost(CLIENT_CLOSED | SESSION_ENDED));
+        if !is_ours {
+            self.report.send_replace(Some(Err(self.state.failure(end))));
+        }
+        if is_ours && owned.session().is_valid() {
+            self.outlast_work(&owned).await;
+        }
+        let result = if let Owned::Lock(_, run) = &mut owned
+            && let Some(run) = run.take_if(|_| matches!(end, End::Released { succeeded: true }))
+        {
+            // Once the mark is written, the run counts, even if the release fails.
+            let finished = run.finish().await;
+            let _ = owned.release().await;
+            finished
+        } else {
+            owned.release().await
+        };
+        self.report.send_replace(Some(match (end, result) {
+            (End::Lost(_), _) => Err(self.state.failure(end)),
+            (_, Err(Error::NotHeld { .. } | Error::SessionLost { .. })) => Err(self.state.failure(End::Lost(REVOKED))),
+            (_, result) => result.map_err(Into::into),
+        }));
+    }
+
+    /// Keeps the lease until the work, and that under a session's locks, has stopped.
+    async fn outlast_work(&mut self, owned: &Owned) {
+        let (state, locks) = (self.state.clone(), self.scope.end());
+        let mut stopped = pin!(async {
+            tokio::select! {
+                biased;
+                _ = async { tokio::join!(state.stopped(owned.session().ttl()), locks) } => {}
+                _ = owned.session().lost() => {}
+            }
+        });
+        if timeout(STOP_TIME_MAX, &mut stopped).await.is_ok() {
+            return;
+        }
+        // The caller of `close` may itself be the work. A session keeps waiting for its locks.
+        self.endings.remove(0);
+        let end = self.state.ended().await;
+        if matches!(owned, Owned::Session(_)) {
+            let result = if matches!(end, End::Released { .. }) { Ok(()) } else { Err(self.state.failure(end)) };
+            self.report.send_replace(Some(result));
+        }
+        stopped.await;
+    }
 }
 
 impl Owned {
@@ -249,6 +346,14 @@ pub async fn proclaim(mut arguments: Arguments) -> Result<Value> {
     let claim = hold.claim.as_ref().ok_or_else(|| Failure::internal("a session can't proclaim"))?;
     hold.check()?;
     let election = hold.connection.client()?.election(&claim.name);
-    hold.guard(election.proclaim(claim.session, claim.token, arguments.bytes("value")?)).await?;
-    Ok(Value::Null)
+    let value = arguments.bytes("value")?;
+    let insisting = async {
+        loop {
+            match election.proclaim(claim.session, claim.token, &value).await {
+                Err(Error::Unavailable { .. } | Error::Unknown { .. }) => tokio::time::sleep(PROCLAIM_PAUSE).await,
+                answer => return answer,
+            }
+        }
+    };
+    hold.guard(insisting).await.map(|()| Value::Null)
 }

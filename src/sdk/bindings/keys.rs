@@ -1,32 +1,93 @@
 //! Reads and writes keys: plainly, through a session, or fenced by a lock.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use ringfence_client::{GetOptions, KeyValue, Kv, Op, OpResult, RangeResult, Session, Txn};
+use ringfence_client::{GetOptions, KeyValue, Kv, Op, OpResult, RangeResult, Session, Txn, TxnResult};
 
 use crate::{
     arguments::Arguments,
     failure::{Failure, Result},
     hold::{Hold, REVOKED},
-    transaction,
+    sweep,
+    transaction::{self, Draft, Step},
     value::Value,
 };
+
+/// Calls under a lock or session wait out outages: the end of the lease stops them, not this.
+const HELD_DEADLINE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+/// How often a deletion is tried while new claims appear in its prefix.
+const SWEEPS_MAX: u32 = 50;
+/// Deletions per transaction: the cluster takes 128 operations, and the fence is one of them.
+const DELETIONS_MAX: usize = 100;
 
 struct Keys {
     kv: Kv,
     hold: Option<Arc<Hold>>,
+    session: Option<Session>,
 }
 
 impl Keys {
     fn new(arguments: &mut Arguments) -> Result<Self> {
-        Ok(match Hold::or_connection(&arguments.target()?)? {
-            (_, Some(hold)) => Self { kv: hold.session.kv(), hold: Some(hold) },
-            (connection, None) => Self { kv: connection.client()?.kv(), hold: None },
-        })
+        let (connection, hold) = Hold::or_connection(&arguments.target()?)?;
+        let session = hold.as_ref().map(|hold| hold.session()).transpose()?;
+        let kv = match &session {
+            Some(session) => session.kv().with_deadline(HELD_DEADLINE),
+            None => connection.client()?.kv(),
+        };
+        Ok(Self { kv, hold, session })
     }
 
-    fn session(&self) -> Option<&Session> {
-        self.hold.as_ref().map(|hold| &hold.session)
+    /// Reads all pages of a prefix at one revision.
+    async fn list(&self, prefix: &[u8], adjust: fn(GetOptions) -> GetOptions) -> Result<Vec<KeyValue>> {
+        let first = self.read(adjust(GetOptions::prefix(prefix))).await?;
+        let RangeResult { revision, kvs: mut entries, mut more, .. } = first;
+        while let Some(last) = entries.last().filter(|_| more) {
+            let rest = match sweep::prefix_end(prefix) {
+                Some(end) => GetOptions::range(sweep::after(&last.key), end),
+                None => GetOptions::from_key(sweep::after(&last.key)),
+            };
+            let page = self.read(adjust(rest.at_revision(revision))).await?;
+            more = page.more;
+            entries.extend(page.kvs);
+        }
+        Ok(entries)
+    }
+
+    /// The operations of each step. With `sweeps`, deletions of prefixes go around the claims.
+    async fn expand(&self, steps: &[Step], sweeps: bool) -> Result<Vec<Vec<Op>>> {
+        let mut all = Vec::new();
+        for step in steps {
+            all.push(match step.prefix.as_ref().filter(|_| sweeps) {
+                Some(prefix) => sweep::around_claims(prefix, &self.list(prefix, GetOptions::keys_only).await?),
+                None => vec![step.op.clone()],
+            });
+        }
+        Ok(all)
+    }
+
+    async fn transact(&self, txn: Txn) -> Result<TxnResult> {
+        match self.write(Op::txn(txn)).await? {
+            OpResult::Txn(result) => Ok(result),
+            _ => Err(Failure::internal("a transaction returned another result")),
+        }
+    }
+
+    /// Deletes all keys of a prefix but the claims. Many claims take several revisions.
+    async fn sweep(&self, step: &Step) -> Result<Value> {
+        let (mut results, mut sweeps) = (Vec::new(), 0);
+        loop {
+            let deletions = self.expand(std::slice::from_ref(step), true).await?.concat();
+            let is_last = deletions.len() <= DELETIONS_MAX;
+            match self.transact(deletions.into_iter().take(DELETIONS_MAX).fold(Txn::new(), Txn::then)).await {
+                Err(failure) if hits_claim(&failure) && sweeps < SWEEPS_MAX => sweeps += 1,
+                result => {
+                    results.extend(result?.results);
+                    if is_last {
+                        return Ok(transaction::describe_step(step, results.into_iter()));
+                    }
+                }
+            }
+        }
     }
 
     /// A valid lease after the answer shows that the read happened while the lease lasted.
@@ -62,33 +123,52 @@ pub async fn get(mut arguments: Arguments) -> Result<Option<KeyValue>> {
     Ok(keys.read(GetOptions::key(arguments.nonempty("key")?)).await?.kvs.pop())
 }
 
-/// Reads all pages of a prefix at one revision.
 pub async fn list(mut arguments: Arguments) -> Result<Value> {
     let keys = Keys::new(&mut arguments)?;
-    let prefix = arguments.bytes("prefix")?;
-    let RangeResult { revision, kvs: mut entries, mut more, .. } = keys.read(GetOptions::prefix(&prefix)).await?;
-    while let Some(last) = entries.last().filter(|_| more) {
-        let start = [&last.key[..], &[0]].concat();
-        let rest = match prefix.iter().rposition(|byte| *byte != u8::MAX) {
-            Some(at) => GetOptions::range(start, [&prefix[..at], &[prefix[at] + 1]].concat()),
-            None => GetOptions::from_key(start),
-        };
-        let page = keys.read(rest.at_revision(revision)).await?;
-        more = page.more;
-        entries.extend(page.kvs);
-    }
+    let (prefix, claims) = (arguments.bytes("prefix")?, arguments.optional("claims", Arguments::flag)?);
+    arguments.finish()?;
+    let mut entries = keys.list(&prefix, std::convert::identity).await?;
+    entries.retain(|entry| !entry.claim || claims != Some(false));
     Ok(entries.into())
 }
 
 /// Does one put or deletion.
 pub async fn write(mut arguments: Arguments) -> Result<Value> {
     let keys = Keys::new(&mut arguments)?;
-    let op = transaction::operation(arguments, keys.session())?;
-    keys.write(op).await.map(transaction::describe)
+    let step = transaction::operation(arguments, keys.session.as_ref())?;
+    match keys.write(step.op.clone()).await {
+        Err(failure) if hits_claim(&failure) && step.prefix.is_some() => Box::pin(keys.sweep(&step)).await,
+        result => Ok(transaction::describe_step(&step, std::iter::once(result?))),
+    }
 }
 
 pub async fn txn(mut arguments: Arguments) -> Result<Value> {
     let keys = Keys::new(&mut arguments)?;
-    let txn = transaction::read(arguments, keys.session())?;
-    keys.write(Op::txn(txn)).await.map(transaction::describe)
+    let Draft { when, then, otherwise } = transaction::read(arguments, keys.session.as_ref())?;
+    let has_prefix = then.iter().chain(&otherwise).any(|step| step.prefix.is_some());
+    let mut sweeps = 0;
+    loop {
+        let (yes, no) = (keys.expand(&then, sweeps > 0).await?, keys.expand(&otherwise, sweeps > 0).await?);
+        let txn = yes.concat().into_iter().fold(when.clone(), Txn::then);
+        let answer = match keys.transact(no.concat().into_iter().fold(txn, Txn::otherwise)).await {
+            Err(failure) if hits_claim(&failure) && has_prefix && sweeps < SWEEPS_MAX => {
+                sweeps += 1;
+                continue;
+            }
+            answer => answer?,
+        };
+        let (steps, ops) = if answer.succeeded { (&then, yes) } else { (&otherwise, no) };
+        let mut results = answer.results.into_iter();
+        let describe =
+            |(step, ops): (&Step, Vec<Op>)| transaction::describe_step(step, results.by_ref().take(ops.len()));
+        return Ok(Value::map([
+            ("succeeded", Value::Bool(answer.succeeded)),
+            ("revision", answer.revision.into()),
+            ("results", Value::List(steps.iter().zip(ops).map(describe).collect())),
+        ]));
+    }
+}
+
+fn hits_claim(failure: &Failure) -> bool {
+    failure.code == "KEY_IS_CLAIM"
 }

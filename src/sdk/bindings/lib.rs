@@ -12,6 +12,7 @@
 //! - A forked child neither uses nor drops its parent's objects: see [`PerProcess`].
 //! - Dropping a call cancels it, and dropping the last handle of a lock releases it. So a lock that
 //!   is granted just as its caller gives up doesn't stay held.
+//! - A close or an exit reports the loss first, and releases a lock only after its work has ended.
 //! - A panic fails one call, never the process.
 //!
 //! # Files, in reading order
@@ -21,8 +22,9 @@
 //! | `engine` | runs and cancels calls |
 //! | `operations` | lists the operations |
 //! | `value`, `arguments`, `failure` | the data that crosses, its checks, and errors |
-//! | `connection`, `claims`, `hold` | a client; waiting for a lock; holding it |
-//! | `keys`, `transaction`, `streams` | reads and fenced writes; watches and observers |
+//! | `connection`, `claims`, `hold`, `scope` | a client; waiting for a lock; holding it; closing |
+//! | `keys`, `transaction`, `sweep` | reads and fenced writes; deleting around claims |
+//! | `streams` | watches and observers |
 //! | `process`, `log` | `fork()`; the client's warnings |
 
 mod arguments;
@@ -35,11 +37,13 @@ mod keys;
 mod log;
 mod operations;
 mod process;
+mod scope;
 mod streams;
+mod sweep;
 mod transaction;
 mod value;
 
 pub use arguments::TimeUnit;
-pub use engine::{Call, Engine, check, end};
+pub use engine::{Call, Engine, check, end, set_working};
 pub use process::PerProcess;
 pub use value::{DEPTH_MAX, Handle, Value};

@@ -1,13 +1,14 @@
 //! Follows keys and elections. A package reads a stream in numbered batches.
 
-use std::{future::ready, sync::Arc};
+use std::{collections::HashSet, future::ready, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, AbortHandle, BoxStream},
 };
-use ringfence_client::{Event, EventKind, KeyValue, LeaderView, WatchItem, WatchOptions};
-use tokio::sync::Mutex;
+use ringfence_client::{Client, Error, Event, EventKind, KeyValue, LeaderView, WatchItem, WatchOptions, Watcher};
+use tokio::sync::{Mutex, oneshot};
 
 use crate::{
     arguments::{Arguments, Selection},
@@ -16,12 +17,16 @@ use crate::{
     value::Value,
 };
 
+/// Before a watch is started again, so that quick failures don't make it spin.
+const START_PAUSE: Duration = Duration::from_millis(100);
+
 type Batches = BoxStream<'static, ringfence_client::Result<Vec<Value>>>;
 
 struct Stream {
     connection: Arc<Connection>,
     stop: AbortHandle,
     reader: Mutex<Reader>,
+    _in_use: oneshot::Sender<()>,
 }
 
 /// Keeps the last batch until the package asks for the next, so a cancelled read loses nothing.
@@ -34,7 +39,29 @@ struct Reader {
 fn open(connection: Arc<Connection>, batches: Batches) -> Value {
     let (batches, stop) = stream::abortable(batches.fuse());
     let reader = Mutex::new(Reader { batches: batches.boxed(), number: 0, last: Ok(Value::Null) });
-    Value::handle(Arc::new(Stream { connection, stop, reader }))
+    let (mut ending, (in_use, unused)) = (connection.scope.join(), oneshot::channel());
+    let stream = Arc::new(Stream { connection, stop, reader, _in_use: in_use });
+    let known = Arc::downgrade(&stream);
+    // A stream that nobody reads would keep the sockets of a closed client open.
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            _ = unused => {}
+            _ = ending.changed() => if let Some(stream) = known.upgrade() {
+                stream.stop().await;
+            },
+        }
+    });
+    Value::handle(stream)
+}
+
+impl Stream {
+    async fn stop(&self) {
+        self.stop.abort();
+        let mut reader = self.reader.lock().await;
+        reader.batches = stream::empty().boxed();
+        reader.last = Ok(Value::Null);
+    }
 }
 
 /// Returns the batch after the first `seen` ones, or null at the end.
@@ -55,10 +82,7 @@ pub async fn next(mut arguments: Arguments) -> Result<Value> {
 /// Ends a stream, and any read that waits for it.
 pub async fn stop(mut arguments: Arguments) -> Result<Value> {
     let stream = arguments.target()?.require::<Stream>()?;
-    stream.stop.abort();
-    let mut reader = stream.reader.lock().await;
-    reader.batches = stream::empty().boxed();
-    reader.last = Ok(Value::Null);
+    stream.stop().await;
     Ok(Value::Null)
 }
 
@@ -70,40 +94,93 @@ pub fn watch(mut arguments: Arguments) -> Result<Value> {
         Selection::Prefix(prefix) => WatchOptions::prefix(prefix),
     };
     let options = match arguments.optional("after", Arguments::integer)? {
-        Some(revision) => options.from_revision(revision.saturating_add(1)),
+        // Without a state, only the former version shows that a deleted key was a claim.
+        Some(revision) => options.from_revision(revision.saturating_add(1)).prev(),
         None => options.snapshot(),
     };
+    let shows_claims = arguments.optional("claims", Arguments::flag)? != Some(false);
     arguments.finish()?;
     let client = connection.client()?;
-    let items = stream::once(async move { client.watch(options).await }).try_flatten();
-    let mut state = Vec::new();
-    Ok(open(connection, items.try_filter_map(move |item| ready(Ok(changes(item, &mut state)))).boxed()))
+    let items = stream::once(start(client, options)).try_flatten();
+    let mut changes = Changes { shows_claims, state: Vec::new(), claims: HashSet::new() };
+    Ok(open(connection, items.try_filter_map(move |item| ready(Ok(changes.describe(item)))).boxed()))
 }
 
-/// Collects the parts of a snapshot in `state`, and passes it on only when it is whole.
-fn changes(item: WatchItem, state: &mut Vec<KeyValue>) -> Option<Vec<Value>> {
-    match item {
-        WatchItem::Snapshot { first, complete, revision, kvs } => {
-            if first {
-                state.clear();
+/// Starts a watch, through any outage.
+async fn start(client: Client, options: WatchOptions) -> ringfence_client::Result<Watcher> {
+    let mut has_warned = false;
+    loop {
+        match client.watch(options.clone()).await {
+            Err(error @ Error::Unavailable { .. }) if !std::mem::replace(&mut has_warned, true) => {
+                tracing::warn!(%error, "the wait goes on");
             }
-            state.extend(kvs);
-            let entries = complete.then(|| std::mem::take(state))?;
-            let pairs: Vec<_> = entries.into_iter().map(|entry| vec![entry.key, entry.value]).collect();
-            Some(vec![Value::map([("type", "state".into()), ("keys", pairs.into()), ("revision", revision.into())])])
+            Err(Error::Unavailable { .. }) => tokio::time::sleep(START_PAUSE).await,
+            started => return started,
         }
-        WatchItem::Events(events) => Some(events.into_iter().map(change).collect()),
-        _ => None,
     }
 }
 
-fn change(Event { kind, kv, .. }: Event) -> Value {
-    Value::map([
-        ("type", if kind == EventKind::Put { "put" } else { "delete" }.into()),
-        ("key", kv.key.into()),
-        ("value", kv.value.into()),
-        ("revision", kv.mod_revision.into()),
-    ])
+/// Turns the items of a watch into batches of whole revisions.
+struct Changes {
+    shows_claims: bool,
+    /// The parts of a snapshot that isn't whole yet.
+    state: Vec<KeyValue>,
+    /// The watched keys that are claims, because their deletions don't say so.
+    claims: HashSet<Bytes>,
+}
+
+impl Changes {
+    fn describe(&mut self, item: WatchItem) -> Option<Vec<Value>> {
+        match item {
+            WatchItem::Snapshot { first, complete, revision, kvs } => {
+                if first {
+                    self.state.clear();
+                }
+                self.state.extend(kvs);
+                complete.then(|| vec![self.state(revision)])
+            }
+            WatchItem::Events(events) => Some(self.events(events)).filter(|changes| !changes.is_empty()),
+            _ => None,
+        }
+    }
+
+    fn state(&mut self, revision: u64) -> Value {
+        let mut entries = std::mem::take(&mut self.state);
+        self.claims = entries.iter().filter(|entry| entry.claim).map(|entry| entry.key.clone()).collect();
+        entries.retain(|entry| self.shows_claims || !entry.claim);
+        let claims: Vec<_> = entries.iter().filter(|entry| entry.claim).map(|entry| entry.key.clone()).collect();
+        let pairs: Vec<_> = entries.into_iter().map(|entry| vec![entry.key, entry.value]).collect();
+        Value::map([
+            ("type", "state".into()),
+            ("keys", pairs.into()),
+            ("claims", claims.into()),
+            ("revision", revision.into()),
+        ])
+    }
+
+    fn events(&mut self, mut events: Vec<Event>) -> Vec<Value> {
+        for Event { kind, kv, prev, .. } in &mut events {
+            if *kind != EventKind::Put {
+                kv.claim |= self.claims.remove(&kv.key) || prev.as_ref().is_some_and(|prev| prev.claim);
+            } else if kv.claim {
+                self.claims.insert(kv.key.clone());
+            }
+        }
+        let mut events = events.into_iter().filter(|event| self.shows_claims || !event.kv.claim).peekable();
+        let mut changes = Vec::new();
+        while let Some(Event { kind, kv, .. }) = events.next() {
+            let is_last = events.peek().is_none_or(|next| next.kv.mod_revision != kv.mod_revision);
+            changes.push(Value::map([
+                ("type", if kind == EventKind::Put { "put" } else { "delete" }.into()),
+                ("key", kv.key.into()),
+                ("value", kv.value.into()),
+                ("revision", kv.mod_revision.into()),
+                ("claim", Value::Bool(kv.claim)),
+                ("last", Value::Bool(is_last)),
+            ]));
+        }
+        changes
+    }
 }
 
 pub fn observe(mut arguments: Arguments) -> Result<Value> {

@@ -1,5 +1,6 @@
 //! Reads the comparisons and operations of a transaction, and describes its results.
 
+use bytes::Bytes;
 use ringfence_client::{Compare, DeleteOptions, Op, OpResult, PutOptions, Session, Txn};
 
 use crate::{
@@ -11,19 +12,31 @@ use crate::{
 const COMPARISONS: &str = "a list of comparisons, such as absent(key)";
 const OPERATIONS: &str = "a list of operations, such as put(key, value)";
 
+/// An operation, with the prefix that it deletes, if it does.
+pub struct Step {
+    pub op: Op,
+    pub prefix: Option<Bytes>,
+}
+
+/// A transaction whose deletions can still be rewritten.
+pub struct Draft {
+    /// Holds only the comparisons.
+    pub when: Txn,
+    pub then: Vec<Step>,
+    pub otherwise: Vec<Step>,
+}
+
 /// `session` is the one that `bind` refers to.
-pub fn read(mut arguments: Arguments, session: Option<&Session>) -> Result<Txn> {
-    let mut txn = Txn::new();
+pub fn read(mut arguments: Arguments, session: Option<&Session>) -> Result<Draft> {
+    let mut when = Txn::new();
     for item in arguments.list("when", COMPARISONS)? {
-        txn = txn.when(comparison(item)?);
+        when = when.when(comparison(item)?);
     }
-    for item in arguments.list("then", OPERATIONS)? {
-        txn = txn.then(operation(item, session)?);
-    }
-    for item in arguments.list("otherwise", OPERATIONS)? {
-        txn = txn.otherwise(operation(item, session)?);
-    }
-    arguments.finish().map(|()| txn)
+    let mut steps = |name| -> Result<Vec<Step>> {
+        arguments.list(name, OPERATIONS)?.into_iter().map(|item| operation(item, session)).collect()
+    };
+    let (then, otherwise) = (steps("then")?, steps("otherwise")?);
+    arguments.finish().map(|()| Draft { when, then, otherwise })
 }
 
 /// Values and numbers have the same four methods, but no common trait.
@@ -54,12 +67,13 @@ fn comparison(mut arguments: Arguments) -> Result<Compare> {
     }
 }
 
-pub fn operation(mut arguments: Arguments, session: Option<&Session>) -> Result<Op> {
+pub fn operation(mut arguments: Arguments, session: Option<&Session>) -> Result<Step> {
+    let mut prefix = None;
     let op = match arguments.text("operation").as_deref() {
         Ok("get") => Op::get(arguments.nonempty("key")?),
         Ok("delete") => Op::delete_with(match arguments.selection()? {
             Selection::Key(key) => DeleteOptions::key(key),
-            Selection::Prefix(prefix) => DeleteOptions::prefix(prefix),
+            Selection::Prefix(start) => DeleteOptions::prefix(prefix.insert(start)),
         }),
         Ok("put") => {
             let mut options = PutOptions::new();
@@ -74,20 +88,24 @@ pub fn operation(mut arguments: Arguments, session: Option<&Session>) -> Result<
         }
         _ => return Err(Failure::wrong_type(format!("`then` and `otherwise` must each be {OPERATIONS}"))),
     };
-    arguments.finish().map(|()| op)
+    arguments.finish().map(|()| Step { op, prefix })
 }
 
 /// Describes a result as the single call of the same name returns it.
-pub fn describe(result: OpResult) -> Value {
+fn describe(result: OpResult) -> Value {
     match result {
         OpResult::Put(put) => Value::map([("revision", put.revision.into()), ("key", put.key.into())]),
         OpResult::Delete(delete) => delete.deleted.into(),
         OpResult::Range(mut range) => range.kvs.pop().map(|entry| entry.value).into(),
-        OpResult::Txn(txn) => Value::map([
-            ("succeeded", Value::Bool(txn.succeeded)),
-            ("revision", txn.revision.into()),
-            ("results", Value::List(txn.results.into_iter().map(describe).collect())),
-        ]),
         _ => Value::Null,
+    }
+}
+
+/// Describes the results of one step. A deletion around claims has any number of them.
+pub fn describe_step(step: &Step, mut results: impl Iterator<Item = OpResult>) -> Value {
+    let deleted = |result| if let OpResult::Delete(delete) = result { delete.deleted } else { 0 };
+    match step.prefix {
+        Some(_) => results.map(deleted).sum::<u64>().into(),
+        None => results.next().map_or(Value::Null, describe),
     }
 }

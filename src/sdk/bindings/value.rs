@@ -119,6 +119,7 @@ impl From<KeyValue> for Value {
             ("create_revision", entry.create_revision.into()),
             ("mod_revision", entry.mod_revision.into()),
             ("session", entry.session.map(Self::session).into()),
+            ("claim", Self::Bool(entry.claim)),
         ])
     }
 }

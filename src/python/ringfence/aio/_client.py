@@ -3,9 +3,19 @@
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import Self, cast
 
-from .._base import BaseClient, BaseLock, BaseSession, BaseTerm, OnLost, Target, takes_lock
-from .._engine import run
+from .._base import (
+    BaseClient,
+    BaseLock,
+    BaseSession,
+    BaseTerm,
+    OnLost,
+    Target,
+    check_ran,
+    takes_lock,
+)
+from .._engine import prepare_close, run
 from .._types import Change, Data, Leader, Seconds, to_change, to_leader
+from ..errors import LockLostError
 from ._hold import Hold
 from ._kv import Kv, Stream
 from ._loop import wait
@@ -104,8 +114,11 @@ class Election:
         while True:
             term = Term("campaign", self._target, on_lost, interrupt, **options)
             try:
-                if not await term._take():
-                    return
+                try:
+                    if not await term._take():
+                        return
+                except LockLostError:
+                    continue  # The term ended before it began.
                 yield term
             finally:
                 term._end()
@@ -155,13 +168,19 @@ class Client(BaseClient):
         return Election(self._target, name)
 
     def watch(
-        self, key: Data | None = None, *, prefix: Data | None = None, after: int | None = None
+        self,
+        key: Data | None = None,
+        *,
+        prefix: Data | None = None,
+        after: int | None = None,
+        claims: bool = True,
     ) -> Stream[Change]:
         """Yields the `State` of a key or a prefix, then each `Put` and `Delete`.
 
-        With `after`, it yields no state, and resumes after that revision.
+        With `after`, it yields no state, and resumes after that revision: store only those of
+        `revisions()`, or of a change that is `last`. `claims=False` leaves out the keys of locks.
         """
-        handle = run("watch", on=self._target(), key=key, prefix=prefix, after=after)
+        handle = run("watch", on=self._target(), key=key, prefix=prefix, after=after, claims=claims)
         return Stream(handle, to_change)
 
     async def once(
@@ -189,7 +208,9 @@ class Client(BaseClient):
             async with lock:
                 result = cast(Callable[..., object], job)(*arguments)
                 if isinstance(result, Awaitable):
-                    await result
+                    result = await result
+                    lock._check_not_cancelled()
+                check_ran(result)
                 lock.check()
                 lock._succeeded = True
         finally:
@@ -197,7 +218,11 @@ class Client(BaseClient):
         return True
 
     async def close(self) -> None:
-        """Releases this client's locks and sessions, and ends its watches and campaigns."""
+        """Ends this client's watches, campaigns, locks and sessions.
+
+        Blocks that still run lose their locks, and release them when they end.
+        """
+        prepare_close(self)
         await wait("close", on=self._target())
 
     async def __aenter__(self) -> Self:

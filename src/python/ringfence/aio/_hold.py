@@ -6,7 +6,6 @@ from collections.abc import Awaitable
 from typing import Any, Self
 
 from .._base import BaseHold
-from .._engine import process
 from ..errors import LockLostError, SessionLostError
 from ._loop import inbox, wait
 
@@ -24,16 +23,22 @@ class Hold(BaseHold):
 
     async def _take(self) -> bool:
         self._grant = await wait(self._operation, **self._request())
-        if self._grant is not None:
+        if self._grant is None:
+            return False
+        try:
+            self._adopt()
             inbox().start("ended", {"on": self._target()}, self._ended)
-        return self._grant is not None
+        except BaseException:
+            self._end()
+            raise
+        return True
 
     async def _release(self) -> None:
         self._end()
         await wait("released", on=self._target())
 
     def _ended(self, outcome: list[Any]) -> None:
-        if not process().exiting and self._record_end(outcome):
+        if self._record_end(outcome):
             # On its own, a callback that fails can't keep other calls from being delivered.
             asyncio.get_running_loop().call_soon(self._run_callback)
             self._cancel()
@@ -45,8 +50,13 @@ class Hold(BaseHold):
             task.add_done_callback(_callbacks.discard)
 
     def _cancel(self) -> None:
-        if self._task is not None:
+        if self._task is not None and self._interrupts:
             self._cancelled = self._task.cancel()
+
+    def _check_not_cancelled(self) -> None:
+        """Raises a cancellation that the block has swallowed."""
+        if self._task and self._task.cancelling() > self._cancellations_before:
+            raise asyncio.CancelledError
 
     async def __aenter__(self) -> Self:
         if self._entered:
@@ -54,7 +64,8 @@ class Hold(BaseHold):
         self._entered = True
         if self._grant is None:
             await self._take()
-        if self._interrupts and (task := asyncio.current_task()):
+        self._begin_block()
+        if task := asyncio.current_task():
             self._task, self._cancellations_before = task, task.cancelling()
             if self._loss:
                 task.get_loop().call_soon(self._cancel)
@@ -75,4 +86,9 @@ class Hold(BaseHold):
             loss = failure
         else:
             return False
+        self._resume_exit(error)
+        is_cancelled = task and task.cancelling() > self._cancellations_before
+        if is_cancelled and isinstance(error, Exception):
+            # The loss has replaced the program's own cancellation, as in a `finally`.
+            raise asyncio.CancelledError from error
         return self._conclude(loss, error, ours)

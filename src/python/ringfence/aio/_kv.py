@@ -1,11 +1,11 @@
 """Keys and watches, for asyncio."""
 
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Sequence
 from typing import Self
 
 from .. import txn
 from .._base import BaseStream, T, Target
-from .._types import Data, Entry, PutResult, TxnResult, to_txn_result
+from .._types import Data, Entry, PutResult, TxnResult, to_entry, to_txn_result
 from ..txn import Comparison, Operation
 from ._loop import wait
 
@@ -24,11 +24,15 @@ class Kv:
     async def entry(self, key: Data) -> Entry | None:
         """Returns the value with its version and revisions, or None if the key is absent."""
         fields = await wait("entry", on=self._target(), key=key)
-        return Entry(**fields) if fields else None
+        return to_entry(fields) if fields else None
 
-    async def list(self, prefix: Data) -> list[Entry]:
-        """Returns all keys with this prefix, in order and at one revision."""
-        return [Entry(**fields) for fields in await wait("list", on=self._target(), prefix=prefix)]
+    async def list(self, prefix: Data, *, claims: bool = True) -> list[Entry]:
+        """Returns all keys with this prefix, in order and at one revision.
+
+        `claims=False` leaves out the keys of locks and elections.
+        """
+        entries = await wait("list", on=self._target(), prefix=prefix, claims=claims)
+        return [to_entry(fields) for fields in entries]
 
     async def put(
         self, key: Data, value: Data, *, bind: bool = False, sequential: bool = False
@@ -38,7 +42,7 @@ class Kv:
         return PutResult(**await wait("write", on=self._target(), **operation))
 
     async def delete(self, key: Data | None = None, *, prefix: Data | None = None) -> int:
-        """Deletes a key, or all keys with a prefix. Returns their number."""
+        """Deletes a key, or all keys with a prefix except claims. Returns their number."""
         return int(await wait("write", on=self._target(), **txn.delete(key, prefix=prefix)))
 
     async def txn(
@@ -60,13 +64,23 @@ class Stream(BaseStream[T]):
         return self
 
     async def __anext__(self) -> T:
+        if not await self._fill():
+            raise StopAsyncIteration
+        return self._items.popleft()
+
+    async def revisions(self) -> AsyncGenerator[list[T], None]:
+        """Yields the changes of each revision together, so that a watch can resume after any."""
+        while await self._fill():
+            yield self._pop_revision()
+
+    async def _fill(self) -> bool:
         while not self._items:
             seen = self._seen
             batch = await wait("next", on=self._handle, seen=seen)
             if batch is None:
-                raise StopAsyncIteration
+                return False
             self._store(seen, batch)
-        return self._items.popleft()
+        return True
 
     async def close(self) -> None:
         """Ends the stream, and any loop that waits for it."""

@@ -1,0 +1,67 @@
+"""Decides where a thread may be interrupted.
+
+The standard library isn't written for exceptions that arrive between any two instructions. One
+that lands in `Queue.put` or in `logging` can leave a mutex locked for ever. So an interruption
+waits until the thread is somewhere else.
+"""
+
+import linecache
+import signal
+import sys
+from functools import lru_cache
+from types import CodeType, FrameType
+
+# All of their code takes locks, runs under locks, or wakes other threads.
+_FRAGILE_MODULES = (
+    "_frozen_importlib",
+    "_weakrefset",
+    "concurrent.futures",
+    "contextlib",
+    "importlib._bootstrap",
+    "multiprocessing.queues",
+    "multiprocessing.synchronize",
+    "queue",
+    "threading",
+    "weakref",
+)
+# The calls in which such code blocks, by the function that makes them. Each is guarded against
+# Ctrl-C. A thread may spend nearly all its time in one, so it must be interrupted there.
+_GUARDED_WAITS = {
+    "Condition.wait": "waiter.acquire(",
+    "Popen._wait": "time.sleep(",
+    "StreamHandler.flush": "stream.flush(",
+    "Thread._wait_for_tstate_lock": "lock.acquire(",
+    "Thread.join": "handle.join(",
+}
+_SIGNALS = signal.valid_signals()
+
+
+def is_safe(frame: FrameType, offset: int, line: int) -> bool:
+    """True if an exception may be raised at this instruction of a thread's innermost frame."""
+    code, module = frame.f_code, str(frame.f_globals.get("__name__"))
+    # Python ignores an exception in a destructor. One in a signal handler could prevent an exit.
+    if code.co_name == "__del__" or any(code is _handler_code(number) for number in _SIGNALS):
+        return False
+    if not _is_in_library(frame):
+        return True
+    # A queue's method that the program has just called has done nothing yet.
+    if module == "queue" and offset == 0 and frame.f_back and not _is_in_library(frame.f_back):
+        return True
+    return _is_safe_in_library(module, code, line)
+
+
+def _is_in_library(frame: FrameType) -> bool:
+    return str(frame.f_globals.get("__name__")).partition(".")[0] in sys.stdlib_module_names
+
+
+def _handler_code(number: int) -> object:
+    return getattr(signal.getsignal(number), "__code__", None)
+
+
+@lru_cache(maxsize=1024)
+def _is_safe_in_library(module: str, code: CodeType, line: int) -> bool:
+    wait = _GUARDED_WAITS.get(code.co_qualname)
+    if wait and wait in linecache.getline(code.co_filename, line):
+        return True
+    takes_locks = any("acquire" in name or "release" in name for name in code.co_names)
+    return not takes_locks and not module.startswith(_FRAGILE_MODULES)

@@ -1,0 +1,36 @@
+//! Deletes a prefix around the claims in it, which only their locks may delete.
+
+use ringfence_client::{DeleteOptions, KeyValue, Op};
+
+/// The first key after all keys with this prefix, if there is one.
+pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
+    let last = prefix.iter().rposition(|byte| *byte != u8::MAX)?;
+    Some([&prefix[..last], &[prefix[last] + 1]].concat())
+}
+
+/// The least key above this one.
+pub fn after(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
+/// One deletion for each run of plain keys among `keys`, which are all keys of the prefix in order.
+pub fn around_claims(prefix: &[u8], keys: &[KeyValue]) -> Vec<Op> {
+    let (mut deletions, mut start) = (Vec::new(), prefix.to_vec());
+    let mut has_keys = false;
+    for entry in keys {
+        if entry.claim {
+            if has_keys {
+                deletions.push(DeleteOptions::range(&start, &entry.key));
+            }
+            start = after(&entry.key);
+        }
+        has_keys = !entry.claim;
+    }
+    if has_keys {
+        deletions.push(match prefix_end(prefix) {
+            Some(end) => DeleteOptions::range(start, end),
+            None => DeleteOptions::from_key(start),
+        });
+    }
+    deletions.into_iter().map(Op::delete_with).collect()
+}
