@@ -119,7 +119,7 @@ async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -
     };
     let failed = |error: &_| match error {
         ringfence_client::Error::Refused { .. } => ended::repeated(error, asked.all_answered()),
-        // A claim that was in the queue for a while had an effect, also if an outage ended the wait.
+        // A claim that was in the queue for a while had an effect, even in an outage.
         _ => Ended::Unknown,
     };
     // Only the simulation knows the faults that excuse a late grant.

@@ -31,12 +31,6 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 /// No member is replaced within this time of its last answer.
 const IDENTITY_AGE_MAX: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Default)]
-pub(super) struct Refresh {
-    running: bool,
-    last: Option<Instant>,
-}
-
 impl Dispatcher {
     /// Notes an answer. Fails if it comes from another cluster and the client stays with its own.
     pub(crate) async fn heard(

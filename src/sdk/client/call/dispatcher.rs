@@ -1,7 +1,7 @@
 //! What all clones of a client and its background tasks share: the members, and what is known of
 //! them.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use ringfence_proto::v1;
@@ -10,9 +10,7 @@ use tokio::{sync::Notify, time::Instant};
 use super::{
     backoff::RetryPolicy,
     binding::{Binding, Origin},
-    discovery::Refresh,
     error::{Error, Result},
-    health::Health,
     random::random_below,
     router::{Router, Toward},
     verdict::Trouble,
@@ -26,13 +24,24 @@ pub(crate) struct Dispatcher {
     pool: Arc<Pool>,
     /// Wakes the renewer when the client has moved to another cluster.
     pub(crate) moved: Notify,
-    pub(super) health: Health,
+    pub(super) health: Mutex<BTreeMap<Address, LastAnswer>>,
     pub(super) refresh: Mutex<Refresh>,
     router: Mutex<Router>,
     /// Locked before `router`.
     binding: Mutex<Binding>,
     /// Members that weren't named are never asked.
     keeps_to_named: bool,
+}
+
+/// When a member was last asked, and whether it was in touch. Locked during a question, so that
+/// other callers share the answer.
+type LastAnswer = Arc<tokio::sync::Mutex<Option<(Instant, bool)>>>;
+
+/// The state of the search for the leader.
+#[derive(Debug, Default)]
+pub(super) struct Refresh {
+    pub(super) running: bool,
+    pub(super) last: Option<Instant>,
 }
 
 impl Dispatcher {
@@ -50,7 +59,7 @@ impl Dispatcher {
         let home = random_below(seeds.len());
         Ok(Self {
             retry,
-            health: Health::default(),
+            health: Mutex::default(),
             moved: Notify::new(),
             pool,
             router: Mutex::new(Router::new(seeds, home)),

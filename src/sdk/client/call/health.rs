@@ -5,10 +5,9 @@
 //! a quorum, and all calls of a client share the answers. A member counts as out of touch only if
 //! another one isn't: while nobody leads, waits stay where they are.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use parking_lot::Mutex;
 use ringfence_proto::v1::Consistency;
 use tokio::time::{Instant, sleep};
 
@@ -19,13 +18,6 @@ use crate::wire::Address;
 const PERIOD: Duration = Duration::from_secs(4);
 /// A member that takes longer is out of touch.
 const TIMEOUT: Duration = Duration::from_millis(1500);
-
-/// When a member was last asked, and whether it was in touch. Locked during a question, so that
-/// other callers share the answer.
-type LastAnswer = Arc<tokio::sync::Mutex<Option<(Instant, bool)>>>;
-
-#[derive(Debug, Default)]
-pub(super) struct Health(Mutex<BTreeMap<Address, LastAnswer>>);
 
 impl Dispatcher {
     /// Waits until the member is out of touch and another one is in touch. Later calls prefer that
@@ -52,7 +44,7 @@ impl Dispatcher {
 
     /// Whether the member has just answered a read that needs a quorum of the client's cluster.
     pub(crate) async fn in_touch(&self, address: &Address) -> bool {
-        let last = self.health.0.lock().entry(address.clone()).or_default().clone();
+        let last = self.health.lock().entry(address.clone()).or_default().clone();
         let mut last = last.lock().await;
         if let Some((asked, answer)) = *last
             && asked + PERIOD / 2 > Instant::now()
