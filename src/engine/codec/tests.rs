@@ -5,6 +5,7 @@ use ringfence_core::{
     SessionId, SessionKind, Span, State, Target, Txn, Which,
     query::{Range, Select},
     snapshot::{self, Record},
+    tree::{Acl, Action, Identity, Lifetime, NodeRecord, Tree, TreeOp},
 };
 
 use super::{entry_from, entry_to, record_from, record_to, result_from, result_to, samples::*};
@@ -18,6 +19,17 @@ fn entries_come_back() {
         let entry = Entry { clock_ms: 1, wall_ms: u64::MAX, requests };
         assert_eq!(entry_from(&entry_to(&entry)).unwrap(), entry);
     }
+}
+
+#[test]
+fn the_superuser_and_a_containers_own_time_come_back() {
+    let lifetime = Lifetime::ContainerMs(50);
+    let action = Action::Create { data: None, acl: Acl::default(), lifetime, sequential: false };
+    let tree = Tree { session: None, ids: vec![Identity::Superuser], ops: vec![TreeOp { path: bytes("/c"), action }] };
+    let entry = Entry { requests: vec![Command::Tree(tree).into()], ..Entry::default() };
+    assert_eq!(entry_from(&entry_to(&entry)).unwrap(), entry);
+    let node = NodeRecord { lifetime, ..NodeRecord::default() };
+    assert_eq!(super::tree::record_from(super::tree::record_to(bytes("zk/c"), &node)).unwrap(), node);
 }
 
 #[test]
