@@ -9,7 +9,7 @@ use ringfence_core::{
 };
 use ringfence_replica::Replica;
 
-use crate::errors::ServiceError;
+use crate::{errors::ServiceError, reader::ReadError};
 
 /// The answering member and the revision of its state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,6 +50,16 @@ impl Headers {
             return Ok(());
         }
         self.consensus.takes_part().await.map_err(ServiceError::Apart)
+    }
+
+    /// Names the true cause of a failed fresh read on a member whose state differs.
+    pub(crate) fn explain(&self, error: ReadError) -> ServiceError {
+        if error != ReadError::NoLeader || !self.consensus.differs() {
+            return error.into();
+        }
+        let why =
+            "this member's state differs from the leader's, so it refuses fresh reads: see `ringfence cluster status`";
+        ServiceError::Apart(why.to_owned())
     }
 
     /// For an answer made from this revision.

@@ -256,7 +256,7 @@ impl Service {
             let span = self.principal.trace().and_then(|trace| trace.span(Instant::now()));
             let confirmed = self.member().reader.linearizable().await;
             span.into_iter().for_each(TraceSpan::record_read);
-            Ok(confirmed?)
+            confirmed.map_err(|error| self.member().headers.explain(error))
         })
     }
 

@@ -146,6 +146,8 @@ async fn admit(
         if !accepts_read_only || is_ahead || door.replica.read(&NodeCount) == Ok(0) {
             return Err(Denied::Unavailable);
         }
+        // A quarantined member's state is wrong, not merely old.
+        service.taking_part().await?;
     } else {
         // This member has caught up, so a session that it doesn't know is gone. Saying so comes
         // before the zxid, or clients of a replaced cluster would try for ever.

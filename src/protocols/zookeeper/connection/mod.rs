@@ -265,8 +265,10 @@ impl Drop for Connection<'_> {
 async fn majority_returns(service: &Service) -> Closed {
     loop {
         sleep(MAJORITY_CHECK_EVERY).await;
-        if service.catch_up().await.is_ok() {
-            return Closed::Writable;
+        match service.catch_up().await {
+            Ok(()) => return Closed::Writable,
+            Err(error @ ServiceError::Apart(_)) => return unavailable(error),
+            Err(_) => {}
         }
     }
 }
