@@ -66,6 +66,8 @@ class Inbox:
         self._pid = os.getpid()
         self._numbers = itertools.count()
         self._calls: dict[int, tuple[Call, Callback]] = {}
+        # The greenlets that wait in `wait_for`.
+        self._sleepers: dict[int, _thread.LockType] = {}
         # Attempts that `serve` repeats until they return True.
         self.retries: list[Callable[[], bool]] = []
         self._usual_interval: float | None = None
@@ -85,7 +87,8 @@ class Inbox:
         """Runs callbacks and retries for the life of the process. No exception ends this."""
         while self._pid == os.getpid():
             try:
-                self._serve_once()
+                while self._pid == os.getpid():
+                    self._serve_once()
             except ForkedError:
                 pass
             except BaseException as error:
@@ -93,7 +96,7 @@ class Inbox:
                     return
                 self._recover(error)
         # In a forked child, each call fails with `ForkedError`.
-        for number in list(self._calls):
+        for number in [*self._calls, *self._sleepers]:
             self.deliver(number)
 
     def _serve_once(self) -> None:
@@ -113,7 +116,7 @@ class Inbox:
     def _recover(self, error: BaseException) -> None:
         with suppress(BaseException):
             # The error may have come between draining the mailbox and delivering.
-            for number in list(self._calls):
+            for number in [*self._calls, *self._sleepers]:
                 self.mailbox.post(number)
             if self.cooperative and not isinstance(error, Exception) and "gevent" in sys.modules:
                 # A signal's handler has run in this greenlet, but means the main one.
@@ -128,7 +131,22 @@ class Inbox:
         self._calls[number] = call, callback
         return number
 
+    def wait_for(self, operation: str, arguments: Mapping[str, object]) -> list[Any]:
+        """Blocks a greenlet. `serve` only wakes it, so a signal there can't lose the outcome."""
+        number, asleep = next(self._numbers), _thread.allocate_lock()
+        call = self._engine.start(operation, arguments, self.mailbox, number)
+        try:
+            self._sleepers[number] = asleep
+            while not (outcome := call.take()):
+                asleep.acquire()
+            return outcome
+        finally:
+            call.cancel()
+            self._sleepers.pop(number, None)
+
     def deliver(self, number: int) -> None:
+        if (asleep := self._sleepers.get(number)) is not None and asleep.locked():
+            asleep.release()
         if (pending := self._calls.get(number)) and (outcome := pending[0].take()):
             self._calls.pop(number, None)
             pending[1](outcome)
@@ -185,24 +203,11 @@ class Process:
             report()
 
     def _wait_in_greenlet(self, operation: str, arguments: Mapping[str, object]) -> list[Any]:
-        if (inbox := self._shared) is None:
-            inbox = self._shared = Inbox(self.engine)
+        if self._shared is None:
+            inbox = Inbox(self.engine)
             _thread.start_new_thread(inbox.serve, ())
-        outcomes: list[list[Any]] = []
-        finished = _thread.allocate_lock()
-        finished.acquire()
-
-        def finish(outcome: list[Any]) -> None:
-            outcomes.append(outcome)
-            finished.release()
-
-        number = inbox.start(operation, arguments, finish)
-        try:
-            finished.acquire()
-            return outcomes.pop()
-        finally:
-            inbox.cancel(number)
-            outcomes.clear()
+            self._shared = inbox
+        return self._shared.wait_for(operation, arguments)
 
     def wait(self, operation: str, arguments: Mapping[str, object]) -> list[Any]:
         if uses_greenlets() and _threads_are_greenlets() and _thread.get_native_id() == os.getpid():

@@ -8,7 +8,7 @@ from itertools import groupby
 import pytest
 
 import ringfence
-from support import HAS_NODE, LONG_TTL, NODE_APPLICATION, claims, until
+from support import BINARIES, HAS_NODE, LONG_TTL, NODE_APPLICATION, claims, succeeds, until
 
 
 @pytest.fixture
@@ -128,3 +128,24 @@ def test_leaders_stop_resume_and_never_overlap_under_random_faults(lone, python,
             assert all(worker.process.poll() is None for worker in workers)
         until(lambda: len(claims(client, "boss")) == len(workers))
     assert len(tokens()) > 1 and tokens() == sorted(tokens())
+
+
+def test_holders_keep_the_locks_that_a_restore_keeps(lone, pool, start, tmp_path):
+    address, backup = lone.environment["RINGFENCE_ENDPOINTS"], str(tmp_path / "backup")
+    with connect(lone, timeout=LONG_TTL) as client:
+        kept = client.lock("kept", ttl=LONG_TTL).acquire()
+        lone.ask("backup", backup)
+        later = client.lock("later", ttl=LONG_TTL).acquire()
+        waiter = pool.submit(client.lock("later", ttl=LONG_TTL).acquire)
+        until(lambda: len(claims(client, "later")) == 2)
+        token, peer = later.token, lone.nodes()[0]["peer_address"]
+        lone.control("kill", "1")
+        settings = f"--cluster restored --node-id 1 --client-listen {address} --peer-listen {peer}"
+        settings = [*settings.split(), "--data-dir", tmp_path / "restored"]
+        succeeds(start(BINARIES / "ringfenced", "restore", backup, *settings))
+        server = start(BINARIES / "ringfenced", *settings)
+        with pytest.raises(ringfence.LockLostError):
+            later.sleep()
+        assert waiter.result().token > token
+        kept.kv.put("key", "still held")
+    server.stop()

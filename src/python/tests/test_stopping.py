@@ -214,3 +214,26 @@ def test_once_counts_only_a_job_that_ran_to_its_end(cluster, client, name, start
     command.process.terminate()
     assert command.ended() == 143
     assert client.once(name, lambda: None)
+
+
+def test_under_gevent_a_signal_ends_a_wait_also_in_a_forked_child(cluster, name, python):
+    program = python("""
+        from gevent import monkey; monkey.patch_all()
+        import gevent, os, ringfence, signal
+        client = ringfence.Client()
+        signal.signal(signal.SIGALRM, signal.default_int_handler)
+        def interrupt_calls():
+            for number in range(1, 100):
+                try:
+                    signal.setitimer(signal.ITIMER_REAL, number / 20_000)
+                    while True:
+                        client.kv.get(name)
+                except KeyboardInterrupt:
+                    client.kv.get(name)
+        interrupt_calls()
+        if os.fork() == 0:
+            client.kv.put(name, "child")
+            os._exit(0)
+        assert os.wait()[1] == 0 and client.kv.get(name) == b"child"
+    """)
+    succeeds(program)

@@ -331,7 +331,7 @@ impl Claimant {
         let wait = self.queue_wait();
         let Self { lock, session, own, suffix, claim, .. } = &self;
         // Closing an own session takes the claim along.
-        let mut guard = (!own).then(|| lock.client.clean_up_later(session.withdrawal(&lock.name, &suffix)));
+        let mut guard = (!own).then(|| lock.client.clean_up_later(session.withdrawal(&lock.name, suffix)));
         let (mode, permits) = lock_mode(lock.mode);
         let repeated = AtomicBool::new(false);
         let request = |wait_ms, attempt| {
