@@ -205,6 +205,9 @@ impl Worker {
         let purged = state.last_purged_log_id.map(|id| (id.index, id.leader_id.term));
         let found = Found { purged, entries, vote, snapshot };
         self.promise = Promise::from_found(&found);
+        // Raft never truncates committed entries, so the next steps must not either.
+        let marked = self.disk.log.read_committed().await?.map(|committed| committed.index);
+        self.promise.committed = self.promise.committed.max(marked);
         Ok(found)
     }
 
