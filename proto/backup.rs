@@ -53,14 +53,22 @@ impl<R: Read> BackupReader<R> {
     /// [`io::ErrorKind::Unsupported`] for a format that isn't known here;
     /// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if it can't be a backup,
     /// with the place; else what the disk says.
-    pub fn new(mut input: R) -> io::Result<Self> {
+    pub fn new(input: R) -> io::Result<Self> {
+        let reader = Self::of_any_format(input)?;
+        if reader.header.format > FORMAT {
+            return Err(unknown_format(reader.header.format));
+        }
+        Ok(reader)
+    }
+
+    /// Reads the header of any format. All formats have the same frames and the same header.
+    fn of_any_format(mut input: R) -> io::Result<Self> {
         let (begins, database) = pass_database(&mut input)?;
         let mut frames = FrameReader::new(Read::chain(Cursor::new(begins), input), MAGIC, "backup")?;
         let header = frames.next_frame()?.ok_or_else(|| frames.damaged("it has no header"))?;
         let header = BackupHeader::decode(header).map_err(|error| frames.damaged(&error.to_string()))?;
-        if !(1..=FORMAT).contains(&header.format) {
-            let what = format!("it is of format {}, and this version reads format {FORMAT}", header.format);
-            return Err(io::Error::new(io::ErrorKind::Unsupported, what));
+        if header.format == 0 {
+            return Err(unknown_format(header.format));
         }
         Ok(Self { frames, frame: Bytes::new(), header, database })
     }
@@ -85,6 +93,27 @@ impl<R: Read> BackupReader<R> {
         record.map(Some).map_err(|error| self.frames.damaged(&error.to_string()))
     }
 
+    /// Reads all records, compares them with the header, and returns the number of claims.
+    fn count_claims(&mut self) -> io::Result<u64> {
+        let (mut records, mut sessions, mut claims) = (0_u64, 0_u64, 0_u64);
+        loop {
+            let record = self.next_record()?.ok_or_else(|| self.frames.damaged("its last record is missing"))?;
+            match record.record {
+                Some(Record::Trailer(trailer)) if trailer.records == records => break,
+                Some(Record::Trailer(_)) => return Err(self.frames.damaged("records are missing")),
+                Some(Record::Session(_)) => sessions += 1,
+                Some(Record::Claim(_)) => claims += 1,
+                Some(_) => {}
+                None => return Err(self.frames.damaged("a record is of a newer version")),
+            }
+            records += 1;
+        }
+        if sessions != self.header.sessions {
+            return Err(self.frames.damaged("its header names another number of sessions"));
+        }
+        Ok(claims)
+    }
+
     /// Checks that the file ends here.
     ///
     /// # Errors
@@ -100,6 +129,11 @@ impl<R: Read> BackupReader<R> {
     pub fn bytes(&self) -> u64 {
         self.database + self.frames.bytes()
     }
+}
+
+fn unknown_format(format: u32) -> io::Error {
+    let what = format!("it is of format {format}, and this version reads format {FORMAT}");
+    io::Error::new(io::ErrorKind::Unsupported, what)
 }
 
 /// Reads the database in front of a backup, if there is one. Returns the bytes that were read of
@@ -134,37 +168,29 @@ pub struct Summary {
     pub header: BackupHeader,
     /// Bytes of the file.
     pub bytes: u64,
-    /// Its claims, of locks and elections alike.
+    /// Its claims, of locks and elections alike; 0 if its format is newer than [`FORMAT`].
     pub claims: u64,
     /// CRC-32 of the whole file, as common tools compute it.
     pub checksum: u32,
 }
 
 /// Reads all of a backup: each checksum, each record, and that its header says the same as they do.
+/// Of a format newer than [`FORMAT`], it verifies only the frames and their checksums, so that a
+/// backup job keeps working when the servers are upgraded.
 ///
 /// # Errors
-/// As [`BackupReader::new`].
+/// As [`BackupReader::new`], except for newer formats.
 pub fn inspect(input: impl Read) -> io::Result<Summary> {
     let mut summed = Summed { input, sum: crc32fast::Hasher::new() };
     let mut digested = Digested::new(&mut summed);
-    let mut reader = BackupReader::new(&mut digested)?;
-    let (mut records, mut sessions, mut claims) = (0_u64, 0_u64, 0_u64);
-    loop {
-        let record = reader.next_record()?.ok_or_else(|| reader.frames.damaged("its last record is missing"))?;
-        match record.record {
-            Some(Record::Trailer(trailer)) if trailer.records == records => break,
-            Some(Record::Trailer(_)) => return Err(reader.frames.damaged("records are missing")),
-            Some(Record::Session(_)) => sessions += 1,
-            Some(Record::Claim(_)) => claims += 1,
-            Some(_) => {}
-            None => return Err(reader.frames.damaged("a record is of a newer version")),
-        }
-        records += 1;
+    let mut reader = BackupReader::of_any_format(&mut digested)?;
+    let mut claims = 0;
+    if reader.header.format <= FORMAT {
+        claims = reader.count_claims()?;
+    } else {
+        while reader.frames.next_frame()?.is_some() {}
     }
     reader.expect_end()?;
-    if sessions != reader.header.sessions {
-        return Err(reader.frames.damaged("its header names another number of sessions"));
-    }
     let (bytes, database, header) = (reader.bytes(), reader.database, reader.header);
     // Frames have their own checksums, and a database has none.
     if database > 0 {

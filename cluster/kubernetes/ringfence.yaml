@@ -69,7 +69,7 @@ metadata:
   name: ringfence
 spec:
   serviceName: ringfence-members
-  # The founders; RINGFENCE_MEMBERS below names as many. More are added with `ringfence cluster add`, not with a larger number here.
+  # RINGFENCE_MEMBERS below lists the founders. A further pod waits for `ringfence cluster add`; see docs/operations.md.
   replicas: 3
   # All at once: the first can't become ready alone.
   podManagementPolicy: Parallel
@@ -112,15 +112,19 @@ spec:
                 names="$names $name $name.$NAMESPACE $name.$NAMESPACE.svc $name.$NAMESPACE.svc.cluster.local"
               done
               export RINGFENCE_HTTP_NAMES="$names"
+              # A pod that isn't listed joins the cluster, and never founds one.
+              case ",$RINGFENCE_MEMBERS" in *",$RINGFENCE_NODE_ID="*) ;; *) export RINGFENCE_JOIN=true ;; esac
               exec ringfenced
-          securityContext:
+          securityContext: &unprivileged
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
           lifecycle:
             # Meanwhile all nodes learn that no new connections go here.
             preStop: {exec: {command: [sleep, "5"]}}
-          env:
+          env: &settings
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            # With "true", the first pod waits for a backup while its data directory is empty.
+            - {name: RESTORE, value: "false"}
             - {name: RINGFENCE_CLUSTER, value: kubernetes}
             - {name: RINGFENCE_DATA_DIR, value: /var/lib/ringfence/data}
             - {name: RINGFENCE_CLIENT_LISTEN, value: "0.0.0.0:7601"}
@@ -143,11 +147,35 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
           # Up to 1 GiB for the server, and the rest for its state: give it more where ringfence_state_bytes grows.
-          resources:
+          resources: &resources
             requests: {cpu: 250m, memory: 2Gi}
             limits: {memory: 2Gi}
-          volumeMounts:
+          volumeMounts: &volume
             - {name: data, mountPath: /var/lib/ringfence}
+      initContainers:
+        # Restores before the first pod's server starts. The other pods wait for that server, so nobody founds an empty cluster. The backup
+        # is removed afterwards: restored again after a lost disk, it would make a second cluster.
+        - name: restore
+          image: ringfence
+          imagePullPolicy: IfNotPresent
+          command: ["/bin/sh", "-ec"]
+          args:
+            - |
+              [ "$RESTORE" = true ] && [ "${HOSTNAME##*-}" = 0 ] || exit 0
+              data=$RINGFENCE_DATA_DIR
+              backup=${data%/*}/restore.backup
+              if [ -e "$data/restoring" ]; then mv "$data" "$data.cut-off.$(date +%s)"; fi
+              if [ ! -e "$data/log" ]; then
+                echo "waiting for $backup; if the other members have the data, set RESTORE to false instead"
+                until [ -e "$backup" ]; do sleep 1; done
+                host=$HOSTNAME.ringfence-members
+                ringfenced restore "$backup" --node-id 1 --client-address "$host:7601" --peer-address "$host:7611"
+              fi
+              rm -f "$backup"
+          securityContext: *unprivileged
+          env: *settings
+          resources: *resources
+          volumeMounts: *volume
   volumeClaimTemplates:
     - metadata:
         name: data

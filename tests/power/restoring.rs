@@ -16,7 +16,7 @@ use openraft::{RaftLogReader, storage::RaftLogStorage};
 use rand::rngs::SmallRng;
 use ringfence_codec::backup;
 use ringfence_consensus::Member;
-use ringfence_core::query::Stats;
+use ringfence_core::{Command, Entry, levels::LEVEL_NEWEST, query::Stats};
 use ringfence_raft::{
     DataPlace, Failure, NodeSettings, StartError,
     disk::{self, Disk as OpenDisk},
@@ -124,7 +124,13 @@ async fn restored(root: &Path, backup: &Path, before: Before) -> Result<Record> 
         fs::create_dir_all(&data)?;
     }
     let founder = Member { id: NODE, client_address: "a:1".to_owned(), peer_address: "a:2".to_owned(), voter: true };
-    let founding = Founding { cluster: CLUSTER, cluster_name: "new".to_owned(), founder, revision_jump: REVISION_JUMP };
+    let founding = Founding {
+        cluster: CLUSTER,
+        cluster_name: "new".to_owned(),
+        founder,
+        others: Vec::new(),
+        revision_jump: Some(REVISION_JUMP),
+    };
     recording.note(Note::Begun);
     restore::restore(backup, &data, &founding)?;
     recording.note(Note::Done);
@@ -222,7 +228,8 @@ async fn look(open: &mut OpenDisk) -> Result<Found> {
         state.read(&Stats).map(|stats| stats.hash).map_err(|refusal| anyhow!("{refusal}"))
     };
     let (_, state) = open.snapshots.read(&file)?;
-    let expected = backup::read(BACKUP)?.1.restored_from_backup(REVISION_JUMP).context("the jump")?;
+    let mut expected = backup::read(BACKUP)?.1.restored_from_backup(REVISION_JUMP).context("the jump")?;
+    expected.apply(&Entry { requests: vec![Command::RaiseLevel { level: LEVEL_NEWEST }.into()], ..Entry::default() });
     ensure!(hash(&state)? == hash(&expected)?, "the state isn't that of the backup");
     Ok(Found::All)
 }

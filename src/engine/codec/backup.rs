@@ -3,11 +3,7 @@
 use std::io::{self, Read};
 
 use prost::Message;
-use ringfence_core::{
-    State,
-    levels::{LEVEL_TREE, file_format},
-    query::Stats,
-};
+use ringfence_core::{State, levels::file_format, query::Stats};
 use ringfence_proto::{
     backup::{BackupReader, MAGIC},
     frames::FrameWriter,
@@ -37,7 +33,7 @@ pub struct Origin {
 pub fn begin(origin: Origin, state: &State) -> io::Result<FrameWriter<Vec<u8>>> {
     let stats = state.read(&Stats).map_err(io::Error::other)?;
     let header = BackupHeader {
-        format: file_format(stats.level.min(LEVEL_TREE)),
+        format: file_format(state.backup_level()),
         cluster: origin.cluster,
         cluster_name: origin.cluster_name,
         node: origin.node,

@@ -1,7 +1,10 @@
 use std::io;
 
 use prost::Message;
-use ringfence_core::{Claim, Command, Entry, Mode, Op, OpenSession, Put, Request, SessionId, State, Txn, query::Stats};
+use ringfence_core::{
+    Claim, Command, Entry, Mode, Op, OpenSession, Put, PutEnd, Request, SessionId, State, Txn, levels::LEVEL_NEWEST,
+    query::Stats,
+};
 use ringfence_proto::{
     backup::{FORMAT, MAGIC, inspect},
     frames::FrameWriter,
@@ -95,16 +98,36 @@ fn the_first_format_is_read_for_ever() {
 }
 
 #[test]
-fn a_newer_format_is_refused_by_its_number() {
+fn a_newer_format_is_verified_but_not_restored() {
     let mut frames = FrameWriter::new(Vec::new(), MAGIC).unwrap();
     let header = BackupHeader { format: FORMAT + 1, ..BackupHeader::default() };
     frames.write(&header.encode_to_vec()).unwrap();
     frames.write(b"what only a newer version can read").unwrap();
     frames.end().unwrap();
     let bytes = std::mem::take(frames.out());
-    for error in [read(bytes.as_slice()).err(), inspect(bytes.as_slice()).err()] {
-        let error = error.unwrap();
-        assert_eq!(error.kind(), io::ErrorKind::Unsupported);
-        assert_eq!(error.to_string(), "it is of format 3, and this version reads format 2");
+    let error = read(bytes.as_slice()).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::Unsupported);
+    assert_eq!(error.to_string(), "it is of format 3, and this version reads format 2");
+    let summary = inspect(bytes.as_slice()).unwrap();
+    assert_eq!((summary.header, summary.bytes), (header, bytes.len() as u64));
+    for at in 0..bytes.len() {
+        let mut changed = bytes.clone();
+        changed[at] ^= 1;
+        assert!(inspect(changed.as_slice()).is_err() && inspect(&bytes[..at]).is_err(), "byte {at}");
     }
+}
+
+#[test]
+fn a_backup_has_the_oldest_format_that_holds_its_contents() {
+    let mut state = state();
+    let mut format_and_level_after = |command: Command| {
+        let outcome = state.apply(&Entry { clock_ms: 1, wall_ms: 2, requests: vec![command.into()] });
+        assert!(outcome.replies.iter().all(Result::is_ok), "{:?}", outcome.replies);
+        let (header, read) = read(written(&state).as_slice()).unwrap();
+        (header.format, read.read(&Stats).unwrap().level)
+    };
+    let put = |end| Command::Txn(Txn { then: vec![Op::Put(Put { end, ..Put::new("k", "v") })], ..Txn::default() });
+    assert_eq!(format_and_level_after(Command::RaiseLevel { level: LEVEL_NEWEST }), (1, 2));
+    assert_eq!(format_and_level_after(put(PutEnd::AfterMs(1000))), (2, 3));
+    assert_eq!(format_and_level_after(put(PutEnd::Never)), (1, 2));
 }

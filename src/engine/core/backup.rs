@@ -18,6 +18,8 @@ use std::ops::Bound;
 
 use crate::command::{Revision, SessionKind};
 use crate::hash::Digest;
+use crate::levels::{LEVEL_DOORS, LEVEL_TREE};
+use crate::outcome::Reply;
 use crate::restore::REVISION_MAX;
 use crate::state::State;
 use crate::step::Step;
@@ -42,6 +44,17 @@ pub enum BadJump {
 }
 
 impl State {
+    /// Returns the oldest [level](crate::levels) that can hold this state's contents, but not below
+    /// level 2, which has the same file format as level 1. A backup names this level, so that older
+    /// versions can read it. A restored cluster raises its level again.
+    pub fn backup_level(&self) -> u32 {
+        let mut replies = self.sessions.iter().flat_map(|(_, session)| session.retries.iter());
+        let needs_tree = self.nodes.iter().next().is_some()
+            || self.ends.len() > 0
+            || replies.any(|(_, first)| matches!(*first.result, Ok(Reply::Tree(_))));
+        self.level.min(if needs_tree { LEVEL_TREE } else { LEVEL_DOORS })
+    }
+
     /// Returns a new cluster's first state, with a revision `jump` above this backup's.
     ///
     /// # Errors

@@ -170,18 +170,19 @@ impl State {
     /// # Errors
     /// If history can't be read back. What follows is of no use then.
     pub fn records(&self) -> Box<dyn Iterator<Item = io::Result<Record>> + Send + '_> {
-        self.records_with(self.instance)
+        self.records_with(self.level, self.instance)
     }
 
-    /// The [records](Self::records) without the instance id, which doesn't belong in a backup.
+    /// The [records](Self::records) without the instance id, which doesn't belong in a backup,
+    /// and with the [`State::backup_level`].
     ///
     /// # Errors
     /// As for [`Self::records`].
     pub fn backup_records(&self) -> Box<dyn Iterator<Item = io::Result<Record>> + Send + '_> {
-        self.records_with(0)
+        self.records_with(self.backup_level(), 0)
     }
 
-    fn records_with(&self, instance: u64) -> Box<dyn Iterator<Item = io::Result<Record>> + Send + '_> {
+    fn records_with(&self, level: u32, instance: u64) -> Box<dyn Iterator<Item = io::Result<Record>> + Send + '_> {
         let header = Record::Header(Header {
             format: FORMAT,
             revision: self.keyspace.revision,
@@ -196,7 +197,7 @@ impl State {
             #[cfg(not(madsim))]
             sequential: self.sequential,
             hash: self.hash,
-            level: self.level,
+            level,
             rules: self.rules.revision,
             enforced: self.rules.enforced,
         });

@@ -125,7 +125,7 @@ impl Administrator {
         }
         check_addresses(&member, &self.members())?;
         expect_itself(&self.pool, &member).await?;
-        let addresses = Addresses { client: member.client_address, peer: member.peer_address };
+        let addresses = Addresses { client: member.client_address, peer: member.peer_address, promote: false };
         // Another one that was added meanwhile could have the same address.
         self.change_of(configuration, ChangeMembers::AddNodes(BTreeMap::from([(member.id, addresses)]))).await
     }

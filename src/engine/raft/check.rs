@@ -128,21 +128,36 @@ pub struct Report {
 /// # Panics
 /// sled panics on some kinds of damage. Call this in a process of its own.
 pub fn check(directory: &Path, copies: &Path) -> Result<Report, CheckError> {
+    examine(directory, copies).map(|examined| examined.report)
+}
+
+/// A checked directory.
+pub(crate) struct Examined {
+    /// The result.
+    pub report: Report,
+    /// The open copy of the log, if that is intact.
+    pub log: Option<DiskEngine>,
+    /// Keeps servers from starting on the directory.
+    pub lock: Option<File>,
+}
+
+/// As [`check`], for a caller that goes on to read the directory.
+pub(crate) fn examine(directory: &Path, copies: &Path) -> Result<Examined, CheckError> {
     let own = contents(directory)?;
-    let _lock = lock(directory)?;
+    let lock = lock(directory)?;
     let mut report = Report::default();
     if own.contains(&directory::RESTORING) {
         let what = "a restore into this directory was cut off".to_owned();
         let next = "empty the directory, and restore again";
         report.damage.push(Damage { file: directory.join(directory::RESTORING), what, next });
-        return Ok(Report { refused: true, ..report });
+        return Ok(Examined { report: Report { refused: true, ..report }, log: None, lock });
     }
     report.copied_bytes = copy_log(directory, copies)?;
     let log = verdict::expect_files(directory).and_then(|()| read_log(&copies.join("log"), &mut report));
     let unreadable = check_snapshots(directory, &mut report)?;
     let covered = report.snapshots.iter().map(|snapshot| snapshot.index).max();
     let verdict = match &log {
-        Ok((identity, scan)) => {
+        Ok((_, identity, scan)) => {
             let contents = Contents { identity: identity.as_ref(), log: scan, covered, unreadable: unreadable.last() };
             contents.verdict(directory)
         }
@@ -158,7 +173,7 @@ pub fn check(directory: &Path, copies: &Path) -> Result<Report, CheckError> {
             report.damage.push(Damage { file, what, next: if report.refused { REPLACE } else { SPARE } });
         }
     }
-    Ok(report)
+    Ok(Examined { report, log: log.ok().map(|(engine, ..)| engine), lock })
 }
 
 /// Lists the names that a member created in the directory.
@@ -230,7 +245,7 @@ fn copy_file(from: &Path, to: &Path) -> Result<u64, CheckError> {
 }
 
 /// Opens the log's copy, and checks its marks and records.
-fn read_log(copy: &Path, report: &mut Report) -> io::Result<(Option<pb::Identity>, Scan)> {
+fn read_log(copy: &Path, report: &mut Report) -> io::Result<(DiskEngine, Option<pb::Identity>, Scan)> {
     // With this limit the engine moves nothing from the tail into the copied database.
     let engine = DiskEngine::open(copy, u64::from(u32::MAX))?;
     let identity = scan::mark::<pb::Identity>(&engine, Mark::Identity)?;
@@ -247,7 +262,7 @@ fn read_log(copy: &Path, report: &mut Report) -> io::Result<(Option<pb::Identity
     report.purged_index = scan.purged.map_or(0, |purged| purged.index);
     report.last_index = scan.end().unwrap_or(0);
     report.entries = scan.last.map_or(0, |last| last.index + 1 - scan.first());
-    Ok((identity, scan))
+    Ok((engine, identity, scan))
 }
 
 /// Adds the intact snapshots to the report, and returns the flaws of the others, oldest first.

@@ -52,6 +52,7 @@ pub fn membership_to(membership: &Membership) -> pb::Membership {
     pb::Membership {
         configs: membership.get_joint_config().iter().map(voters).collect(),
         members: membership.nodes().map(member).collect(),
+        promote: membership.nodes().filter(|(_, node)| node.promote).map(|(id, _)| *id).collect(),
     }
 }
 
@@ -65,7 +66,9 @@ pub fn membership_from(message: pb::Membership) -> Result<Membership, DecodeErro
     let members = message
         .members
         .into_iter()
-        .map(|member| (member.id, Addresses { client: member.client_address, peer: member.peer_address }))
+        .map(|pb::Member { id, client_address: client, peer_address: peer }| {
+            (id, Addresses { client, peer, promote: message.promote.contains(&id) })
+        })
         .collect::<BTreeMap<_, _>>();
     if configs.is_empty() && members.is_empty() {
         return Ok(Membership::default());

@@ -30,6 +30,7 @@ mod node;
 #[cfg(madsim)]
 mod one_step;
 mod participation;
+mod promotion;
 mod quorum;
 #[cfg(madsim)]
 pub mod read_log;

@@ -51,6 +51,8 @@ pub struct Addresses {
     pub client: String,
     /// `host:port` for members.
     pub peer: String,
+    /// A restore listed this member, so the leader promotes it once it has caught up.
+    pub promote: bool,
 }
 
 /// An entry that raft replicates, with its bytes. It is encoded once for the log and all members.

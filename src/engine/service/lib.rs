@@ -67,6 +67,7 @@ pub mod service;
 #[cfg(not(madsim))]
 mod slow;
 pub mod spilling;
+mod stale_backup;
 pub mod state_bound;
 pub mod streams;
 pub mod trace;

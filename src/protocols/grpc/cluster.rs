@@ -73,6 +73,14 @@ impl cluster_server::Cluster for Cluster {
         Ok(Response::new(self.backups.begin(place, state, response_header(header))))
     }
 
+    type StaleBackupStream = Chunks;
+
+    async fn stale_backup(&self, _: Request<v1::ClusterBackupRequest>) -> Result<Response<Chunks>, Status> {
+        let place = self.backups.place()?;
+        let (state, header) = self.service.applied_state().await.map_err(status)?;
+        Ok(Response::new(self.backups.begin(place, state, response_header(header))))
+    }
+
     async fn status(
         &self,
         request: Request<v1::ClusterStatusRequest>,

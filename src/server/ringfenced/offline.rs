@@ -37,7 +37,8 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
             peer_address: settings.node.peer_address.clone(),
             voter: true,
         },
-        revision_jump: matches.get_one("revision-jump").copied().unwrap_or_default(),
+        others: settings.members.iter().filter(|member| member.id != settings.node.id).cloned().collect(),
+        revision_jump: matches.get_one("revision-jump").copied(),
     };
     match restore::restore(file, directory, &founding) {
         Ok(restored) if matches.get_flag("json") => say(&restored_object(&founding, &restored, directory).to_string()),
@@ -61,7 +62,8 @@ fn restored_object(founding: &Founding, restored: &Restored, directory: &Path) -
         "cluster_id": format!("{:016x}", founding.cluster),
         "node_id": founding.founder.id,
         "revision": restored.revision,
-        "revision_jump": founding.revision_jump,
+        "revision_jump": restored.revision - restored.backup.revision,
+        "learners": founding.others.iter().map(|member| member.id).collect::<Vec<_>>(),
         "keys": restored.keys,
         "sessions": restored.sessions,
         "backup_cluster": restored.backup.cluster_name,
@@ -83,19 +85,30 @@ fn restored_lines(founding: &Founding, restored: &Restored, directory: &Path) ->
         true => format!("an etcd, revision {}", backup.revision),
         false => {
             let taken = wall_time(backup.taken_wall_ms);
-            format!("cluster {:?}, revision {}, taken {taken}", backup.cluster_name, backup.revision)
+            // A data directory has only the cluster's id.
+            let cluster = match backup.cluster_name.as_str() {
+                "" => format!("{:016x}", backup.cluster),
+                name => format!("{name:?}"),
+            };
+            format!("cluster {cluster}, revision {}, taken {taken}", backup.revision)
         }
+    };
+    let next = if founding.others.is_empty() {
+        "start this member. Before you add others with `ringfence cluster add` and `promote`, set join = true on all members, \
+         this one included"
+    } else {
+        "start this member first, then the others with the same cluster name and members, and with empty directories. They \
+         become voters by themselves. Restore no second member"
     };
     let mut lines = format!(
         "{directory} is the data directory of node {} of the new cluster {:?} ({:016x})\n\
          from {from}\n\
          revision {revision}, {} above the backup's: every token from now on is greater than that; {keys} keys, {sessions} sessions\n\
-         next: start it with these settings and no other founder; start the others with join = true and empty directories, \
-         and add them with `ringfence cluster add` and `promote`",
+         next: {next}",
         founding.founder.id,
         founding.cluster_name,
         founding.cluster,
-        founding.revision_jump,
+        revision - backup.revision,
         directory = directory.display(),
     );
     if !without_password.is_empty() {

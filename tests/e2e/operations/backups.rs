@@ -22,7 +22,7 @@ use tempfile::TempDir;
 use tokio_stream::StreamExt;
 
 const TTL_MS: u64 = 60_000;
-/// Jump of the revision unless told otherwise.
+/// The least jump of the revision, unless the operator names one.
 const JUMP: u64 = 1_000_000_000;
 
 /// Runs the server's program to its end, with nothing of this process's own settings.
@@ -100,8 +100,8 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     world.kill_all().await.unwrap();
 
     let (mut new, told) = restored(&file).await;
-    assert_eq!(told["revision"].as_u64(), Some(revision + JUMP), "{told}");
-    assert_eq!(told["revision_jump"].as_u64(), Some(JUMP));
+    let jump = told["revision_jump"].as_u64().unwrap();
+    assert!(jump >= JUMP && told["revision"] == revision + jump, "{told}");
     assert!(told["keys"].as_u64() < backup["keys"].as_u64(), "the claims that waited are gone: {told}");
     new.start_node(1).await.unwrap();
     let mut node = new.raw(1);
@@ -117,7 +117,7 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     assert_eq!(renewed.renewals[0].ttl_ms, TTL_MS, "{renewed:?}");
     // Former waiters ask again.
     assert_eq!(node.queue("held").await.unwrap().waiting, 0);
-    assert!(takes_a_lock(&mut node, "fresh").await.token > last.token.max(revision + JUMP));
+    assert!(takes_a_lock(&mut node, "fresh").await.token > last.token.max(revision + jump));
     // What was to be watched from the old cluster on is known to be gone.
     let old = RangeRequest { revision, ..ringfence_harness::raw::get("before") };
     assert_eq!(ringfence_harness::raw::refusal(node.kv.range(old).await).1, "REVISION_COMPACTED");
@@ -225,7 +225,7 @@ async fn what_is_there_is_not_replaced() {
     let same = ringfenced(&["restore", path(&file), "--config", path(same.node(1).config())]).await;
     assert_eq!(same.status.code(), Some(3));
     assert!(text(&same.stderr).contains("another name") || text(&same.stderr).contains("otherwise"), "{same:?}");
-    let three = TestCluster::prepare(Cluster::builder().name("restored").nodes(3));
+    let three = TestCluster::prepare(Cluster::builder().name("restored").nodes(3).setting("found_without", "3"));
     let three = ringfenced(&["restore", path(&file), "--config", path(three.node(1).config())]).await;
     assert_eq!(three.status.code(), Some(2), "{three:?}");
 }

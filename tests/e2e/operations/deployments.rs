@@ -1,7 +1,11 @@
 //! The files for containers: their settings are ones that the server takes, and their health check
 //! tells who is ready.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Output,
+};
 
 use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, binaries, wait::within};
@@ -52,17 +56,48 @@ async fn the_server_takes_their_settings() {
     }
 }
 
-#[tokio::test]
-async fn a_pod_knows_its_number_and_its_names() {
+/// Runs the manifest's script with this number as the pod would, with `data` as its directory.
+async fn run_in_pod(number: usize, pod: &str, data: &Path, restore: &str) -> Output {
     let text = fs::read_to_string(file("kubernetes/ringfence.yaml")).unwrap();
-    let (_, script) = text.split_once("            - |\n").unwrap();
+    let script = text.split("            - |\n").nth(number + 1).unwrap();
     let script: Vec<&str> =
         script.lines().take_while(|line| line.starts_with("              ")).map(str::trim).collect();
     let script = script.join("\n").replace("exec ringfenced", "exec \"$SERVER\" --check-config");
     let mut command = Command::new("/bin/sh");
     command.env_clear().envs(variables("kubernetes/ringfence.yaml")).env("SERVER", binaries::server());
-    command.args(["-c", &script]).env("HOSTNAME", "ringfence-1").env("NAMESPACE", "prod");
-    let output = within("the check to end", command.output()).await.unwrap();
+    command.args(["-ec", &script.replace("ringfenced restore", "\"$SERVER\" restore")]).kill_on_drop(true);
+    command.envs([("HOSTNAME", pod), ("NAMESPACE", "prod"), ("RESTORE", restore)]).env("RINGFENCE_DATA_DIR", data);
+    let output = within("the script to end", command.output()).await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    output
+}
+
+#[tokio::test]
+async fn a_fourth_pod_joins() {
+    for (pod, join) in [("ringfence-2", "join = false"), ("ringfence-3", "join = true")] {
+        let output = run_in_pod(0, pod, Path::new("/nowhere"), "false").await;
+        assert!(String::from_utf8_lossy(&output.stdout).contains(join), "{output:?}");
+    }
+}
+
+#[tokio::test]
+async fn only_the_first_pod_restores_and_only_once() {
+    let volume = tempfile::tempdir().unwrap();
+    let (data, backup) = (volume.path().join("data"), volume.path().join("restore.backup"));
+    fs::copy(file("../tests/data/released/628441e/cluster.backup"), &backup).unwrap();
+    for (pod, restore) in [("ringfence-0", "false"), ("ringfence-1", "true")] {
+        run_in_pod(1, pod, &data, restore).await;
+        assert!(!data.exists());
+    }
+    for _ in 0..2 {
+        run_in_pod(1, "ringfence-0", &data, "true").await;
+        assert!(data.join("log").exists() && !backup.exists());
+    }
+}
+
+#[tokio::test]
+async fn a_pod_knows_its_number_and_its_names() {
+    let output = run_in_pod(0, "ringfence-1", Path::new("/nowhere"), "false").await;
     let told = String::from_utf8_lossy(&output.stdout);
     for known in ["node_id = 2 ", "ringfence.prod,", "ringfence.prod.svc.cluster.local,", "ringfence-page.prod.svc,"] {
         assert!(told.contains(known), "{known}: {output:?}");

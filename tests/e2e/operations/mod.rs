@@ -11,6 +11,7 @@ mod directories;
 mod logins;
 mod monitoring;
 mod released;
+mod rescue;
 mod resizing;
 mod rolling;
 mod startup;

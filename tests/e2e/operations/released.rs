@@ -6,20 +6,27 @@ use std::{
 };
 
 use ringfence_cluster::Cluster;
-use ringfence_harness::{TestCluster, binaries, cli::Cli, raw::text};
-use serde_json::Value;
+use ringfence_harness::{
+    TestCluster, binaries,
+    cli::Cli,
+    raw::text,
+    zookeeper::{Zk, get},
+};
+use ringfence_zookeeper_wire::{Request, Response};
+use serde_json::{Value, json};
 
 const DAY_MS: u64 = 86_400_000;
 
 const LEVEL_1: &str = "628441e";
 const LEVEL_2: &str = "72fe5b4";
+const LEVEL_3: &str = "c3e6907";
 
 fn stored(commit: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../data/released").join(commit).join(name)
 }
 
 fn one_node(name: &str) -> TestCluster {
-    TestCluster::prepare(Cluster::builder().name(name).nodes(1).setting("snapshot_entries", 100))
+    TestCluster::prepare(Cluster::builder().name(name).nodes(1).zookeeper().setting("snapshot_entries", 100))
 }
 
 async fn started_on_directory(commit: &str) -> TestCluster {
@@ -43,9 +50,13 @@ async fn restored(commit: &str) -> TestCluster {
     world
 }
 
+fn stored_objects(commit: &str, name: &str) -> Vec<Value> {
+    let lines = std::fs::read_to_string(stored(commit, name)).unwrap();
+    lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
 fn assert_same_keys(commit: &str, keys: &[Value]) {
-    let expected = std::fs::read_to_string(stored(commit, "keys.jsonl")).unwrap();
-    let expected: Vec<Value> = expected.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let expected = stored_objects(commit, "keys.jsonl");
     assert_eq!(keys.len(), expected.len());
     for (key, expected) in keys.iter().zip(&expected) {
         for (field, value) in expected.as_object().unwrap() {
@@ -98,5 +109,38 @@ async fn a_directory_and_a_backup_of_level_2() {
         let users = ask(&["user", "list"]).await;
         assert!(users[0]["user"] == "alice" && users[1]["roles"][0] == "app", "{users:?}");
         assert!(world.raw(1).get("config/colour").await.is_err(), "the rules are still enforced");
+    }
+}
+
+/// Reads a node in the form of `nodes.jsonl`.
+async fn node(zk: &mut Zk, path: &str) -> Value {
+    let Ok(Response::Data(data, stat)) = zk.call(get(path, false)).await else { panic!("{path} can't be read") };
+    let Ok(Response::Acl(acl, _)) = zk.call(Request::GetAcl { path: path.into() }).await else { panic!("{path}") };
+    json!({
+        "path": path,
+        "data": data.map(|data| text(&data)),
+        "stat": {
+            "czxid": stat.czxid, "mzxid": stat.mzxid, "pzxid": stat.pzxid, "ctime": stat.ctime, "mtime": stat.mtime,
+            "version": stat.version, "cversion": stat.cversion, "aversion": stat.aversion,
+            "ephemeralOwner": stat.owner, "dataLength": stat.data_length, "numChildren": stat.children,
+        },
+        // The sample has a digest's user without the hash.
+        "acl": acl.iter().map(|entry| json!([entry.perms, entry.scheme, entry.id.split(':').next()])).collect::<Vec<_>>(),
+    })
+}
+
+#[tokio::test]
+async fn a_directory_and_a_backup_of_level_3() {
+    for world in [started_on_directory(LEVEL_3).await, restored(LEVEL_3).await] {
+        let cli = Cli::of(&world);
+        assert_same_keys(LEVEL_3, &cli.objects(&["kv", "list"]).await);
+        assert_eq!(cli.objects(&["session", "list"]).await.len(), 4);
+        for (name, token) in [("held", 145), ("chief", 152)] {
+            assert!(world.raw(1).owns(name, token).await.unwrap(), "{name}");
+        }
+        let mut zk = Zk::open(&world, 1).await;
+        for expected in stored_objects(LEVEL_3, "nodes.jsonl") {
+            assert_eq!(node(&mut zk, expected["path"].as_str().unwrap()).await, expected);
+        }
     }
 }

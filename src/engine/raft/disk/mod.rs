@@ -67,6 +67,8 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
     let at = |error| start_error(&path, error);
     let in_log = |error| match Flaw::of(&error, &path.join("log").join("db")) {
         Some(flaw) => damaged(flaw),
+        // The database has its own lock, which still holds if the file `lock` was deleted.
+        None if error.kind() == io::ErrorKind::WouldBlock => StartError::InUse { path: path.clone() },
         None => at(error),
     };
     let free_space = FreeSpace::new(settings.data.clone(), settings.disk_reserve_bytes).map_err(at)?;

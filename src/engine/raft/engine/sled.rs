@@ -465,7 +465,10 @@ fn open_patiently(path: &Path) -> io::Result<sled::Db> {
     let begun = Instant::now();
     loop {
         match config(path)?.open() {
-            Err(sled::Error::Io(error)) if error.to_string().contains("lock") && begun.elapsed() < LOCK_PATIENCE => {
+            Err(sled::Error::Io(error)) if error.to_string().contains("could not acquire lock") => {
+                if begun.elapsed() >= LOCK_PATIENCE {
+                    return Err(io::Error::new(io::ErrorKind::WouldBlock, error));
+                }
                 std::thread::sleep(Duration::from_millis(10));
             }
             opened => return Ok(opened?),

@@ -97,6 +97,7 @@ impl Inner {
     fn watch_over_itself(&self, growth: Arc<Growth>, network: Network) {
         let (settings, raft, stopping) = (&self.settings, || self.raft.clone(), || self.stopping.clone());
         Runtime::spawn(self.administrator.clone().finish_changes());
+        Runtime::spawn(crate::promotion::promote_restored(self.administrator.clone()));
         let (administrator, silence) = (self.administrator.clone(), settings.silence_max());
         Runtime::spawn(Readmission { administrator, network, silence, stopping: stopping() }.run());
         let kept = Kept { entries: settings.keep_entries, bytes: settings.snapshot_bytes };
@@ -245,7 +246,7 @@ impl Node {
         let mut nodes = BTreeMap::new();
         for member in members.clone() {
             check_member(&member).map_err(|error| BootstrapError::Members(error.to_string()))?;
-            let addresses = Addresses { client: member.client_address, peer: member.peer_address };
+            let addresses = Addresses { client: member.client_address, peer: member.peer_address, promote: false };
             if nodes.insert(member.id, addresses).is_some() {
                 return Err(BootstrapError::Members(format!("node {} is there twice", member.id)));
             }

@@ -127,6 +127,11 @@ impl Files for RealFiles {
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn FileWriter>> {
+        // After the directory was deleted, a new snapshot makes the data whole again.
+        if fs::create_dir(&self.directory).is_ok() {
+            give_to_owner(&self.directory)?;
+            sync_parent(&self.directory)?;
+        }
         let path = self.directory.join(name);
         let file = File::create(&path)?;
         give_to_owner(&path)?;

@@ -31,7 +31,7 @@ struct Leader {
 impl Leader {
     async fn of(plan: &Plan) -> Self {
         let mut network = network(Duration::from_millis(10)).await;
-        let member = Addresses { client: String::new(), peer: plan.member(2).peer_address };
+        let member = Addresses { client: String::new(), peer: plan.member(2).peer_address, promote: false };
         let log = network.new_client(2, &member).await;
         Self { network, member, log }
     }

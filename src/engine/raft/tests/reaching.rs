@@ -65,7 +65,7 @@ async fn a_member_that_was_not_reached_is_left_alone_for_a_pause() {
     let port = Port::open();
     // Longer than any test takes.
     let mut network = network(Duration::from_secs(3600)).await;
-    let member = Addresses { client: String::new(), peer: port.address.to_string() };
+    let member = Addresses { client: String::new(), peer: port.address.to_string(), promote: false };
     let mut beats = network.new_heartbeat_client(2, &member).await;
     let option = || RPCOption::new(Duration::from_secs(60));
 
@@ -88,7 +88,7 @@ async fn a_member_that_was_not_reached_is_left_alone_for_a_pause() {
 async fn a_founder_asks_for_no_vote_until_it_takes_part() {
     let port = Port::open();
     let mut network = network(Duration::ZERO).await;
-    let member = Addresses { client: String::new(), peer: port.address.to_string() };
+    let member = Addresses { client: String::new(), peer: port.address.to_string(), promote: false };
     let mut link = network.new_client(2, &member).await;
     let request = || VoteRequest::<TypeConfig>::new(Vote::new(1, 1), None);
     let option = || RPCOption::new(Duration::from_secs(60));

@@ -181,6 +181,7 @@ async fn each_way_through_the_service_is_guarded() {
     forbidden(alice.read_range(range(""), Freshness::Linearizable).await.unwrap_err());
     forbidden(alice.look(&range("b")).unwrap_err());
     forbidden(alice.whole_state().await.map(drop).unwrap_err());
+    forbidden(alice.applied_state().await.map(drop).unwrap_err());
     forbidden(alice.administer().await.unwrap_err());
     forbidden(alice.change_access(|_| Ok(AccessChange::Enforce(false))).await.unwrap_err());
 

@@ -10,7 +10,7 @@ use futures::{
 };
 use ringfence_codec::{backup::Origin, backup_etcd};
 use ringfence_replica::blocking;
-use ringfence_service::{Service, proposer::wall_ms};
+use ringfence_service::{Service, ServiceError, proposer::wall_ms};
 use tokio::{
     sync::{Semaphore, mpsc, oneshot},
     time::timeout,
@@ -33,6 +33,10 @@ const CHUNKS_WAITING_MAX: usize = 2;
 /// How long a message may wait: while it does, an old state is held on to.
 const TAKEN_WITHIN: Duration = Duration::from_secs(60);
 
+/// How long a snapshot waits for a leader to confirm the state. Then it takes the local state, as
+/// etcd always does. Well below the 5 s that scripts usually allow etcdctl.
+const FRESH_WITHIN: Duration = Duration::from_secs(2);
+
 /// Gives snapshots.
 pub struct Snapshots {
     door: Door,
@@ -44,7 +48,7 @@ impl Snapshots {
         Self { door, running: Arc::new(Semaphore::new(SNAPSHOTS_MAX)) }
     }
 
-    /// Begins one, of the newest state.
+    /// Begins one, of the newest state that this member can get.
     ///
     /// # Errors
     /// If there are too many, or the state can't be had.
@@ -53,7 +57,14 @@ impl Snapshots {
         service: &Service,
     ) -> Result<BoxStream<'static, Result<SnapshotResponse, Status>>, Status> {
         let place = self.running.clone().try_acquire_owned().map_err(|_| errors::TOO_MANY_REQUESTS)?;
-        let (state, head) = service.whole_state().await.map_err(status)?;
+        let (state, head) = match timeout(FRESH_WITHIN, service.whole_state()).await {
+            Ok(Err(ServiceError::Read(_))) | Err(_) => {
+                tracing::warn!("no leader confirms this member's state, so an etcd snapshot may lack the last writes");
+                service.applied_state().await
+            }
+            Ok(answer) => answer,
+        }
+        .map_err(status)?;
         let cluster_name = self.door.identity.cluster_name.clone();
         let origin = Origin { cluster: head.cluster, cluster_name, node: head.member, taken_wall_ms: wall_ms() };
         // It sorts all keys.

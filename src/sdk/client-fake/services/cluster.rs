@@ -14,6 +14,12 @@ impl Cluster for Member {
         not_pretended()
     }
 
+    type StaleBackupStream = Self::BackupStream;
+
+    async fn stale_backup(&self, _: Request<v1::ClusterBackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
+        not_pretended()
+    }
+
     async fn members(
         &self,
         _: Request<v1::ClusterMembersRequest>,

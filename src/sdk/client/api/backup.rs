@@ -27,7 +27,8 @@ pub struct Backup {
     /// Held as long as the call is open.
     _call: LongCall,
     address: Address,
-    /// All that was acknowledged before the backup was asked for is in the state at this revision.
+    /// The state's revision. Unless the backup is stale, it includes every write that was
+    /// acknowledged before the call.
     pub revision: Revision,
     /// Keys in it, claims included.
     pub keys: u64,
@@ -53,10 +54,12 @@ impl HasHeader for BegunBackup {
 }
 
 impl BegunBackup {
-    async fn at(member: Arc<Member>) -> Result<Self, Status> {
+    async fn at(member: Arc<Member>, stale: bool) -> Result<Self, Status> {
         let call = member.long();
         let mut client = ClusterClient::new(call.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let mut parts = client.backup(v1::ClusterBackupRequest {}).await?.into_inner();
+        let request = v1::ClusterBackupRequest {};
+        let begun = if stale { client.stale_backup(request).await } else { client.backup(request).await };
+        let mut parts = begun?.into_inner();
         let first = parts.next().await.unwrap_or_else(|| Err(Status::unavailable("it ended before it began")))?;
         Ok(Self { first, parts, call, address: member.address().clone() })
     }
@@ -69,8 +72,22 @@ impl Cluster {
     /// # Errors
     /// [`Error::Unavailable`]; refusal `BACKUPS_RUNNING`.
     pub async fn backup(&self) -> Result<Backup> {
+        self.begin_backup(false).await
+    }
+
+    /// Like [`Cluster::backup`], but of the state that one member has applied. It needs no leader,
+    /// and may lack acknowledged writes.
+    ///
+    /// # Errors
+    /// As [`Cluster::backup`].
+    pub async fn stale_backup(&self) -> Result<Backup> {
+        self.begin_backup(true).await
+    }
+
+    async fn begin_backup(&self, stale: bool) -> Result<Backup> {
         let plan = self.client.read("backup");
-        let begun = self.client.dispatcher().attempt(plan, |Attempt { member, .. }| BegunBackup::at(member)).await;
+        let begun =
+            self.client.dispatcher().attempt(plan, |Attempt { member, .. }| BegunBackup::at(member, stale)).await;
         let BegunBackup { first, parts, call, address } = match begun {
             Ok(answer) => answer.body,
             Err(Failure { error: Error::Timeout { message }, .. }) => return Err(Error::Unavailable { message }),
@@ -153,12 +170,15 @@ pub struct BackupSummary {
     pub bytes: u64,
     /// CRC-32 of the whole file.
     pub checksum: u32,
+    /// The format is newer than this version knows. The frames and their checksums were verified,
+    /// but not the records, so `claims` is 0.
+    pub newer_format: bool,
 }
 
 /// Reads all of a backup file and checks each part of it. Blocks.
 ///
 /// # Errors
-/// [`std::io::ErrorKind::Unsupported`] for a format that isn't known here;
+/// [`std::io::ErrorKind::Unsupported`] for a snapshot of an etcd;
 /// [`std::io::ErrorKind::InvalidData`] or [`std::io::ErrorKind::UnexpectedEof`] if it is damaged or
 /// cut off, with the place; else what the disk says.
 #[cfg(feature = "backup-files")]
@@ -166,6 +186,7 @@ pub fn inspect_backup(input: impl std::io::Read) -> std::io::Result<BackupSummar
     let ringfence_proto::backup::Summary { header, bytes, claims, checksum } = ringfence_proto::backup::inspect(input)?;
     Ok(BackupSummary {
         format: header.format,
+        newer_format: header.format > ringfence_proto::backup::FORMAT,
         cluster_id: header.cluster,
         cluster: header.cluster_name,
         node: header.node,

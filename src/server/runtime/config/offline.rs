@@ -16,11 +16,8 @@ use super::{
     source::{Origin, Value, Values},
 };
 
-/// How far the revision jumps unless told otherwise: 14 hours of 20 000 changes a second, which is
-/// more than a cluster does, while there is room for thousands of millions of such jumps.
-pub const REVISION_JUMP: u64 = 1_000_000_000;
-/// The least: a minute of that. A smaller jump could give tokens out again that the old cluster
-/// gave out after the backup.
+/// The least jump: a minute of 20 000 changes a second. A smaller one could repeat tokens that the
+/// old cluster gave out after the backup.
 pub const REVISION_JUMP_MIN: u64 = 1_000_000;
 /// The most: with it there is still room for another one.
 const REVISION_JUMP_MAX: u64 = 1 << 61;
@@ -29,19 +26,22 @@ const REVISION_JUMP_MAX: u64 = 1 << 61;
 pub const COPIES: &str = "copies";
 
 const AFTER_RESTORE: &str = "\
-Makes the data directory of the first member of a new cluster, which must have another name than the old one. Its settings are those with
-which the server is started afterwards, from the same file or the same flags. Only this member is restored: the others are started
-with empty directories and join = true, and are added with `ringfence cluster add` and `ringfence cluster promote`.
-What a new volume has in it, such as lost+found, doesn't count. Where root restores, the data belong to the owner of the directory that they are in.
+Creates the data directory of one member of a new cluster, which needs another name than the old one. Give it the settings that the
+server will run with. Restore only one member, before any member of the new cluster starts. If members lists others, start them
+afterwards with the same list and empty directories: they receive the data and become voters by themselves.
+The directory must be missing or empty; lost+found and the like don't count. If root restores, the directory's owner gets the files.
 
-The revision jumps ahead, so that every fencing token of the new cluster is greater than all that the old one gave out, also after the backup
-was taken. If the old cluster may have made more than a thousand million changes since, give a larger --revision-jump. History before the
-restore counts as compacted, sessions have their whole TTL before them, locks stay with who held them, and who waited asks again.
+FILE may also be the data directory of a stopped member, which isn't changed. Its whole log is applied, committed or not.
+
+The revision jumps ahead, so that all new fencing tokens are greater than those of the old cluster and of earlier restores: by at least
+1000000000, and at least to the microseconds since 1970. Check the clock first. Earlier history counts as compacted, sessions get their
+whole TTL, holders keep their locks, and waiters ask again.
 
 A snapshot that `etcdctl snapshot save` wrote is restored as well, whether a Ringfence or an etcd gave it. Users of an etcd need new passwords then.
 
 Examples:
   ringfenced restore ringfence.backup --config node1.toml
+  ringfenced restore /var/lib/ringfence.old --config node1.toml
   gunzip -c ringfence.backup.gz | ringfenced restore - --config node1.toml
   ringfenced restore ringfence.backup --data-dir /var/lib/ringfence --cluster prod-2 --node-id 1 \\
       --client-listen 10.0.0.1:7601 --peer-listen 10.0.0.1:7611
@@ -60,30 +60,29 @@ Examples:
   ringfenced check /var/lib/ringfence --json
 
 Exit codes:
-  0  all of it is sound, or the first start was cut off and nothing is stored yet
+  0  all of it is sound, or nothing is stored yet
   2  the command line is wrong
   3  something is damaged, or the directory can't be checked: in use, or no data directory";
 
 /// `ringfenced restore`.
 pub fn restore() -> Command {
     let command = Command::new("restore")
-        .about("Make the first member of a new cluster out of a backup")
+        .about("Make the first member of a new cluster from a backup or a data directory")
         .after_help(AFTER_RESTORE)
         .arg(
             Arg::new("file")
                 .required(true)
                 .value_name("FILE")
                 .value_parser(OsStringValueParser::new().try_map(|name| typed::file(&name)))
-                .help("The backup, as `ringfence backup` or `etcdctl snapshot save` wrote it; - is standard input"),
+                .help("A file from `ringfence backup` or `etcdctl snapshot save`, - for standard input, or a stopped member's data directory"),
         )
         .arg(config_arg())
         .arg(
             Arg::new("revision-jump")
                 .long("revision-jump")
                 .value_name("NUMBER")
-                .default_value(REVISION_JUMP.to_string())
                 .value_parser(revision_jump)
-                .help("How far the revision, and with it every token, jumps ahead of the backup's"),
+                .help("Jump exactly this far ahead of the backup's revision, regardless of the clock"),
         )
         .arg(json());
     with_keys(command)
@@ -123,7 +122,7 @@ fn json() -> Arg {
 }
 
 /// The settings of the member that is restored: as for a start of the server, but `members` need
-/// not be given, and names nobody else.
+/// not be given.
 ///
 /// # Errors
 /// See [`ConfigError`].
@@ -139,10 +138,10 @@ pub fn load_restore(matches: &ArgMatches, variable: impl Fn(&str) -> Option<Stri
     }
     found_alone(&mut values);
     let settings = Settings::from_values(&values)?;
-    if settings.join || settings.members.iter().any(|member| member.id != settings.node.id) {
+    if !settings.node.found_without.is_empty() {
         return Err(ConfigError::new(
-            "restore makes the one member that founds the new cluster: name this member alone in members (or nobody), without \
-             join; start the others with empty directories and join = true, and add them",
+            "found_without is set; remove it on all members: a restored cluster waits for nobody, and the others could found \
+             a second one with it",
         ));
     }
     Ok(settings)

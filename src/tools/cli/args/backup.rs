@@ -13,6 +13,7 @@ Examples:
   ringfence backup ringfence.backup                  the whole state, as it is now
   ringfence --json backup ringfence.backup | jq .revision
   ringfence backup - | gzip > ringfence.backup.gz    without a file of its own; or backup >(gzip > x)
+  ringfence --endpoints host1:7601 backup --stale last.backup    from a member without a leader
   ringfence backup inspect ringfence.backup          check the file, and show what is in it
 
 The file holds the state at one revision, with all that was acknowledged before. It is written under the name FILE.partial,
@@ -30,6 +31,10 @@ pub struct BackupArgs {
     /// and devices.
     #[arg(long)]
     pub force: bool,
+    /// Save the state of the member that answers, even without a leader. It may lack acknowledged
+    /// writes.
+    #[arg(long)]
+    pub stale: bool,
 }
 
 /// What can be done with a backup file. No server is asked.

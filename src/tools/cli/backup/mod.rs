@@ -29,19 +29,19 @@ pub async fn run(context: &Context, args: BackupArgs) -> Done {
             let summary = inspect(&file)?;
             context.output.either(|| object(&file, &summary), || lines(&file, &summary))?;
         }
-        (None, Some(file)) => write(context, &file, args.force).await?,
+        (None, Some(file)) => write(context, &file, args.force, args.stale).await?,
         _ => return Err(Failure::usage("name one file to write, or one to inspect")),
     }
     Ok(exit::DONE)
 }
 
 /// Writes a backup, and says what is in it.
-async fn write(context: &Context, name: &Path, force: bool) -> Result<(), Failure> {
+async fn write(context: &Context, name: &Path, force: bool, stale: bool) -> Result<(), Failure> {
     let summary = match Target::of(name, force)? {
-        Target::File(file) => write_file(context, &file, force).await?,
-        Target::Stream(out) => pass(context, context.client.cluster().backup().await?, out, name).await?,
+        Target::File(file) => write_file(context, &file, force, stale).await?,
+        Target::Stream(out) => pass(context, begin(context, stale).await?, out, name).await?,
         Target::Output(out) => {
-            let summary = pass(context, context.client.cluster().backup().await?, out, name).await?;
+            let summary = pass(context, begin(context, stale).await?, out, name).await?;
             // Standard output has the backup itself. People who look are told beside it, programs
             // that asked are, too.
             if context.output.is_json() {
@@ -55,10 +55,16 @@ async fn write(context: &Context, name: &Path, force: bool) -> Result<(), Failur
     context.output.either(|| object(name, &summary), || lines(name, &summary))
 }
 
+/// Asks a member for a backup.
+async fn begin(context: &Context, stale: bool) -> Result<Backup, Failure> {
+    let cluster = context.client.cluster();
+    Ok(if stale { cluster.stale_backup().await? } else { cluster.backup().await? })
+}
+
 /// Nothing has the file's name before all of it is there, checked and synced.
-async fn write_file(context: &Context, file: &Path, force: bool) -> Result<BackupSummary, Failure> {
+async fn write_file(context: &Context, file: &Path, force: bool, stale: bool) -> Result<BackupSummary, Failure> {
     may_replace(file, force)?;
-    let backup = context.client.cluster().backup().await?;
+    let backup = begin(context, stale).await?;
     let partial = Partial::create(file)?;
     let revision = backup.revision;
     let out = partial.file.try_clone().map_err(|error| partial.failure(&error))?;
@@ -157,6 +163,7 @@ fn object(file: &Path, summary: &BackupSummary) -> Object {
         .field("sessions", summary.sessions)
         .field("locks", summary.locks)
         .field("claims", summary.claims)
+        .field("newer_format", summary.newer_format)
         .field("bytes", summary.bytes)
         .field("checksum", checksum(summary))
 }
@@ -164,10 +171,14 @@ fn object(file: &Path, summary: &BackupSummary) -> Object {
 fn lines(file: &Path, summary: &BackupSummary) -> String {
     let path = escape(file.display().to_string().as_bytes());
     let cluster = escape(summary.cluster.as_bytes());
+    let (newer, claims) = match summary.newer_format {
+        true => (" (newer than this program, which verified its checksums but not its records)", String::new()),
+        false => ("", format!(" with {} claims", summary.claims)),
+    };
     format!(
-        "{path}: whole, format {}\n\
+        "{path}: whole, format {}{newer}\n\
          cluster {cluster} ({:016x}), revision {}, taken {} on node {} (version {})\n\
-         {} keys, {} sessions, {} locks with {} claims; {} bytes, checksum {}",
+         {} keys, {} sessions, {} locks{claims}; {} bytes, checksum {}",
         summary.format,
         summary.cluster_id,
         summary.revision,
@@ -177,7 +188,6 @@ fn lines(file: &Path, summary: &BackupSummary) -> String {
         summary.keys,
         summary.sessions,
         summary.locks,
-        summary.claims,
         summary.bytes,
         checksum(summary),
     )

@@ -1,17 +1,16 @@
-//! Restores a backup into the data directory of a new cluster's first member.
+//! Restores a backup, or a stopped member's data, into the data directory of a new cluster's first
+//! member.
 //!
 //! The directory looks as if its member had founded a cluster alone and its log had been purged up
 //! to a snapshot: a snapshot of the restored state at the first index, with this member as the only
 //! voter; the log, empty behind it; the vote with which it led then. So the member needs no special
-//! code to start, and all others join it as they join any cluster: empty, as learners, and are
-//! promoted. No second member can be made of the same backup, so none can disagree about the
-//! committed state.
+//! code to start. The other listed members are learners in that snapshot. They start empty, find
+//! that the cluster exists, and the leader readmits and promotes them.
 //!
 //! Only one member is restored, and the others get the state from it. Restored one by one they
 //! would be the same only if everybody used the same file, the same jump and the same list of
 //! members; a mistake would give members of one cluster different states. The price is a time in
-//! which the cluster stands on one disk, while the backup is still there. So a configuration that
-//! names other founders is refused: they would found a cluster of the same name without this one.
+//! which the cluster stands on one disk, while the backup is still there.
 //!
 //! The cluster gets another name than the backup's, since its id is made of the name. So members of
 //! the old cluster that still run are refused by the new ones, and clients, which hold on to the id
@@ -27,6 +26,7 @@ use std::{
     os::fd::AsFd,
     path::{Path, PathBuf},
     sync::Arc,
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use prost::Message;
@@ -35,18 +35,30 @@ use ringfence_codec::{
     backup_etcd::{self, Restored as Found},
 };
 use ringfence_consensus::Member;
-use ringfence_core::{State, backup::BadJump, levels::file_format, query::Stats};
+use ringfence_core::{
+    Command, Entry, State,
+    backup::BadJump,
+    levels::{LEVEL_NEWEST, file_format},
+    query::Stats,
+};
 use ringfence_proto::storage::{self as pb, BackupHeader};
 
 use super::{
-    StartError, codec,
+    StartError,
+    check::CheckError,
+    codec,
     disk::{self, directory},
     engine::{LogEngine, Mark, Write, disk::DiskEngine},
     log_store::record,
-    snapshots::{Snapshots, files::RealFiles},
+    snapshots::{Snapshots, files::RealFiles, format},
     types::{Addresses, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Vote},
 };
 
+mod survivor;
+
+/// The least distance from the backup's revision, unless the operator names one: 14 hours of 20 000
+/// changes a second.
+const REVISION_JUMP: u64 = 1_000_000_000;
 /// Term and index of what the new cluster begins with: those of the first entry after founding.
 const FIRST: u64 = 1;
 
@@ -84,6 +96,20 @@ pub enum RestoreError {
         file: PathBuf,
         /// The error that describes those data.
         error: io::Error,
+    },
+    /// The directory to restore from can't be read.
+    #[error(transparent)]
+    Unreadable(#[from] CheckError),
+    /// The directory to restore from is damaged or empty.
+    #[error(
+        "{file}: {what}; nothing is restored. Take another member's directory, or a backup. As a last resort, name a file \
+         in this directory's snapshots/, which lacks all later writes", file = .file.display()
+    )]
+    Incomplete {
+        /// The damaged file.
+        file: PathBuf,
+        /// The damage.
+        what: String,
     },
     /// The backup is of a cluster with this very name.
     #[error(
@@ -124,8 +150,10 @@ pub struct Founding {
     pub cluster_name: String,
     /// Its first member.
     pub founder: Member,
-    /// How far the revision jumps ahead of the backup's.
-    pub revision_jump: u64,
+    /// The other members, which start empty and become voters by themselves.
+    pub others: Vec<Member>,
+    /// How far the revision jumps ahead of the backup's. Without it, the clock decides.
+    pub revision_jump: Option<u64>,
 }
 
 /// The summary of a restore.
@@ -145,6 +173,7 @@ pub struct Restored {
 
 /// Makes the data directory of the founder. Blocks. The backup may be a pipe; `-` is standard
 /// input. It is one of ours, or a snapshot that etcd's tools saved of this system or of an etcd.
+/// `file` may also be a stopped member's data directory, or one of its snapshot files.
 ///
 /// # Errors
 /// See [`RestoreError`].
@@ -184,22 +213,50 @@ fn open(file: &Path) -> Result<File, RestoreError> {
 /// Reads the new cluster's initial state from the backup.
 fn read(file: &Path, input: File, directory: &Path, founding: &Founding) -> Result<Found, RestoreError> {
     let file = name(file);
-    let found = find(input, directory).map_err(|error| match error.kind() {
+    let found = match input.metadata().is_ok_and(|found| found.is_dir()) {
+        true => survivor::read_directory(&file, directory)?,
+        false => find(input, directory).map_err(|error| unreadable(file, error))?,
+    };
+    if found.header.cluster == founding.cluster {
+        return Err(RestoreError::SameCluster(founding.cluster_name.clone()));
+    }
+    let now_us = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64);
+    let jump = founding.revision_jump.unwrap_or_else(|| jump_by_clock(&found.header, now_us));
+    let mut state = found.state.restored_from_backup(jump)?;
+    // A backup names the oldest level that holds it. The leader would raise that, and draw the
+    // instance id, only once all members have answered.
+    state.apply(&Entry { requests: vec![Command::RaiseLevel { level: LEVEL_NEWEST }.into()], ..Entry::default() });
+    Ok(Found { state, ..found })
+}
+
+/// Returns a jump that leads to at least the microseconds since 1970. No cluster makes a million
+/// changes a second, so a later restore begins above all tokens of an earlier one. Such revisions
+/// stay below 2^53, and so exact in JavaScript, until the year 2255.
+///
+/// The backup of a newly restored cluster is less than [`REVISION_JUMP`] behind the clock. Its age
+/// is added, so that the result still grows with the clock.
+fn jump_by_clock(backup: &BackupHeader, now_us: u64) -> u64 {
+    // An etcd's snapshot doesn't say when it was taken.
+    let taken_us = if backup.taken_wall_ms == 0 { now_us } else { backup.taken_wall_ms.saturating_mul(1000) };
+    now_us.saturating_sub(backup.revision).max(REVISION_JUMP + now_us.saturating_sub(taken_us))
+}
+
+fn unreadable(file: PathBuf, error: io::Error) -> RestoreError {
+    match error.kind() {
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => RestoreError::Damaged { file, error },
         io::ErrorKind::Unsupported => RestoreError::Format { file, error },
         io::ErrorKind::InvalidInput => RestoreError::Unfit { file, error },
         _ => RestoreError::File { file, error },
-    })?;
-    if found.header.cluster == founding.cluster {
-        return Err(RestoreError::SameCluster(founding.cluster_name.clone()));
     }
-    Ok(Found { state: found.state.restored_from_backup(founding.revision_jump)?, ..found })
 }
 
-/// Reads a backup of either kind.
+/// Reads a file of any kind.
 fn find(input: File, directory: &Path) -> io::Result<Found> {
     let is_file = input.metadata()?.is_file();
     let mut input = BufReader::new(input);
+    if input.fill_buf()?.starts_with(format::MAGIC) {
+        return survivor::read_snapshot(input);
+    }
     // A database begins with the number of its first page.
     if input.fill_buf()?.first() != Some(&0) {
         let (header, state) = backup::read(input)?;
@@ -298,9 +355,12 @@ fn refuse_contents(path: &Path, marked: bool) -> Result<(), RestoreError> {
 fn write(directory: &Path, founding: &Founding, state: &State) -> io::Result<()> {
     let Founding { cluster, founder, .. } = founding;
     let first = LogId { leader_id: LeaderId { term: FIRST, node_id: founder.id }, index: FIRST };
-    let addresses = Addresses { client: founder.client_address.clone(), peer: founder.peer_address.clone() };
-    let voters = vec![BTreeSet::from([founder.id])];
-    let members = Membership::new(voters, BTreeMap::from([(founder.id, addresses)])).map_err(io::Error::other)?;
+    let node = |member: &Member| {
+        let (client, peer) = (member.client_address.clone(), member.peer_address.clone());
+        (member.id, Addresses { client, peer, promote: member.id != founder.id })
+    };
+    let nodes: BTreeMap<u64, Addresses> = founding.others.iter().chain([founder]).map(node).collect();
+    let members = Membership::new(vec![BTreeSet::from([founder.id])], nodes).map_err(io::Error::other)?;
     let meta = SnapshotMeta { last_log_id: Some(first), last_membership: StoredMembership::new(Some(first), members) };
     let open = || -> io::Result<Snapshots> {
         let files = RealFiles::open(&directory.join("snapshots"))?;
@@ -331,4 +391,22 @@ fn write(directory: &Path, founding: &Founding, state: &State) -> io::Result<()>
 
 fn sync(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_restore_of_any_backup_begins_higher() {
+        const NOW_US: u64 = 1_800_000_000_000_000;
+        // Of a cluster that was founded, of an etcd, and of a cluster restored a second before.
+        for (revision, taken_us) in [(7, NOW_US - 5_000_000), (7, 0), (NOW_US - 6_000_000, NOW_US - 5_000_000)] {
+            let backup = BackupHeader { revision, taken_wall_ms: taken_us / 1000, ..BackupHeader::default() };
+            let first = |now_us| revision + jump_by_clock(&backup, now_us);
+            assert!((NOW_US.max(revision + REVISION_JUMP)..1 << 53).contains(&first(NOW_US)), "{backup:?}");
+            assert_eq!(first(NOW_US + 1_000_000), first(NOW_US) + 1_000_000, "{backup:?}");
+            assert!(first(0) >= revision + REVISION_JUMP, "the clock is unset");
+        }
+    }
 }

@@ -1,0 +1,44 @@
+//! Promotes the learners that a restore listed. On the leader only.
+//!
+//! A restored cluster begins with one voter, because only that member has the data. The others
+//! carry a mark in the membership ([`Addresses::promote`](crate::types::Addresses::promote)), so
+//! any later leader finishes the work. Learners that an operator added have no mark, and stay
+//! learners.
+
+use std::time::Duration;
+
+use openraft_rt::{AsyncRuntime, WatchReceiver};
+use ringfence_consensus::Admin;
+
+use super::{admin::Administrator, runtime::Runtime};
+
+/// How often the leader looks for learners to promote.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// Promotes each marked learner once it has caught up, until the node stops.
+pub async fn promote_restored(administrator: Administrator) {
+    loop {
+        tokio::select! {
+            biased;
+            () = administrator.stopping.wait() => return,
+            () = Runtime::sleep(LOOK_EVERY) => {}
+        }
+        for id in marked_learners(&administrator) {
+            // Only a leader sees acknowledgements, and a member sends none before its readmission.
+            if administrator.matched(id).is_none() {
+                continue;
+            }
+            match administrator.admin(Admin::Promote { id, force: false }).await {
+                Ok(_) => tracing::info!(member = id, "the member has the restored data, and is a voter now"),
+                Err(error) => tracing::debug!(member = id, %error, "the member can't be promoted yet"),
+            }
+        }
+    }
+}
+
+fn marked_learners(administrator: &Administrator) -> Vec<u64> {
+    let metrics = administrator.raft.server_metrics();
+    let metrics = metrics.borrow_watched();
+    let membership = metrics.membership_config.membership();
+    membership.learner_ids().filter(|id| membership.get_node(id).is_some_and(|node| node.promote)).collect()
+}

@@ -1,0 +1,78 @@
+//! Reads the state of a stopped member, for a restore when a majority of disks is gone.
+//!
+//! The whole log is applied, committed or not: the member can't know which of its last entries were
+//! acknowledged, and a client must expect that an unanswered write took effect.
+
+use std::{
+    fs::{self, File, Metadata},
+    io::{self, BufReader},
+    path::Path,
+    time::UNIX_EPOCH,
+};
+
+use ringfence_codec::backup_etcd::Restored as Found;
+use ringfence_core::{State, levels::LEVEL_NEWEST, query::Stats};
+use ringfence_proto::storage::BackupHeader;
+
+use super::{RestoreError, unreadable};
+use crate::{
+    check::{self, Examined},
+    engine::LogEngine,
+    log_store::scan::Scan,
+    snapshots::format,
+    types::{LogId, Payload},
+};
+
+/// Reads the data directory `source` without changing it. Its log is copied into `scratch`.
+pub fn read_directory(source: &Path, scratch: &Path) -> Result<Found, RestoreError> {
+    let copies = tempfile::tempdir_in(scratch).map_err(|error| RestoreError::Io { path: scratch.to_owned(), error })?;
+    let Examined { report, log, lock: _lock } = check::examine(source, copies.path())?;
+    let Some(log) = log.filter(|_| !report.refused && !report.unused) else {
+        let damage = report.damage.into_iter().next().map(|damage| (damage.file, damage.what));
+        let (file, what) = damage.unwrap_or_else(|| (source.to_owned(), "nothing is stored there".to_owned()));
+        return Err(RestoreError::Incomplete { file, what });
+    };
+    let read = || {
+        let (mut covered, mut state) = (None, State::default());
+        if let Some(newest) = report.snapshots.last() {
+            let mut input = BufReader::new(File::open(source.join("snapshots").join(&newest.name))?);
+            let (_, meta, snapshot) = format::read_any(&mut input)?;
+            (covered, state) = (meta.last_log_id, snapshot);
+        }
+        apply_log(&log, covered, &mut state)?;
+        found(report.cluster, report.node, &fs::metadata(source.join("log.tail"))?, state)
+    };
+    read().map_err(|error| unreadable(source.to_owned(), error))
+}
+
+/// Reads one snapshot file.
+pub fn read_snapshot(mut input: BufReader<File>) -> io::Result<Found> {
+    let (cluster, _, state) = format::read_any(&mut input)?;
+    found(cluster, 0, &input.get_ref().metadata()?, state)
+}
+
+/// Applies the entries that follow the snapshot's last one, `covered`.
+fn apply_log(log: &dyn LogEngine, covered: Option<LogId>, state: &mut State) -> io::Result<()> {
+    // A crash while a leader's snapshot was installed may leave entries that it supersedes.
+    let mut is_superseded = false;
+    Scan::visiting(log, |entry| match (covered, entry.payload) {
+        (Some(last), _) if entry.log_id.index <= last.index => {
+            is_superseded = entry.log_id.index == last.index && entry.log_id != last;
+        }
+        (_, Payload::Normal(proposal)) if !is_superseded => drop(state.apply(&proposal.entry)),
+        _ => {}
+    })
+    .map(drop)
+}
+
+/// Describes a state as a backup would. `file` was written last, and so tells the state's age.
+fn found(cluster: u64, node: u64, file: &Metadata, state: State) -> io::Result<Found> {
+    let stats = state.read(&Stats).map_err(io::Error::other)?;
+    if stats.level > LEVEL_NEWEST {
+        let what = format!("it uses feature level {}, and this version understands {LEVEL_NEWEST}", stats.level);
+        return Err(io::Error::new(io::ErrorKind::Unsupported, what));
+    }
+    let taken_wall_ms = file.modified()?.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+    let header = BackupHeader { cluster, node, revision: stats.revision, taken_wall_ms, ..BackupHeader::default() };
+    Ok(Found { header, state, without_password: Vec::new() })
+}

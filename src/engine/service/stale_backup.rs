@@ -1,0 +1,24 @@
+//! The state for a backup on a member that has no leader.
+
+use ringfence_core::{State, query::Stats};
+
+use crate::{
+    errors::ServiceError,
+    headers::Header,
+    service::{Freshness, Service},
+};
+
+impl Service {
+    /// Returns the locally applied state, which may lack acknowledged writes. A member that takes
+    /// no part refuses, so that an empty disk never gives an empty backup.
+    ///
+    /// # Errors
+    /// As [`Service::whole_state`].
+    pub async fn applied_state(&self) -> Result<(State, Header), ServiceError> {
+        self.fresh(Freshness::AtLeast(0)).await?;
+        self.administer().await?;
+        let (_, state) = self.member().replica.state();
+        let header = self.header_at(state.read(&Stats)?.revision);
+        Ok((state, header))
+    }
+}
