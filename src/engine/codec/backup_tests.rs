@@ -2,8 +2,10 @@ use std::io;
 
 use prost::Message;
 use ringfence_core::{
-    Claim, Command, Entry, Mode, Op, OpenSession, Put, PutEnd, Request, SessionId, State, Txn, levels::LEVEL_NEWEST,
+    Claim, Command, Entry, Mode, Op, OpenSession, Put, PutEnd, Request, SessionId, State, Txn,
+    levels::LEVEL_NEWEST,
     query::Stats,
+    tree::{Acl, Action, Lifetime, Tree, TreeOp},
 };
 use ringfence_proto::{
     backup::{FORMAT, MAGIC, inspect},
@@ -107,7 +109,7 @@ fn a_newer_format_is_verified_but_not_restored() {
     let bytes = std::mem::take(frames.out());
     let error = read(bytes.as_slice()).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::Unsupported);
-    assert_eq!(error.to_string(), "it is of format 3, and this version reads format 2");
+    assert_eq!(error.to_string(), "it is of format 4, and this version reads format 3");
     let summary = inspect(bytes.as_slice()).unwrap();
     assert_eq!((summary.header, summary.bytes), (header, bytes.len() as u64));
     for at in 0..bytes.len() {
@@ -130,4 +132,11 @@ fn a_backup_has_the_oldest_format_that_holds_its_contents() {
     assert_eq!(format_and_level_after(Command::RaiseLevel { level: LEVEL_NEWEST }), (1, 2));
     assert_eq!(format_and_level_after(put(PutEnd::AfterMs(1000))), (2, 3));
     assert_eq!(format_and_level_after(put(PutEnd::Never)), (1, 2));
+    let tree = |path: &'static str, action| {
+        Command::Tree(Tree { session: None, ids: Vec::new(), ops: vec![TreeOp { path: path.into(), action }] })
+    };
+    let container =
+        Action::Create { data: None, acl: Acl::default(), lifetime: Lifetime::ContainerMs(1000), sequential: false };
+    assert_eq!(format_and_level_after(tree("/", Action::Found)), (2, 3));
+    assert_eq!(format_and_level_after(tree("/container", container)), (3, 4));
 }

@@ -18,11 +18,13 @@ use std::ops::Bound;
 
 use crate::command::{Revision, SessionKind};
 use crate::hash::Digest;
-use crate::levels::{LEVEL_DOORS, LEVEL_TREE};
+use crate::levels::{LEVEL_DOORS, LEVEL_LARGE_TREE, LEVEL_TREE};
+use crate::limits::KEY_BYTES_MAX;
 use crate::outcome::Reply;
 use crate::restore::REVISION_MAX;
 use crate::state::State;
 use crate::step::Step;
+use crate::tree::command::Lifetime;
 
 /// The greatest revision to begin with. It leaves room for writes below [`REVISION_MAX`].
 const FIRST_REVISION_MAX: Revision = REVISION_MAX - (1 << 32);
@@ -48,6 +50,13 @@ impl State {
     /// level 2, which has the same file format as level 1. A backup names this level, so that older
     /// versions can read it. A restored cluster raises its level again.
     pub fn backup_level(&self) -> u32 {
+        // Level 3 can't decode such a lifetime, or address such a key.
+        let mut nodes = self.nodes.iter();
+        if nodes
+            .any(|(key, node)| key.len() > KEY_BYTES_MAX || matches!(node.record.lifetime, Lifetime::ContainerMs(_)))
+        {
+            return self.level.min(LEVEL_LARGE_TREE);
+        }
         let mut replies = self.sessions.iter().flat_map(|(_, session)| session.retries.iter());
         let needs_tree = self.nodes.iter().next().is_some()
             || self.ends.len() > 0

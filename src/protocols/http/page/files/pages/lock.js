@@ -101,7 +101,7 @@ const holders = (lock, rows) =>
     columns: [
       { head: "Holder", kind: "top", cell: holderLink },
       { head: "Held for", kind: "figure top-end", width: 100, cell: (claim) => since(claim.granted_wall_ms) },
-      { head: "Token", kind: "figure below-end", width: 130, cell: (claim) => number(claim.token) },
+      { head: "Token", kind: "figure below-end", width: 190, cell: (claim) => number(claim.token) },
       { head: "Lease", kind: "below", cell: (claim) => claim.lease && renewal(claim.lease) },
       { head: "Note", kind: "quiet", cell: (claim) => shown(claim.note ?? "binary") },
       {
