@@ -21,8 +21,8 @@ use crate::{
     storage::{BackupHeader, StateRecord, state_record::Record},
 };
 
-/// The newest format. Format 2 may contain the records of feature level 3, and format 3 the nodes of
-/// level 4.
+/// The newest format. Format 2 may contain the records of feature level 3, and format 3 the nodes
+/// of level 4.
 pub const FORMAT: u32 = 3;
 /// How a backup begins.
 pub const MAGIC: &[u8; 8] = b"RFBACK\r\n";

@@ -37,16 +37,13 @@ use ringfence_codec::{
 use ringfence_consensus::Member;
 use ringfence_core::{
     Command, Entry, State,
-    backup::BadJump,
     levels::{LEVEL_NEWEST, file_format},
     query::Stats,
 };
 use ringfence_proto::storage::{self as pb, BackupHeader};
 
 use super::{
-    StartError,
-    check::CheckError,
-    codec,
+    StartError, codec,
     disk::{self, directory},
     engine::{LogEngine, Mark, Write, disk::DiskEngine},
     log_store::record,
@@ -54,92 +51,17 @@ use super::{
     types::{Addresses, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Vote},
 };
 
+mod error;
 mod survivor;
+
+pub use error::RestoreError;
+use error::unreadable;
 
 /// The least distance from the backup's revision, unless the operator names one: 14 hours of 20 000
 /// changes a second.
 const REVISION_JUMP: u64 = 1_000_000_000;
 /// Term and index of what the new cluster begins with: those of the first entry after founding.
 const FIRST: u64 = 1;
-
-/// Why nothing is restored. The message says what to do.
-#[derive(Debug, thiserror::Error)]
-pub enum RestoreError {
-    /// The backup can't be read.
-    #[error("{file}: {error}; check that it exists and may be read", file = .file.display())]
-    File {
-        /// The backup.
-        file: PathBuf,
-        /// The operating system's error.
-        error: io::Error,
-    },
-    /// The backup is damaged or incomplete.
-    #[error("{file} is no whole backup: {error}; take another copy, or an earlier backup", file = .file.display())]
-    Damaged {
-        /// The backup.
-        file: PathBuf,
-        /// The damage.
-        error: io::Error,
-    },
-    /// The backup is of a format that this version doesn't know.
-    #[error("{file}: {error}; restore it with the version that wrote it, or a newer one", file = .file.display())]
-    Format {
-        /// The backup.
-        file: PathBuf,
-        /// The error that names the format.
-        error: io::Error,
-    },
-    /// The backup comes from etcd, and holds data that Ringfence can't store.
-    #[error("{file}: {error}; delete them in etcd, and take another snapshot", file = .file.display())]
-    Unfit {
-        /// The backup.
-        file: PathBuf,
-        /// The error that describes those data.
-        error: io::Error,
-    },
-    /// The directory to restore from can't be read.
-    #[error(transparent)]
-    Unreadable(#[from] CheckError),
-    /// The directory to restore from is damaged or empty.
-    #[error(
-        "{file}: {what}; nothing is restored. Take another member's directory, or a backup. As a last resort, name a file \
-         in this directory's snapshots/, which lacks all later writes", file = .file.display()
-    )]
-    Incomplete {
-        /// The damaged file.
-        file: PathBuf,
-        /// The damage.
-        what: String,
-    },
-    /// The backup is of a cluster with this very name.
-    #[error(
-        "the backup is of the cluster {0:?} itself; name the new one otherwise, for example {0}-2: members of the old one that \
-         still run, or come back, would take it for their own"
-    )]
-    SameCluster(String),
-    /// The revision jump is invalid.
-    #[error("{0}; give another --revision-jump")]
-    Jump(#[from] BadJump),
-    /// The directory holds something.
-    #[error("{path} is not empty: it has {found}; name a directory that is, or isn't there yet", path = .path.display())]
-    NotEmpty {
-        /// The directory.
-        path: PathBuf,
-        /// A name in it.
-        found: String,
-    },
-    /// The new member can't be written.
-    #[error("{path}: {error}; remove what was begun there, and try again", path = .path.display())]
-    Io {
-        /// The path that couldn't be written.
-        path: PathBuf,
-        /// The operating system's error.
-        error: io::Error,
-    },
-    /// The directory can't be used.
-    #[error(transparent)]
-    Disk(#[from] StartError),
-}
 
 /// The cluster that is founded.
 #[derive(Clone, Debug)]
@@ -239,15 +161,6 @@ fn jump_by_clock(backup: &BackupHeader, now_us: u64) -> u64 {
     // An etcd's snapshot doesn't say when it was taken.
     let taken_us = if backup.taken_wall_ms == 0 { now_us } else { backup.taken_wall_ms.saturating_mul(1000) };
     now_us.saturating_sub(backup.revision).max(REVISION_JUMP + now_us.saturating_sub(taken_us))
-}
-
-fn unreadable(file: PathBuf, error: io::Error) -> RestoreError {
-    match error.kind() {
-        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => RestoreError::Damaged { file, error },
-        io::ErrorKind::Unsupported => RestoreError::Format { file, error },
-        io::ErrorKind::InvalidInput => RestoreError::Unfit { file, error },
-        _ => RestoreError::File { file, error },
-    }
 }
 
 /// Reads a file of any kind.

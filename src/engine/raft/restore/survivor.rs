@@ -14,7 +14,7 @@ use ringfence_codec::backup_etcd::Restored as Found;
 use ringfence_core::{State, levels::LEVEL_NEWEST, query::Stats};
 use ringfence_proto::storage::BackupHeader;
 
-use super::{RestoreError, unreadable};
+use super::error::{RestoreError, unreadable};
 use crate::{
     check::{self, Examined},
     engine::LogEngine,
