@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use crate::{
     binary,
-    certs::{Authority, LOCAL_NAMES, Validity},
+    certs::{Authority, CERTS, LOCAL_NAMES, Validity},
     cluster::Cluster,
     error::ClusterError,
     node::{Keeping, Node},
@@ -22,9 +22,6 @@ pub const PEER_PORT_FIRST: u16 = 7611;
 pub const ZOOKEEPER_PORT_FIRST: u16 = 7621;
 /// With more nodes, the port ranges above would overlap.
 pub const NODES_MAX: usize = 9;
-
-/// The folder of the certificates in a cluster's directory.
-pub(crate) const CERTS: &str = "certs";
 
 /// Where the nodes listen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,6 +71,13 @@ impl Default for Builder {
             members: Vec::new(),
             through: BTreeMap::new(),
         }
+    }
+}
+
+impl Cluster {
+    /// Describes a cluster for a test.
+    pub fn builder() -> Builder {
+        Builder::default()
     }
 }
 

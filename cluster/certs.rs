@@ -23,6 +23,9 @@ use crate::{
     settings::{NodeSettings, ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN},
 };
 
+/// The folder of the certificates in a cluster's directory.
+pub(crate) const CERTS: &str = "certs";
+
 /// The host names in the certificates of the local cluster.
 pub const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 

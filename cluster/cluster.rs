@@ -14,8 +14,7 @@ use tokio::time::Instant;
 
 use crate::{
     ask,
-    builder::{Builder, CERTS},
-    certs,
+    certs::{self, CERTS},
     error::ClusterError,
     node::Node,
     ports::{self, ReservedPort},
@@ -48,11 +47,6 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Describes a cluster for a test.
-    pub fn builder() -> Builder {
-        Builder::default()
-    }
-
     pub(crate) fn new(
         nodes: Vec<Node>,
         directory: PathBuf,

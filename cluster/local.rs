@@ -13,8 +13,8 @@ use std::{
 
 use crate::{
     binary,
-    builder::{CERTS, CLIENT_PORT_FIRST, NODES_MAX, PEER_PORT_FIRST, Ports, ZOOKEEPER_PORT_FIRST},
-    certs::{Authority, LOCAL_NAMES, Validity},
+    builder::{CLIENT_PORT_FIRST, NODES_MAX, PEER_PORT_FIRST, Ports, ZOOKEEPER_PORT_FIRST},
+    certs::{Authority, CERTS, LOCAL_NAMES, Validity},
     cluster::Cluster,
     error::ClusterError,
     node::{Keeping, Node},

@@ -9,6 +9,7 @@ use tokio::{
 
 use crate::{
     meter::{Meter, Stage, histogram},
+    plan::Plan,
     report::{Progress, Report, Unfinished},
 };
 
@@ -18,20 +19,6 @@ const PERIOD: Duration = Duration::from_secs(1);
 const GRACE: Duration = Duration::from_secs(10);
 /// More workers than this share histograms: each takes 100 kB, and there may be 100 000 workers.
 const HISTOGRAMS_MAX: usize = 64;
-
-/// The length and the load of a run.
-#[derive(Clone, Debug)]
-pub struct Plan {
-    /// The number of workers.
-    pub clients: usize,
-    /// The measured time.
-    pub lasts: Duration,
-    /// The unmeasured time before it, with the same load.
-    pub warmup: Duration,
-    /// Operations per second of all workers together, finite and above zero. `None` runs a closed
-    /// loop.
-    pub rate: Option<f64>,
-}
 
 /// Spawns the workers on this runtime, each with its number and a meter, and returns their
 /// measurements. A worker that still runs ten seconds after the end is dropped, and counts as one

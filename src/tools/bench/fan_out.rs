@@ -3,8 +3,9 @@
 use std::{future::Future, iter::StepBy, ops::RangeFrom};
 
 use crate::{
-    drive::{Plan, drive},
+    drive::drive,
     meter::Meter,
+    plan::Plan,
     report::{Progress, Report},
 };
 

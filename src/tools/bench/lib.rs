@@ -10,11 +10,13 @@
 mod drive;
 mod fan_out;
 mod meter;
+mod plan;
 mod report;
 pub mod workload;
 
-pub use drive::{Plan, drive};
+pub use drive::drive;
 pub use fan_out::{Numbers, fan_out};
 pub use meter::Meter;
+pub use plan::Plan;
 pub use report::{Progress, Report};
 pub use workload::Workload;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use crate::{drive::Plan, meter::Failures};
+use crate::{meter::Failures, plan::Plan};
 
 /// The progress of a run.
 #[derive(Clone, Debug)]

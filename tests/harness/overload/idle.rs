@@ -14,7 +14,10 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use super::{Size, leader, load::Load};
+use super::{
+    kinds::Size,
+    load::{Load, leader},
+};
 use crate::raw::bytes;
 
 /// The number of concurrent connection attempts.

@@ -17,7 +17,7 @@ use tokio::{
 };
 use tonic::{Code, Status};
 
-use super::{Size, leader};
+use super::kinds::Size;
 use crate::raw::{self, Raw, bytes, put, then_put};
 
 /// Concurrent calls on one connection.
@@ -143,4 +143,9 @@ async fn fill(cluster: &Cluster, keys: usize) -> anyhow::Result<()> {
     }
     working.join_all().await.into_iter().collect::<Result<(), Status>>()?;
     Ok(())
+}
+
+/// The leader's client address.
+pub async fn leader(cluster: &Cluster) -> anyhow::Result<String> {
+    Ok(cluster.node(cluster.leader().await?)?.client_address().to_owned())
 }

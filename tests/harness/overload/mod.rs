@@ -5,95 +5,25 @@
 //! change, and no server may use more than [`MEMORY_MAX`].
 
 mod idle;
+mod kinds;
 mod load;
 mod memory;
 mod storm;
 mod witness;
 
-use std::{
-    fmt::{self, Display},
-    time::Duration,
-};
+use std::fmt::{self, Display};
 
 use ringfence_cluster::Cluster;
 
-pub use self::witness::Seen;
+pub use self::{
+    kinds::{Kind, Size},
+    witness::Seen,
+};
 use self::{load::Load, witness::Witness};
 use crate::raw::Raw;
 
 /// The most resident memory, in bytes, that a server with a small state may use under any load.
 pub const MEMORY_MAX: u64 = 1 << 30;
-
-/// A kind of load.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// Idle connections.
-    IdleConnections,
-    /// Watches whose clients never read.
-    SilentWatchers,
-    /// More concurrent writes than the server's queue holds.
-    Flood,
-    /// Reads of all keys, in a loop.
-    RangeLoop,
-    /// Sessions with a key each that expire at the same moment.
-    ExpiryStorm,
-}
-
-impl Kind {
-    /// All kinds.
-    pub const ALL: [Self; 5] =
-        [Self::IdleConnections, Self::SilentWatchers, Self::Flood, Self::RangeLoop, Self::ExpiryStorm];
-
-    /// Its name on the command line.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::IdleConnections => "idle-connections",
-            Self::SilentWatchers => "silent-watchers",
-            Self::Flood => "flood",
-            Self::RangeLoop => "range-loop",
-            Self::ExpiryStorm => "expiry-storm",
-        }
-    }
-}
-
-/// The size of a load.
-#[derive(Clone, Copy, Debug)]
-pub struct Size {
-    /// The number of connections, watchers, concurrent writes, keys or sessions.
-    pub count: usize,
-    /// How long the load lasts after its setup. An expiry storm lasts until all sessions have
-    /// expired.
-    pub lasts: Duration,
-    /// The TTL of the sessions that expire.
-    pub ttl: Duration,
-}
-
-impl Size {
-    /// The full size, which a cluster must withstand.
-    #[must_use]
-    pub fn whole(kind: Kind) -> Self {
-        let count = match kind {
-            Kind::IdleConnections => 10_000,
-            Kind::SilentWatchers => 2_000,
-            Kind::Flood => 20_000,
-            Kind::RangeLoop | Kind::ExpiryStorm => 100_000,
-        };
-        Self { count, lasts: Duration::from_secs(20), ttl: Duration::from_secs(90) }
-    }
-
-    /// Little enough for a test that runs beside others.
-    #[must_use]
-    pub fn small(kind: Kind) -> Self {
-        let count = match kind {
-            Kind::IdleConnections | Kind::ExpiryStorm => 500,
-            Kind::SilentWatchers => 50,
-            Kind::Flood => 2_000,
-            Kind::RangeLoop => 3_000,
-        };
-        Self { count, lasts: Duration::from_secs(3), ttl: Duration::from_secs(5) }
-    }
-}
 
 /// The result of one load.
 #[derive(Debug)]
@@ -176,11 +106,6 @@ pub async fn run(cluster: &Cluster, kind: Kind, size: Size) -> anyhow::Result<Re
         broken.push(format!("a server needed {} MiB", memory >> 20));
     }
     Ok(Report { kind, size, done: load.done, refused: load.refused, seen, memory, broken })
-}
-
-/// The leader's client address.
-async fn leader(cluster: &Cluster) -> anyhow::Result<String> {
-    Ok(cluster.node(cluster.leader().await?)?.client_address().to_owned())
 }
 
 /// The greatest term of any node.

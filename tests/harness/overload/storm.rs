@@ -7,7 +7,10 @@ use ringfence_proto::v1::{PutRequest, SessionRenewRequest};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use super::{Size, leader, load::Load};
+use super::{
+    kinds::Size,
+    load::{Load, leader},
+};
 use crate::raw::{Raw, put};
 
 /// The number of sessions that are opened concurrently.

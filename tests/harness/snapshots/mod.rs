@@ -6,6 +6,7 @@
 
 mod findings;
 mod lookout;
+mod size;
 mod writers;
 
 use std::{
@@ -16,13 +17,12 @@ use std::{
 use anyhow::{Context, bail};
 use ringfence_cluster::{Cluster, settings::NodeSettings};
 
-pub use self::findings::{Findings, Span, Waits, Write};
+pub use self::{
+    findings::{Findings, Span, Waits, Write},
+    size::{CLIENTS, Size, VALUE_BYTES},
+};
 use self::{lookout::Lookout, writers::Writers};
 
-/// Clients that write while snapshots are written, each on a connection of its own.
-pub const CLIENTS: usize = 16;
-/// Bytes of a value.
-pub const VALUE_BYTES: usize = 256;
 /// A member clones the state before a snapshot's file appears, and afterwards deletes an older
 /// snapshot and purges the log. These margins count that work as part of the snapshot.
 const BEFORE: Duration = Duration::from_millis(100);
@@ -33,33 +33,6 @@ const WARMUP: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(200);
 /// The approximate timeout for each snapshot.
 const EACH_WITHIN: Duration = Duration::from_secs(180);
-
-/// The size of a run.
-#[derive(Clone, Copy, Debug)]
-pub struct Size {
-    /// The number of keys, with [`VALUE_BYTES`] each.
-    pub keys: usize,
-    /// Writes a second, of all clients together.
-    pub rate: u32,
-    /// A snapshot is due after this many bytes of log.
-    pub snapshot_bytes: u32,
-    /// The number of periods with a snapshot to measure. Overlapping snapshots form one period.
-    pub times: usize,
-}
-
-impl Size {
-    /// The full size. Each member writes a snapshot about every half minute.
-    #[must_use]
-    pub fn whole() -> Self {
-        Self { keys: 1_000_000, rate: 500, snapshot_bytes: 6 << 20, times: 10 }
-    }
-
-    /// A quick trial. Each member writes a snapshot about every six seconds.
-    #[must_use]
-    pub fn small() -> Self {
-        Self { keys: 20_000, rate: 500, snapshot_bytes: 1 << 20, times: 3 }
-    }
-}
 
 /// Starts a cluster below a directory, writes all keys, restarts it with snapshots that are due
 /// often, and measures.

@@ -13,7 +13,10 @@ use ringfence_client::Client;
 use ringfence_cluster::Cluster;
 use tokio::task::JoinSet;
 
-use super::{CLIENTS, Size, VALUE_BYTES, findings::Write};
+use super::{
+    findings::Write,
+    size::{CLIENTS, Size, VALUE_BYTES},
+};
 
 /// Concurrent writes while the keys are filled in. They share a connection.
 const AT_A_TIME: usize = 512;

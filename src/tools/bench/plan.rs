@@ -1,0 +1,17 @@
+//! The parameters of a run.
+
+use std::time::Duration;
+
+/// The length and the load of a run.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// The number of workers.
+    pub clients: usize,
+    /// The measured time.
+    pub lasts: Duration,
+    /// The unmeasured time before it, with the same load.
+    pub warmup: Duration,
+    /// Operations per second of all workers together, finite and above zero. `None` runs a closed
+    /// loop.
+    pub rate: Option<f64>,
+}
