@@ -162,6 +162,13 @@ fn comments_are_plain() {
 }
 
 #[test]
+fn the_api_reference_is_current() {
+    let check = std::process::Command::new(root().join("scripts/api-reference")).arg("check").output();
+    let check = check.expect("the script runs");
+    assert!(check.status.success(), "{}", String::from_utf8_lossy(&check.stderr));
+}
+
+#[test]
 fn the_core_is_pure() {
     none_of(impure(&sources()), "The core knows no clock, file, thread or network.");
 }

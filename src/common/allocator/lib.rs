@@ -1,11 +1,11 @@
 //! The server's allocator.
 
-/// mimalloc: what many clients write and read is small, and is freed by other threads than took it.
-/// Figures in `docs/performance.md`.
+/// It is mimalloc, because the server's allocations are small and are often freed by another
+/// thread. `docs/performance.md` has the gain.
 pub use mimalloc::MiMalloc as Allocator;
 
-/// Gives freed memory back to the system now. The allocator does so by itself only while more is
-/// freed, and so keeps what a start needed once for as long as little happens. Takes some
+/// Returns freed memory to the system now. The allocator does that by itself only while more is
+/// being freed, so an idle server would keep the memory that it needed at startup. Takes a few
 /// milliseconds at most.
 pub fn give_back() {
     // SAFETY: it may be called at any time, by any thread.

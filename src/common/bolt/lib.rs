@@ -1,13 +1,13 @@
 //! The file format of bbolt, the database in which etcd keeps its data.
 //!
-//! A database has buckets, and a bucket has keys with values, in the order of the keys. [`Layout`]
-//! plans a whole database and gives its pages one after the other, so that it can be streamed.
-//! [`Database`] reads any database, also one that bbolt has changed many times.
+//! A database has buckets, and a bucket has sorted keys with values. [`Layout`] plans a whole
+//! database and yields its pages in order, so that it can be streamed. [`Database`] reads any
+//! database, even one that bbolt has changed many times.
 //!
-//! The file consists of pages of one size. A page that needs more room goes on in the pages behind
-//! it. Pages 0 and 1 each have a [`Meta`], of which the newer one counts. It leads to a tree whose
-//! leaves have the names of the buckets, and each bucket is a tree of its own. The list of free
-//! pages is for programs that change the database.
+//! The file consists of pages of one size. A page that needs more space overflows into the
+//! following ones. Pages 0 and 1 each hold a [`Meta`], and the newer one is valid. It points to a
+//! tree whose leaves hold the buckets' names, and each bucket is another tree. Only writers need
+//! the list of free pages.
 
 mod page;
 mod read;

@@ -1,11 +1,12 @@
-//! What a page begins with. All numbers are little-endian, as on the machines that etcd runs on.
+//! Page headers and meta pages. All numbers are little-endian, as on the machines that etcd runs
+//! on.
 
-/// Before the elements of a page: its number (8 bytes), its kind (2), how many elements it has (2),
-/// and how many pages behind it belong to it (4).
+/// The size of a page's header: its number (8 bytes), its kind (2), its count of elements (2), and
+/// its count of overflow pages (4).
 pub const HEAD_BYTES: usize = 16;
-/// An element says where its key and its value stand, or to which page it leads.
+/// The size of an element, which locates a key and either its value or a child page.
 pub const ELEMENT_BYTES: usize = 16;
-/// Of the value of an element that is a bucket: the page where that begins, and a counter.
+/// The size of a bucket element's value: the bucket's root page, and a counter.
 pub const BUCKET_BYTES: usize = 16;
 /// The flag of such an element.
 pub const IS_BUCKET: u32 = 1;
@@ -20,31 +21,31 @@ pub mod kind {
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
-/// Of a meta, before its checksum.
+/// The bytes of a meta that its checksum covers.
 const SUMMED_BYTES: usize = 56;
 
-/// Where a database begins, and how large it is.
+/// A database's root and size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meta {
-    /// Bytes of a page.
+    /// The size of a page.
     pub page_bytes: u32,
-    /// The page where the tree of buckets begins.
+    /// The root page of the tree of buckets.
     pub root: u64,
     /// The page with the list of free pages.
     pub free_pages: u64,
-    /// Number of pages. The file may go on behind them.
+    /// The number of pages. The file may be longer.
     pub pages: u64,
-    /// Number of the transaction that wrote it: each change of the database takes the next one.
+    /// The id of the transaction that wrote it. Each change of the database takes the next id.
     pub transaction: u64,
 }
 
 impl Meta {
     /// Bytes at the beginning of a page that [`Meta::read`] needs.
     pub const BYTES: usize = Self::HEAD_BYTES + SUMMED_BYTES + size_of::<u64>();
-    /// Bytes of the page in front of the meta.
+    /// The size of the page header before the meta.
     pub const HEAD_BYTES: usize = HEAD_BYTES;
 
-    /// Reads the meta of a page; `None` if that has none, or a damaged one.
+    /// Reads a meta page. Returns `None` if the page is of another kind, or damaged.
     pub fn read(page: &[u8]) -> Option<Self> {
         let meta = page.get(HEAD_BYTES..Self::BYTES)?;
         let is_known = number32(meta, 0)? == MAGIC && number32(meta, 4)? == VERSION;
@@ -58,12 +59,12 @@ impl Meta {
         })
     }
 
-    /// Bytes of the database.
+    /// The size of the database.
     pub fn bytes(&self) -> u64 {
         self.pages.saturating_mul(self.page_bytes.into())
     }
 
-    /// The meta as it stands behind the head of its page, up to [`Meta::BYTES`].
+    /// Encodes the meta, from the end of the page header up to [`Meta::BYTES`].
     pub fn encoded(&self) -> Vec<u8> {
         let begins = [MAGIC, VERSION, self.page_bytes, 0].map(u32::to_le_bytes);
         let numbers = [self.root, 0, self.free_pages, self.pages, self.transaction].map(u64::to_le_bytes);

@@ -1,5 +1,5 @@
-//! Reads a database page by page, whoever wrote it. Nothing is taken on trust: a damaged one gives
-//! an error that names the page.
+//! Reads any bbolt database page by page. It checks everything that it reads, and an error names
+//! the damaged page.
 
 use std::io::{self, Read, Seek, SeekFrom};
 
@@ -7,11 +7,10 @@ use crate::page::{BUCKET_BYTES, ELEMENT_BYTES, HEAD_BYTES, IS_BUCKET, Meta, kind
 
 /// Sizes of pages that bbolt makes: 1 KiB to 16 MiB.
 const PAGE_BITS: std::ops::RangeInclusive<u32> = 10..=24;
-/// Bytes that a page may have with those that belong to it: room for the largest request that an
-/// etcd can be told to take.
+/// The largest page, including its overflow. It fits the largest request that etcd can be
+/// configured to accept.
 const RUN_BYTES_MAX: u64 = 256 << 20;
-/// Pages between the root of a tree and a leaf. With two keys a page that is more than any file
-/// has.
+/// The greatest height of a tree. Even with two keys on each page, no file needs more.
 const HEIGHT_MAX: usize = 48;
 
 /// A database.
@@ -27,17 +26,17 @@ struct Element<'a> {
 }
 
 enum What<'a> {
-    /// The page that it leads to.
+    /// A child page.
     Page(u64),
     Value(&'a [u8]),
     Bucket(&'a [u8]),
 }
 
-/// On the way through a tree.
+/// The state of a walk through a tree.
 struct Walk<'a> {
     each: &'a mut dyn FnMut(&Element<'_>) -> io::Result<()>,
     last: Vec<u8>,
-    /// Pages that may still be read. A tree that has more leads in a circle.
+    /// The number of pages that may still be read. A tree that needs more has a cycle.
     left: u64,
 }
 
@@ -45,8 +44,8 @@ impl<R: Read + Seek> Database<R> {
     /// Opens a database.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if it can't be one, or
-    /// was cut off; else what the disk says.
+    /// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if the input isn't a
+    /// database or is truncated; otherwise the input's own error.
     pub fn open(mut input: R) -> io::Result<Self> {
         let mut meta_at = |place: u64| -> io::Result<Option<Meta>> {
             input.seek(SeekFrom::Start(place))?;
@@ -56,7 +55,8 @@ impl<R: Read + Seek> Database<R> {
             Ok(Meta::read(&page).filter(has_size))
         };
         let first = meta_at(0)?;
-        // The first one says where the second one is. If it is damaged, that can be in few places.
+        // The first meta gives the page size, and so the second one's position. If it is damaged,
+        // try each possible size.
         let places =
             PAGE_BITS.map(|bits| 1 << bits).filter(|place| first.is_none_or(|first| first.page_bytes == *place));
         let mut newest = first;
@@ -73,13 +73,13 @@ impl<R: Read + Seek> Database<R> {
         Ok(Self { input, meta })
     }
 
-    /// What the database says of itself.
+    /// The database's valid meta.
     pub fn meta(&self) -> Meta {
         self.meta
     }
 
-    /// Gives each key of a bucket with its value, in the order of the keys. Gives none if there is
-    /// no such bucket. Buckets in the bucket are passed over.
+    /// Calls `each` with every key and value of a bucket, in the order of the keys. A missing
+    /// bucket counts as empty. Nested buckets are skipped.
     ///
     /// # Errors
     /// As [`Database::open`], and what `each` returns.
@@ -99,7 +99,7 @@ impl<R: Read + Seek> Database<R> {
             _ => Ok(()),
         };
         match number64(&place, 0) {
-            // A small bucket stands where others have their place, as a page of its own.
+            // A small bucket is stored inline: its page follows in the value.
             Some(0) => {
                 let page = place.get(BUCKET_BYTES..).unwrap_or_default();
                 elements(page)
@@ -118,7 +118,7 @@ impl<R: Read + Seek> Database<R> {
     fn walk_below(&mut self, number: u64, height: usize, walk: &mut Walk<'_>) -> io::Result<()> {
         let wrong = |what: &str| damaged(&format!("page {number}: {what}"));
         let page = self.page(number)?;
-        // Each page belongs to one place in the tree.
+        // Each page appears at most once in the tree.
         let pages = page.len() as u64 / u64::from(self.meta.page_bytes);
         let left = walk.left.checked_sub(pages).filter(|_| height < HEIGHT_MAX);
         walk.left = left.ok_or_else(|| wrong("it leads in a circle"))?;
@@ -140,7 +140,7 @@ impl<R: Read + Seek> Database<R> {
         below.into_iter().try_for_each(|page| self.walk_below(page, height + 1, walk))
     }
 
-    /// A page with those that belong to it.
+    /// Reads a page with its overflow.
     fn page(&mut self, number: u64) -> io::Result<Vec<u8>> {
         let wrong = |what: &str| damaged(&format!("page {number}: {what}"));
         let page_bytes = u64::from(self.meta.page_bytes);
@@ -165,7 +165,7 @@ impl<R: Read + Seek> Database<R> {
     }
 }
 
-/// The elements of a page, each `None` if it isn't all there.
+/// The elements of a page. An element that reaches beyond the page is `None`.
 fn elements(page: &[u8]) -> impl Iterator<Item = Option<Element<'_>>> {
     let is_leaf = number16(page, 8) == Some(kind::LEAF);
     let count = usize::from(number16(page, 10).unwrap_or_default());

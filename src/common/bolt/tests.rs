@@ -8,8 +8,8 @@ type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 const NAMES: [&str; 3] = ["a", "b", "key"];
 
-/// Buckets with nothing, with few entries, with values beyond a page, and with some levels of
-/// branches.
+/// Generates buckets that are empty or small, have values larger than a page, or need several
+/// levels of branches.
 fn entries() -> impl Strategy<Value = Entries> {
     let bytes = |most| prop::collection::vec(any::<u8>(), 0..most);
     let key = prop::collection::vec(any::<u8>(), 1..200);
@@ -47,14 +47,13 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 16, ..ProptestConfig::default() })]
 
     #[test]
-    fn what_is_written_is_read(buckets in prop::array::uniform3(entries())) {
+    fn a_written_database_reads_back(buckets in prop::array::uniform3(entries())) {
         prop_assert_eq!(read(&written(&buckets)).unwrap(), buckets);
     }
 
-    /// With a checksum of the whole file around it nobody sees these errors, but for files that
-    /// were put together on purpose.
+    /// A snapshot's checksum catches accidental damage, so only a crafted file gets this far.
     #[test]
-    fn a_damaged_database_is_an_error_or_another_one(
+    fn reading_a_damaged_database_never_panics(
         buckets in prop::array::uniform3(entries()),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..20),
     ) {
@@ -68,7 +67,7 @@ proptest! {
 }
 
 #[test]
-fn a_database_that_is_cut_off_says_so() {
+fn a_truncated_database_is_reported() {
     let entries = Entries::from([(b"k".to_vec(), vec![7; 3 * PAGE_BYTES])]);
     let file = written(&[entries.clone(), entries.clone(), entries]);
     for length in [0, 79, PAGE_BYTES + 20, 5 * PAGE_BYTES, file.len() - 1] {
@@ -92,11 +91,10 @@ fn the_newer_of_two_metas_counts_and_either_is_enough() {
 }
 
 #[test]
-fn a_tree_that_leads_in_a_circle_ends() {
+fn a_tree_with_a_cycle_is_an_error() {
     let many: Entries = (0..1000_u16).map(|number| (number.to_be_bytes().to_vec(), vec![0; 50])).collect();
     let mut file = written(&[many, Entries::new(), Entries::new()]);
-    // The only branch of the first bucket comes right behind its leaves. Its first child becomes
-    // itself.
+    // The first bucket's only branch page follows its leaves. Make it its own first child.
     let is_branch = |number: &usize| file[number * PAGE_BYTES + 8] == 1;
     let branch = (4..file.len() / PAGE_BYTES).find(is_branch).unwrap();
     file[branch * PAGE_BYTES + 24..][..8].copy_from_slice(&(branch as u64).to_le_bytes());

@@ -1,12 +1,12 @@
-//! Plans a database, and gives its pages in the order in which they stand in the file.
+//! Plans a database, and yields its pages in file order.
 //!
-//! The first pages say where all others are, so all lengths must be known before the first byte is
-//! written. The plan has 16 bytes for each page. Keys and values are asked for again when their
-//! page is due.
+//! The first pages point to all others, so all lengths must be known before the first byte is
+//! written. The plan takes 16 bytes for each page. Keys and values are fetched only when their page
+//! is written.
 
 use crate::page::{BUCKET_BYTES, ELEMENT_BYTES, HEAD_BYTES, IS_BUCKET, Meta, kind};
 
-/// Bytes of a page.
+/// The size of a page.
 pub const PAGE_BYTES: usize = 4096;
 
 const FREE_PAGES: u64 = 2;
@@ -14,12 +14,11 @@ const ROOT: u64 = 3;
 /// The first page of the first bucket.
 const FIRST: u64 = 4;
 
-/// The keys and values of a bucket, in the order of the keys. A key has at least one byte, and is
-/// there once.
+/// The keys and values of a bucket, in the order of the keys. Keys must be unique and not empty.
 pub trait Entries {
     /// Number of entries.
     fn count(&self) -> usize;
-    /// Bytes of a key, and of its value.
+    /// The lengths of a key and of its value.
     fn lengths(&self, index: usize) -> (usize, usize);
     /// Appends a key.
     fn key(&self, index: usize, out: &mut Vec<u8>);
@@ -54,11 +53,11 @@ pub struct Layout {
 struct Bucket {
     name: &'static str,
     entries: Box<dyn Entries + Send + Sync>,
-    /// The tree from its leaves up to its root, which is alone.
+    /// The tree's levels, from the leaves up to the single root.
     levels: Vec<Level>,
 }
 
-/// The pages of one height in a tree, and where the last one ends.
+/// The pages of one level of a tree, followed by the end of the last one.
 type Level = Vec<Place>;
 
 #[derive(Clone, Copy)]
@@ -77,16 +76,16 @@ impl Layout {
         Self { buckets, pages }
     }
 
-    /// Bytes of all pages.
+    /// The size of the file.
     pub fn bytes(&self) -> u64 {
         self.pages * PAGE_BYTES as u64
     }
 
-    /// Number of the transaction that writes the database. A greater one in [`Meta::transaction`]
-    /// says that somebody has changed it since.
+    /// The id of the transaction that writes the database. A greater [`Meta::transaction`] means
+    /// that another program has changed it since.
     pub const TRANSACTION: u64 = 1;
 
-    /// All pages. Each item has one or more.
+    /// Yields all pages. An item is a page with its overflow.
     pub fn pages(&self) -> impl Iterator<Item = Vec<u8>> + Send + '_ {
         let metas = (0..=Self::TRANSACTION).map(|transaction| self.meta(transaction));
         let free_pages = filled(head(FREE_PAGES, kind::FREE_PAGES, 0, 1), 1);
@@ -102,7 +101,7 @@ impl Layout {
         filled(page, 1)
     }
 
-    /// The tree of buckets: one leaf, whose values say where each bucket begins.
+    /// The tree of buckets: one leaf, whose values point to the buckets' roots.
     fn root(&self) -> Vec<u8> {
         let places = self.buckets.iter().map(|bucket| {
             let mut value = bucket.root().to_le_bytes().to_vec();
@@ -151,7 +150,7 @@ impl Bucket {
         })
     }
 
-    /// A page that leads to pages of the level below, each behind its first key.
+    /// Builds a branch page, which lists each child with its first key.
     fn branch(&self, number: u64, run: usize, height: usize, elements: std::ops::Range<usize>) -> Vec<u8> {
         let mut page = head(number, kind::BRANCH, elements.len(), run);
         let data = page.len() + elements.len() * ELEMENT_BYTES;
@@ -167,8 +166,8 @@ impl Bucket {
     }
 }
 
-/// Puts so many elements into as few pages as they fit in, in their order. An element that is
-/// larger than a page has several of its own.
+/// Packs `count` elements into as few pages as possible, in order. An element that is larger than a
+/// page gets its own page with overflow.
 fn level(count: usize, pages: &mut u64, bytes: impl Fn(usize) -> usize) -> Level {
     let (mut level, mut used) = (vec![Place { element: 0, page: *pages }], HEAD_BYTES);
     for element in 0..count {
@@ -206,7 +205,7 @@ fn leaf(
     filled(page, run)
 }
 
-/// Begins a page that takes a run of so many.
+/// Builds the header of a page that spans `run` pages.
 fn head(number: u64, kind: u16, elements: usize, run: usize) -> Vec<u8> {
     let mut page = Vec::with_capacity(run * PAGE_BYTES);
     page.extend(number.to_le_bytes());

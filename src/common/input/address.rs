@@ -1,13 +1,13 @@
-//! Addresses under which a member is found: `host:port`.
+//! Checks members' addresses, which have the form `host:port`.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// Checks an address that is given to others: a host name, an IPv4 address or an IPv6 address in
-/// brackets, a colon, and a port from 1 to 65535. An unspecified address (0.0.0.0) can be listened
-/// on, but nobody can be found there.
+/// Checks an advertised address: a host name, an IPv4 address or an IPv6 address in brackets, then
+/// a colon and a port from 1 to 65535. It refuses an unspecified address such as 0.0.0.0, which
+/// others can't connect to.
 ///
 /// # Errors
-/// What is wrong with it, as the rest of a sentence.
+/// The problem, worded to follow the address in a sentence.
 pub fn check(address: &str) -> Result<(), String> {
     const FORM: &str = "it must be host:port, such as node1.example.org:7601, 10.0.0.1:7601 or [fd00::1]:7601";
     let Some((host, port)) = address.rsplit_once(':') else {
@@ -39,7 +39,7 @@ fn unspecified() -> String {
     "is an address to listen on, and others can't connect to it; name one under which they find this member".to_owned()
 }
 
-/// A host name as RFC 1123 has it, underscores allowed: at most 253 bytes, labels of 1 to 63
+/// Checks a host name by RFC 1123, but allows underscores: at most 253 bytes, in labels of 1 to 63
 /// letters, digits, `-` and `_`.
 fn is_host(host: &str) -> bool {
     let is_label = |label: &str| {
@@ -49,6 +49,6 @@ fn is_host(host: &str) -> bool {
             && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
     };
     let numeric = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-    // What looks like an IPv4 address must be one: 10.0.0.256 is no host name.
+    // A name of only digits and dots must be a valid IPv4 address, unlike 10.0.0.256.
     host.len() <= 253 && host.split('.').all(is_label) && (!numeric || host.parse::<Ipv4Addr>().is_ok())
 }

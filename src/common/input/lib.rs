@@ -1,12 +1,12 @@
 //! Input as people save and type it, for the server and the command line alike.
 //!
-//! [`read`] takes a file, a pipe, a device or `-`. [`text()`] makes text of its bytes, whatever
-//! editor saved them, and [`pem`] does so for certificates and keys. [`typed`] is for values out of
-//! variables, flags and configurations: their quotes, blanks and variables. [`values`] are
-//! durations, numbers and ids. [`address`] checks `host:port`.
+//! [`read`] reads a file, a pipe, a device or `-`. [`text()`] decodes its bytes as any editor may
+//! have saved them, and [`pem`] does so for certificates and keys. [`typed`] handles quotes, blanks
+//! and variables in flags and settings. [`values`] parses durations, numbers and ids. [`address`]
+//! checks `host:port`.
 //!
-//! What can be meant in one way only is taken; everything else is refused, and says what to write
-//! instead. Values of keys are bytes, not text: nothing here is for them but [`read`].
+//! Unambiguous input is accepted. Anything else is refused, with a message that says what to write
+//! instead. The values of keys are bytes, not text, so only [`read`] applies to them.
 
 use std::{
     fs::File,
@@ -21,11 +21,11 @@ pub mod values;
 
 pub use text::{NotText, pasted, pem, text};
 
-/// Reads all of a file, or of standard input if it is called `-`.
+/// Reads a whole file, or standard input if the path is `-`.
 ///
 /// # Errors
-/// What the system says; [`io::ErrorKind::FileTooLarge`] for more than `bytes_max`, so that a
-/// device without an end doesn't fill the memory.
+/// The system's error; or [`io::ErrorKind::FileTooLarge`] above `bytes_max`, so that an endless
+/// device can't fill the memory.
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     if path == Path::new("-") {
         read_all(io::stdin().lock(), bytes_max)
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_no_end_is_not_read_for_ever() {
+    fn endless_input_stops_at_the_limit() {
         let error = read(Path::new("/dev/zero"), 1000).unwrap_err();
         assert!(error.to_string().contains("more than 1000 bytes"), "{error}");
         assert_eq!(read(Path::new("/dev/null"), 0).unwrap(), b"");

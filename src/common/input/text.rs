@@ -1,31 +1,30 @@
-//! From bytes to text: byte-order marks, line ends, and what is no text.
+//! Decodes text files: byte-order marks, line ends, and detection of binary files.
 
 use std::borrow::Cow;
 
-/// The mark with which editors begin a file.
+/// The byte-order mark.
 const MARK: char = '\u{feff}';
 
-/// Why bytes are no text that can be read. Each is the rest of a sentence that begins with the
-/// file's name.
+/// Why bytes can't be read as text. Each message follows the file's name in a sentence.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
-    /// Letters of a code page, most likely.
+    /// Invalid UTF-8, probably text in a legacy code page.
     #[error(
         "is not UTF-8: line {line} has the byte 0x{byte:02x}, as files in a code page such as Windows-1252 have; save it as UTF-8"
     )]
     CodePage {
-        /// 1 and up.
+        /// The line number, from 1.
         line: usize,
-        /// The first that fits nowhere.
+        /// The first invalid byte.
         byte: u8,
     },
-    /// UTF-16 that doesn't say so: which of its two orders it has would be a guess.
+    /// UTF-16 without a byte-order mark, so its byte order would be a guess.
     #[error("is UTF-16 without a byte-order mark; save it as UTF-8")]
     Unmarked,
-    /// It says that it is UTF-16, and isn't.
+    /// Invalid UTF-16 after a byte-order mark.
     #[error("begins as UTF-16 and goes on as something else, or was cut off; save it as UTF-8")]
     BrokenUtf16,
-    /// Four bytes a letter.
+    /// UTF-32.
     #[error("is UTF-32; save it as UTF-8")]
     Utf32,
     /// Programs, archives, pictures.
@@ -33,11 +32,11 @@ pub enum NotText {
     Binary,
 }
 
-/// The text of a file: UTF-8, or UTF-16 that begins with its mark. Marks are left out, and line
-/// ends of old Macs become `\n`.
+/// Decodes UTF-8, or UTF-16 with a byte-order mark. It removes such marks, and turns the line ends
+/// of old Macs into `\n`.
 ///
 /// # Errors
-/// See [`NotText`]. An empty text is none: who asked knows what is missing.
+/// See [`NotText`]. Empty input is no error here, because only the caller knows what is missing.
 pub fn text(bytes: &[u8]) -> Result<String, NotText> {
     let unmarked = unmarked(bytes)?;
     let text = match std::str::from_utf8(&unmarked) {
@@ -57,22 +56,21 @@ pub fn text(bytes: &[u8]) -> Result<String, NotText> {
 /// code page.
 ///
 /// # Errors
-/// See [`NotText`]; of code pages nothing is said.
+/// See [`NotText`]. Text in a code page is no error here.
 pub fn pem(bytes: &[u8]) -> Result<Vec<u8>, NotText> {
     let unmarked = unmarked(bytes)?;
     if !unmarked.is_empty() && unmarked.iter().filter(|byte| **byte == 0).count() * 3 > unmarked.len() {
         return Err(zeros(&unmarked));
     }
-    // Line ends that were written out, as where a whole file was put into a variable; PEM itself
-    // has no backslash.
+    // Expand escaped line ends, as in a file that was put into a variable. PEM has no backslashes.
     let text = String::from_utf8_lossy(&unmarked).replace("\\r", "").replace("\\n", "\n");
     let around = |letter: char| letter.is_whitespace() || letter == MARK || letter == '"' || letter == '\'';
     let lines = text.split(['\n', '\r']).map(|line| line.trim_matches(around));
     Ok(lines.fold(String::with_capacity(text.len()), |all, line| all + line + "\n").into_bytes())
 }
 
-/// What copying from a page or a chat has left in a line that makes no sense, as the rest of a
-/// sentence.
+/// Explains an unparsable line by what copying from a web page or a chat left in it, if anything.
+/// The text is a clause for an error message.
 pub fn pasted(line: &str) -> Option<&'static str> {
     if line.trim_start().starts_with("```") {
         return Some("it is the fence around code in Markdown: leave such lines out");
@@ -85,7 +83,7 @@ pub fn pasted(line: &str) -> Option<&'static str> {
         .then_some("it has a blank that is none, such as a no-break space: write a plain one instead")
 }
 
-/// The bytes as UTF-8 without marks, where a mark says what they are.
+/// Removes byte-order marks, and converts marked UTF-16 to UTF-8.
 fn unmarked(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotText> {
     let units = |of: fn([u8; 2]) -> u16, bytes: &[u8]| {
         let (pairs, odd) = bytes.as_chunks::<2>();
@@ -99,7 +97,7 @@ fn unmarked(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotText> {
         [0xfe, 0xff, rest @ ..] => units(u16::from_be_bytes, rest),
         _ => {
             let mut rest = bytes;
-            // Two, where a program put its own before that of an editor.
+            // There may be two marks, if a program added one before the editor's.
             while let Some(after) = rest.strip_prefix("\u{feff}".as_bytes()) {
                 rest = after;
             }
@@ -108,11 +106,11 @@ fn unmarked(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotText> {
     }
 }
 
-/// What text with zero bytes is.
+/// Classifies input that contains zero bytes.
 fn zeros(bytes: &[u8]) -> NotText {
     let zeros = |from: usize| bytes.iter().skip(from).step_by(2).filter(|byte| **byte == 0).count();
     let (even, odd) = (zeros(0), zeros(1));
-    // Of a text in Latin letters every other byte is zero.
+    // In Latin text as UTF-16, every other byte is zero.
     if even.max(odd) * 4 > bytes.len() && even.min(odd) * 8 < even.max(odd) {
         NotText::Unmarked
     } else {
@@ -129,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_says_what_a_file_is_and_goes() {
+    fn a_byte_order_mark_selects_the_encoding_and_is_removed() {
         let wanted = "name = \"Größe 👍\"\r\n";
         assert_eq!(text(wanted.as_bytes()).unwrap(), wanted);
         let marked = format!("{MARK}{wanted}");
@@ -143,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_a_guess_is_refused_by_its_name() {
+    fn ambiguous_encodings_are_refused_by_name() {
         assert_eq!(text(b"a = 1\nb = \"Gr\xf6\xdfe\"\n"), Err(NotText::CodePage { line: 2, byte: 0xf6 }));
         assert_eq!(text(&utf16("cluster = \"a\"", u16::to_le_bytes)), Err(NotText::Unmarked));
         assert_eq!(text(&utf16("cluster = \"a\"", u16::to_be_bytes)), Err(NotText::Unmarked));

@@ -1,45 +1,45 @@
-//! Values as they come out of variables, flags and configurations, where no shell took off the
-//! quotes or put in the variables.
+//! Cleans values from variables, flags and settings, where no shell has removed the quotes or
+//! expanded the variables.
 //!
-//! A Docker env file keeps the quotes around a value, a Windows editor leaves `\r` at its end, and
-//! neither `--data-dir=~/rf` nor `data_dir = "$HOME/rf"` is looked at by a shell.
+//! A Docker env file keeps the quotes around a value, and a Windows editor leaves `\r` at its end.
+//! No shell expands `--data-dir=~/rf` or `data_dir = "$HOME/rf"`.
 
 use std::{ffi::OsStr, path::PathBuf};
 
-/// Quotes that stand around a whole value.
+/// The pairs of quotes that may enclose a value.
 const QUOTES: &[(char, char)] = &[('"', '"'), ('\'', '\''), ('“', '”'), ('„', '“'), ('‘', '’')];
 
-/// Why it isn't certain what is meant. Each is the rest of a sentence that begins with the value,
-/// and says what to write.
+/// Why a value is ambiguous. Each message follows the value in a sentence, and says what to write
+/// instead.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unclear {
-    /// One quote at one end.
+    /// An unmatched quote.
     #[error("has a quote at one end alone; write it without quotes")]
     Quote,
-    /// A variable that nobody set.
+    /// An unset variable.
     #[error("names the variable {0}, which is not set or empty; set it, or write the value itself")]
     Variable(String),
-    /// What a shell would do.
+    /// Syntax that only a shell understands.
     #[error("has {0}, which only a shell understands; write the value itself")]
     Shell(&'static str),
-    /// What an environment file has behind a value.
+    /// A comment after the value, as in an environment file.
     #[error("has a # after a blank; no comment can stand there: leave it out, or put quotes around all of the value")]
     Comment,
-    /// Where a path is wanted.
+    /// A URL instead of a path.
     #[error("is a URL; write the path alone")]
     Url,
-    /// Another user's home.
+    /// Another user's home directory.
     #[error("begins with ~ and a name; write the whole path, or ./~ for a file that is called so")]
     Home,
-    /// Bytes that are no text.
+    /// Invalid UTF-8.
     #[error("is not UTF-8; set it in UTF-8")]
     Encoding,
-    /// Nothing there.
+    /// An empty value.
     #[error("is empty; give a value, or leave it out")]
     Empty,
 }
 
-/// A value without the quotes around it and the blanks at its ends, and with its variables put in.
+/// Removes the quotes and blanks around a value, and expands its variables.
 ///
 /// # Errors
 /// If it could mean several things: see [`Unclear`].
@@ -48,11 +48,11 @@ pub fn value(typed: &str, variable: impl Fn(&str) -> Option<String>) -> Result<S
         return Err(Unclear::Encoding);
     }
     let (bare, single) = unquoted(typed)?;
-    // As in a shell: between single quotes everything stands for itself.
+    // As in a shell, nothing is expanded between single quotes.
     if single { Ok(bare.to_owned()) } else { with_variables(bare, variable) }
 }
 
-/// The same for the name of a file or a directory, where `~` is the home directory.
+/// The same for a path, where `~` is the home directory.
 ///
 /// # Errors
 /// As [`value`].
@@ -69,8 +69,8 @@ pub fn path(typed: &str, variable: impl Fn(&str) -> Option<String>) -> Result<St
     home.map(|home| home + rest).ok_or_else(|| Unclear::Variable("HOME".to_owned()))
 }
 
-/// A file that must be there: under the very name that was typed, or else under the one that is
-/// meant.
+/// Resolves the path of an input file: the literal name if that file exists, otherwise the cleaned
+/// and expanded one.
 ///
 /// # Errors
 /// As [`value`].
@@ -83,13 +83,13 @@ pub fn file(typed: &OsStr) -> Result<PathBuf, Unclear> {
     if literal.exists() { Ok(literal) } else { path(text, variable).map(PathBuf::from) }
 }
 
-/// A variable of this process; where it isn't UTF-8, with [`char::REPLACEMENT_CHARACTER`], which
+/// Reads an environment variable. Invalid UTF-8 becomes [`char::REPLACEMENT_CHARACTER`], which
 /// [`value`] refuses.
 pub fn variable(name: &str) -> Option<String> {
     std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
 }
 
-/// Without blanks, line ends and quotes, and whether those were single ones.
+/// Removes blanks, line ends and quotes. Also returns whether the quotes were single ones.
 fn unquoted(typed: &str) -> Result<(&str, bool), Unclear> {
     let bare = typed.trim();
     for (open, close) in QUOTES {
@@ -141,7 +141,7 @@ fn with_variables(text: &str, variable: impl Fn(&str) -> Option<String>) -> Resu
             None if after.starts_with('(') => return Err(Unclear::Shell("$(…)")),
             None => behind,
         };
-        // A digit begins no name: a price, or a folder's own name.
+        // A variable's name can't begin with a digit, so this `$` is literal.
         if braced.is_none() && !name.starts_with(|letter: char| letter.is_ascii_alphabetic() || letter == '_') {
             whole.push('$');
             rest = after;
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_be_meant_in_one_way_only_is_taken() {
+    fn unambiguous_values_are_accepted() {
         for (typed, meant) in [
             ("/data", "/data"),
             ("\"/data\"", "/data"),
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_says_what_to_write() {
+    fn ambiguous_values_are_refused_with_advice() {
         let missing = |name: &str| Unclear::Variable(name.to_owned());
         for (typed, why) in [
             ("\"/data", Unclear::Quote),
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_there_is_meant_whatever_it_is_called() {
+    fn an_existing_file_is_taken_by_its_literal_name() {
         let directory = tempfile::tempdir().unwrap();
         let odd = directory.path().join("$odd`name");
         std::fs::write(&odd, "").unwrap();

@@ -1,18 +1,18 @@
-//! Durations, numbers, sessions and tokens as people type them, and as shells and environment files
-//! hand them over: with blanks, with quotes, in capitals.
+//! Parses durations, numbers, session ids and tokens as people type them and as environment files
+//! pass them: with blanks, with quotes, or in capitals.
 //!
-//! What can mean one thing only is taken. For the rest the error is a sentence that names the
-//! cause; whoever asked puts the option's name before it.
+//! Unambiguous input is accepted. Otherwise the error is a sentence that names the cause, and the
+//! caller puts the option's name before it.
 
 use std::{ops::RangeInclusive, time::Duration};
 
-/// Nobody waits longer, and clocks can't count much further.
+/// The longest duration. Much more would overflow an `Instant`.
 const DURATION_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// Characters of a session's id in hex, at most.
+/// The most digits of a session id in hex.
 const HEX_DIGITS_MAX: usize = 16;
 
-/// Without blanks around it, nor the quotes that an environment file leaves there.
+/// Removes surrounding blanks, and the quotes that an environment file leaves.
 pub fn bare(text: &str) -> &str {
     let blank = |letter: char| letter.is_whitespace() || letter == '\u{feff}';
     let text = text.trim_matches(blank);
@@ -40,7 +40,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     Ok(duration.min(DURATION_MAX))
 }
 
-/// The same for what can't be done in no time.
+/// The same, but refuses zero.
 pub fn positive_duration(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         Duration::ZERO => Err("it must be more than nothing; write for example 500ms, 10s, 1m30s".to_owned()),
@@ -48,7 +48,7 @@ pub fn positive_duration(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Reads a whole number within a range, and says in words what is wrong with anything else.
+/// Makes a parser for whole numbers within a range.
 pub fn number<N: TryFrom<u64>>(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<N, String> + Clone {
     move |text| {
         let text = bare(text);
@@ -65,13 +65,13 @@ pub fn number<N: TryFrom<u64>>(range: RangeInclusive<u64>) -> impl Fn(&str) -> R
     }
 }
 
-/// Reads a token, a revision or a number of things: any number.
+/// Reads any unsigned 64-bit number, such as a token, a revision or a count.
 pub fn any_number(text: &str) -> Result<u64, String> {
     number(0..=u64::MAX)(text)
 }
 
-/// Reads a session's id: up to sixteen hex digits, as they are printed here, or the 17 to 19
-/// decimal ones that gRPC shows.
+/// Reads a session id: up to 16 hex digits, as Ringfence prints it, or 17 to 19 decimal digits, as
+/// gRPC tools show it.
 pub fn session_id(text: &str) -> Result<u64, String> {
     match session_id_or_none(text)? {
         0 => Err("no session has the id 0; `ringfence session list` shows the ids".to_owned()),
@@ -79,7 +79,7 @@ pub fn session_id(text: &str) -> Result<u64, String> {
     }
 }
 
-/// The same where 0 stands for no session.
+/// The same, but accepts 0 for no session.
 pub fn session_id_or_none(text: &str) -> Result<u64, String> {
     const FORMS: &str =
         "a session's id is up to 16 hex digits, as `ringfence session list` prints it, or 17 to 19 decimal ones";
@@ -103,7 +103,7 @@ pub fn session_id_or_none(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Reads `NAME=TOKEN`; the last `=` counts, so names may hold some.
+/// Reads `NAME=TOKEN`. It splits at the last `=`, so the name may contain one.
 pub fn holds(text: &str) -> Result<(String, u64), String> {
     let form = || "write NAME=TOKEN, for example jobs/nightly=42".to_owned();
     let (name, token) = text.rsplit_once('=').ok_or_else(form)?;
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duration_that_is_none_is_refused_with_the_cause() {
+    fn an_invalid_duration_is_refused_with_the_cause() {
         let cases = [
             ("", "empty"),
             ("-1s", "negative"),
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_no_session_is_refused_with_the_cause() {
+    fn an_invalid_session_id_is_refused_with_the_cause() {
         let cases = [
             ("", "it is empty"),
             ("0x", "it is empty"),
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_equals_sign_parts_lock_and_token() {
+    fn the_last_equals_sign_separates_lock_and_token() {
         assert_eq!(holds("a=b=12"), Ok(("a=b".to_owned(), 12)));
         for wrong in ["a", "=1", "a=", "a=x", "a=-1"] {
             assert!(holds(wrong).is_err(), "{wrong}");

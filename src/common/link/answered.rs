@@ -1,4 +1,4 @@
-//! The end of a stream of messages at whoever was dialled.
+//! The accepting end of a link.
 
 use std::{
     mem,
@@ -25,24 +25,22 @@ use crate::{
     frames::{ROOM_BYTES, TOGETHER_BYTES},
 };
 
-/// What is taken of whoever dialled.
+/// The limits for the side that dialled.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules<Come> {
-    /// Bytes of one message, at most.
+    /// The largest message, in bytes.
     pub bytes_max: usize,
-    /// A message for which this holds asks whether anybody is there: an empty one answers it, if
-    /// there is nothing else to say.
+    /// Recognises a ping. An empty message answers it, unless another message is ready.
     pub is_question: fn(&Come) -> bool,
     /// A peer that is silent for this long counts as gone; `None` if silence is allowed.
     pub silence_max: Option<Duration>,
 }
 
-/// Gives the messages that come to `tell`, and sends what that says to them, in one task, until
-/// that ends. Where the other side ends the link, it is gone: nothing that is open there is waited
-/// for by anybody.
+/// Passes the incoming messages to `tell`, and sends the stream that it returns until that ends,
+/// all in one task. If the peer closes its side, it counts as gone, and waits for no more answers.
 ///
 /// # Errors
-/// That the connection broke off. Cancel safe: it is closed then.
+/// If the connection breaks. Cancel safe: cancelling closes the connection.
 pub async fn answer<W, Come, Sent, S>(
     wire: W,
     rules: Rules<Come>,
@@ -59,13 +57,13 @@ where
     let messages = FramedRead::with_capacity(reading, Frames::new(rules.bytes_max), ROOM_BYTES);
     let vigil = rules.silence_max.map(Vigil::new);
     let said = tell(Asked { messages, is_question: rules.is_question, asked: asked.clone(), vigil });
-    // What is said is bounded where it is made.
+    // The code that builds the outgoing messages limits their size.
     let mut writing = FramedWrite::with_capacity(writing, Frames::<Sent, Come>::new(usize::MAX), ROOM_BYTES);
     writing.set_backpressure_boundary(TOGETHER_BYTES);
     Answered { said, asked }.map(Ok).forward(writing).await
 }
 
-/// What comes on a link, without its questions. It ends with an error, whatever the reason.
+/// The incoming messages of a link, without its pings. The stream always ends with an error.
 pub struct Asked<W, Come, Sent> {
     messages: FramedRead<ReadHalf<W>, Frames<Sent, Come>>,
     is_question: fn(&Come) -> bool,
@@ -95,7 +93,7 @@ impl<W: Wire, Come: Message + Default, Sent> Stream for Asked<W, Come, Sent> {
     }
 }
 
-/// Looks twice in the longest silence whether anything was heard.
+/// Detects a silent peer, by checking twice in each `silence_max` whether anything arrived.
 struct Vigil {
     heard: bool,
     looks: Interval,

@@ -1,4 +1,4 @@
-//! The end of a stream of messages at whoever dialled.
+//! The dialling end of a link.
 
 use std::{
     pin::Pin,
@@ -15,17 +15,17 @@ use crate::{
     frames::{ROOM_BYTES, TOGETHER_BYTES},
 };
 
-/// Sends messages and gives those that come, in the task of whoever asks for these. They end with
-/// the first error.
+/// Sends messages and yields the incoming ones, in the task that polls it. It ends at the first
+/// error.
 pub struct Carried<W, S, Sent, Come> {
     wire: Framed<W, Frames<Sent, Come>>,
-    /// Until they end.
+    /// The outgoing messages; `None` after the last one.
     messages: Option<S>,
-    /// The other side was told that they ended.
+    /// Our side of the connection is shut down.
     closed: bool,
 }
 
-/// Sends what comes in the stream, in these frames.
+/// Sends `messages` over the connection, and returns the incoming ones.
 pub fn carry<W, S, Sent, Come>(wire: W, frames: Frames<Sent, Come>, messages: S) -> Carried<W, S, Sent, Come>
 where
     W: Wire,

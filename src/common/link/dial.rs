@@ -1,4 +1,4 @@
-//! The side that dials.
+//! Opens links.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -9,40 +9,40 @@ use tonic::Status;
 
 use crate::{Kind, TcpStream, Wire, preface, watch_over};
 
-/// How a port is reached that may have links.
+/// How to connect to a port that may support links.
 #[derive(Clone, Debug)]
 pub struct Port {
-    /// Where it is: a host and a port.
+    /// `host:port`.
     pub address: String,
-    /// If it has TLS.
+    /// The connector, if the port has TLS.
     #[cfg(not(madsim))]
     pub tls: Option<Connector>,
-    /// How long a connection may take to be made.
+    /// The timeout for connecting.
     pub connect_timeout: Duration,
-    /// How long the other side may take then to say whether it has links.
+    /// The timeout for the peer's answer to the preface.
     pub answer_timeout: Duration,
-    /// Connections are [watched over](watch_over) by the system, with this bound.
+    /// The time after which the kernel [drops a silent connection](watch_over).
     pub silence_max: Option<Duration>,
 }
 
-/// Why it isn't known whether there are links.
+/// Why a dial couldn't find out whether the port supports links.
 #[derive(Debug, thiserror::Error)]
 pub enum DialError {
-    /// No connection was made.
+    /// Connecting failed.
     #[error("{address}: {error}")]
     Unreachable {
-        /// The port's.
+        /// The port's address.
         address: String,
-        /// What the system says.
+        /// The system's error.
         #[source]
         error: io::Error,
     },
-    /// It ended, or nothing was said on it in time.
+    /// The connection ended, or the peer didn't answer in time.
     #[error("{address}: {error}")]
     Broken {
-        /// The port's.
+        /// The port's address.
         address: String,
-        /// What the system says.
+        /// The system's error.
         #[source]
         error: io::Error,
     },
@@ -56,11 +56,11 @@ impl From<DialError> for Status {
     }
 }
 
-/// Makes a connection to a port, and asks for a link on it. `None` if the port has none. Cancel
+/// Connects to a port, and asks for a link. Returns `None` if the port doesn't support it. Cancel
 /// safe.
 ///
 /// # Errors
-/// See [`DialError`]; as a [`Status`], it is unavailable, and this is its source.
+/// See [`DialError`]. It converts to an unavailable [`Status`], with this error as its source.
 pub async fn dial(port: &Port, kind: Kind) -> Result<Option<Box<dyn Wire>>, DialError> {
     let unreachable = |error| DialError::Unreachable { address: port.address.clone(), error };
     let reached = within(port.connect_timeout, reach(port)).await.map_err(unreachable)?;
@@ -73,7 +73,7 @@ async fn within<T>(limit: Duration, done: impl Future<Output = io::Result<T>>) -
     timeout(limit, done).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// A connection to the port; `None` if TLS keeps this side from any, or knows nothing of links.
+/// Connects to the port. Returns `None` if the TLS handshake fails, or doesn't agree on links.
 async fn reach(port: &Port) -> io::Result<Option<Box<dyn Wire>>> {
     #[cfg(not(madsim))]
     if let Some(tls) = &port.tls {
@@ -83,11 +83,12 @@ async fn reach(port: &Port) -> io::Result<Option<Box<dyn Wire>>> {
                 Ok(Some(Box::new(stream)))
             }
             Err(ConnectFailure::Unreachable(error)) => Err(error),
-            // Either the port knows no links, or its certificate is to blame, which gRPC tells.
+            // Either the port has no links, or a certificate is wrong, which the gRPC attempt will
+            // report.
             Err(_) => Ok(None),
         };
     }
-    // Some machines are behind a proxy that knows HTTP alone.
+    // Some simulated machines are behind a proxy that passes only HTTP.
     #[cfg(madsim)]
     if !ringfence_probes::hooks::links() {
         return Ok(None);
@@ -98,7 +99,7 @@ async fn reach(port: &Port) -> io::Result<Option<Box<dyn Wire>>> {
 }
 
 fn prepare(port: &Port, stream: &TcpStream) -> io::Result<()> {
-    // A message is one small write: it must not wait for more.
+    // Each message is one small write, which Nagle's algorithm would delay.
     stream.set_nodelay(true)?;
     port.silence_max.map_or(Ok(()), |silence| watch_over(stream, silence))
 }

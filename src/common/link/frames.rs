@@ -1,4 +1,4 @@
-//! Messages in frames: a length in four bytes, the greatest first, and a message of protobuf.
+//! Framing: each protobuf message follows its length, in four big-endian bytes.
 
 use std::marker::PhantomData;
 
@@ -7,24 +7,23 @@ use prost::Message;
 use tokio_util::codec::{Decoder, Encoder};
 use tonic::Status;
 
-/// Messages that are there at the same time leave together, up to about so many bytes.
+/// Messages that are ready together leave in one write, up to about this size.
 pub(crate) const TOGETHER_BYTES: usize = 8 << 10;
-/// What a link has for messages to come, and for those to be sent, until one is longer. Little, and
-/// the same bytes each time: a server goes through the links of thousands of clients in turn, and
-/// the processor's cache doesn't hold much of each.
+/// The initial size of a link's read and write buffers. It is small because a server cycles through
+/// thousands of links, whose buffers should stay in the CPU's cache.
 pub(crate) const ROOM_BYTES: usize = 1 << 10;
 
-/// Messages that are sent, and those that come.
+/// The codec for outgoing (`Sent`) and incoming (`Come`) messages.
 pub struct Frames<Sent, Come> {
     bytes_max: usize,
-    /// By mistake, the last message is read again.
+    /// A planted mistake: read the last message again.
     #[cfg(madsim)]
     again: bool,
     messages: PhantomData<fn(Sent) -> Come>,
 }
 
 impl<Sent, Come> Frames<Sent, Come> {
-    /// Of messages of so many bytes at most, either way.
+    /// A codec for messages of at most `bytes_max`, in both directions.
     pub const fn new(bytes_max: usize) -> Self {
         Self {
             bytes_max,

@@ -1,13 +1,12 @@
-//! Links: connections that carry frames of our own, without gRPC around them.
+//! Links: connections that carry protobuf messages in our own frames, without gRPC.
 //!
-//! A message of gRPC is handed on between two tasks at each end, with headers and flow control of
-//! its own. On a link each end reads and writes the socket in the task that has something to say.
-//! What is said is what gRPC's messages say, and whoever has no links is spoken to over gRPC.
+//! With gRPC, a message passes between two tasks at each end, and has its own headers and flow
+//! control. On a link, the task that has the message uses the socket itself. The messages are the
+//! same as in gRPC, and a peer without links gets them over gRPC.
 //!
-//! A link begins with a [preface] from both sides, first of whoever dials, which says what it
-//! carries. It comes to the port that gRPC has: HTTP/2 begins with another byte. A port without
-//! links answers something else, or breaks the handshake of TLS off. After the preface come
-//! [frames](Frames).
+//! A link begins with a [preface] that names its kind, first from the dialler and then from the
+//! other side. Links share gRPC's port, since HTTP/2 begins with another byte. A port without links
+//! answers something else, or aborts the TLS handshake. After the preface come [frames](Frames).
 
 mod answered;
 mod carried;
@@ -27,22 +26,22 @@ pub use dial::{DialError, Port, dial};
 pub use frames::Frames;
 pub use socket::{TcpStream, bound_unread, watch_over};
 
-/// The name of all links where TLS asks for one (ALPN).
+/// The ALPN name of all links.
 pub const PROTOCOL: &[u8] = b"ringfence-link";
 
 /// What a link carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Between members: the log's stream, `AppendRequest` there and `LinkAnswer` back.
+    /// Between members: replication, with `AppendRequest` and `LinkAnswer`.
     Log,
-    /// Between members: the calls that are made all the time, `LinkAsk` there and `LinkReply` back.
+    /// Between members: the frequent calls, with `LinkAsk` and `LinkReply`.
     Asks,
-    /// A client's calls: `PipelineRequest` there and `PipelineResponse` back.
+    /// A client's calls, with `PipelineRequest` and `PipelineResponse`.
     Calls,
-    /// A client's watches: `WatchRequest` there and `WatchResponse` back.
+    /// A client's watches, with `WatchRequest` and `WatchResponse`.
     Watches,
 }
 
-/// What carries a link's bytes.
+/// The byte stream under a link.
 pub trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}

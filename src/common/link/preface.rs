@@ -1,5 +1,5 @@
-//! What both sides of a link begin with: a name, a version, and the kind. HTTP begins with another
-//! first byte.
+//! The first bytes from both sides of a link: a name, a version, and the kind. HTTP begins with
+//! another byte.
 
 use std::io;
 
@@ -7,45 +7,45 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{Kind, TcpStream, Wire};
 
-/// Its bytes.
+/// The length of a preface.
 pub const BYTES: usize = 8;
 
-/// The first of them.
+/// The first byte of every preface.
 const BEGINNING: u8 = b'R';
 
 const ALL: [Kind; 4] = [Kind::Log, Kind::Asks, Kind::Calls, Kind::Watches];
 
-/// Calls as former clients begin them, who don't ask who the members are.
+/// The preface of older clients, which don't send the `members` call.
 const FORMER_CALLS: [u8; BYTES] = *b"RFLINK\x01C";
 
 impl Kind {
-    /// What a link of the kind begins with.
+    /// The preface for this kind of link.
     pub fn preface(self) -> [u8; BYTES] {
         match self {
             Self::Log => *b"RFLINK\x01L",
             Self::Asks => *b"RFLINK\x01A",
-            // A former member has another version of them, and doesn't agree: it would end the link
-            // at a call that it doesn't know.
+            // Version 2 makes older members decline the link. They would close it at an unknown
+            // call.
             Self::Calls => *b"RFLINK\x02C",
             Self::Watches => *b"RFLINK\x01W",
         }
     }
 }
 
-/// Whether a connection begins as a link does: waits for its first byte, and leaves it where it is.
+/// Waits for a connection's first byte without consuming it, and returns whether it begins a link.
 /// Cancel safe.
 ///
 /// # Errors
-/// What the system says.
+/// The system's error.
 pub async fn begins(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     Ok(stream.peek(&mut first).await? > 0 && first == [BEGINNING])
 }
 
-/// Asks for a link on a connection that was made. `None` if the other side speaks something else.
+/// Asks for a link on an open connection. Returns `None` if the peer speaks another protocol.
 ///
 /// # Errors
-/// What the system says; an end before the other side has said which.
+/// The system's error, or an end of the stream before the peer's preface.
 pub async fn ask<W: Wire>(mut wire: W, kind: Kind) -> io::Result<Option<W>> {
     let wanted = kind.preface();
     wire.write_all(&wanted).await?;
@@ -57,7 +57,7 @@ pub async fn ask<W: Wire>(mut wire: W, kind: Kind) -> io::Result<Option<W>> {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             read => read,
         };
-        // What else it has to say may be shorter.
+        // Compare what has arrived so far, because another protocol's answer may be shorter.
         if !answer.iter().zip(&wanted).take(heard).all(|(heard, wanted)| heard == wanted) {
             return Ok(None);
         }
@@ -65,11 +65,11 @@ pub async fn ask<W: Wire>(mut wire: W, kind: Kind) -> io::Result<Option<W>> {
     Ok(Some(wire))
 }
 
-/// Agrees to a link of one of these kinds on a connection that came. `None` if it is none of them:
-/// then nothing was said.
+/// Accepts a link of one of these kinds on an incoming connection. For any other preface, it sends
+/// nothing and returns `None`.
 ///
 /// # Errors
-/// What the system says; an end before the other side has said which.
+/// The system's error, or an end of the stream before the peer's preface.
 pub async fn agree<W: Wire>(wire: &mut W, kinds: &[Kind]) -> io::Result<Option<Kind>> {
     let mut preface = [0; BYTES];
     wire.read_exact(&mut preface).await?;

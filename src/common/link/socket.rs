@@ -1,5 +1,4 @@
-//! What the system does for a connection. The simulated world has `socket_simulated.rs` in this
-//! place.
+//! Socket options. The simulation has `socket_simulated.rs` instead.
 
 use std::{io, time::Duration};
 
@@ -7,12 +6,11 @@ use rustix::net::sockopt;
 
 pub use tokio::net::TcpStream;
 
-/// Has the system end a connection by itself whose other end is gone without a word: bytes that
-/// aren't acknowledged for so long end it, and so does as much silence after questions whether
-/// anybody is there.
+/// Makes the kernel drop a connection whose peer has vanished: when data or keepalive probes stay
+/// unacknowledged for about `silence`.
 ///
 /// # Errors
-/// What the system says.
+/// The system's error.
 pub fn watch_over(stream: &TcpStream, silence: Duration) -> io::Result<()> {
     let silence_ms = u32::try_from(silence.as_millis()).unwrap_or(u32::MAX);
     sockopt::set_tcp_user_timeout(stream, silence_ms)?;
@@ -22,10 +20,10 @@ pub fn watch_over(stream: &TcpStream, silence: Duration) -> io::Result<()> {
     Ok(())
 }
 
-/// Bounds the bytes on their way that the other side hasn't read: this system keeps so many.
+/// Sets the send buffer's size, which bounds the data that waits for a slow reader.
 ///
 /// # Errors
-/// What the system says.
+/// The system's error.
 pub fn bound_unread(stream: &TcpStream, bytes: usize) -> io::Result<()> {
     sockopt::set_socket_send_buffer_size(stream, bytes)?;
     Ok(())

@@ -1,10 +1,10 @@
-//! In the simulated world: connections that the world delays, stalls and breaks.
+//! Simulated connections, which the simulation delays, stalls and breaks.
 
 use std::{io, time::Duration};
 
 pub use ringfence_probes::tcp::TcpStream;
 
-/// Has the system end a connection by itself whose other end is gone without a word.
+/// Drops a connection whose peer has vanished for `silence`.
 ///
 /// # Errors
 /// None.
@@ -13,7 +13,7 @@ pub fn watch_over(stream: &TcpStream, silence: Duration) -> io::Result<()> {
     Ok(())
 }
 
-/// Few bytes are on their way there at any time.
+/// Does nothing, because a simulated connection buffers little.
 ///
 /// # Errors
 /// None.

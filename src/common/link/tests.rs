@@ -1,4 +1,4 @@
-//! Frames, prefaces, and who answers what to a dialler.
+//! Tests of frames, prefaces and dialling.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ async fn frames_come_out_as_they_went_in_however_they_are_cut() {
         }
         assert_eq!(come, sent, "cut at {cut}");
     }
-    // A frame that isn't whole at the end is no message.
+    // An incomplete last frame is an error.
     bytes.truncate(bytes.len() - 1);
     let come: Vec<_> = FramedRead::new(&bytes[..], Requests::new(BYTES_MAX)).collect().await;
     assert_eq!(come.len(), sent.len());
@@ -52,7 +52,7 @@ async fn frames_come_out_as_they_went_in_however_they_are_cut() {
 }
 
 #[test]
-fn what_is_too_long_or_no_message_is_refused() {
+fn oversized_and_malformed_frames_are_refused() {
     let too_long = u32::try_from(BYTES_MAX).unwrap() + 1;
     let mut bytes = BytesMut::from(&too_long.to_be_bytes()[..]);
     assert_eq!(Requests::new(BYTES_MAX).decode(&mut bytes).unwrap_err().code(), Code::OutOfRange);
@@ -77,7 +77,7 @@ async fn a_link_is_of_the_kind_that_both_sides_name() {
         let (asked, agreed) = tokio::join!(preface::ask(here, kind), preface::agree(&mut there, &kinds));
         assert!(asked.unwrap().is_some() && agreed.unwrap() == Some(kind));
     }
-    // One that this port doesn't have, and no preface at all: nothing is answered.
+    // An unsupported kind, or no preface at all, gets no answer.
     for first in [Kind::Calls.preface(), Kind::Watches.preface(), *b"RFLINK\x02L", *b"GET / HT"] {
         let (mut here, mut there) = duplex(64);
         here.write_all(&first).await.unwrap();
@@ -90,7 +90,7 @@ async fn a_link_is_of_the_kind_that_both_sides_name() {
 }
 
 #[tokio::test]
-async fn former_clients_get_their_link_and_clients_of_former_members_none() {
+async fn older_clients_get_a_link_and_older_members_decline_one() {
     let former = *b"RFLINK\x01C";
     let (mut here, mut there) = duplex(preface::BYTES);
     here.write_all(&former).await.unwrap();
@@ -98,7 +98,7 @@ async fn former_clients_get_their_link_and_clients_of_former_members_none() {
     let mut heard = [0; preface::BYTES];
     here.read_exact(&mut heard).await.unwrap();
     assert_eq!(heard, former);
-    // A former member knows only that one, and closes the connection at another.
+    // An older member knows only the former preface, and closes the connection at any other.
     assert_ne!(Kind::Calls.preface(), former);
 }
 
@@ -110,7 +110,7 @@ fn port_at(address: &str) -> Port {
 
 #[tokio::test]
 async fn a_dialler_learns_whether_there_are_links() {
-    // Of a version before links: HTTP/2 begins with a SETTINGS frame.
+    // A version without links begins HTTP/2, with a SETTINGS frame.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let port = tokio::spawn(async move {
@@ -120,7 +120,7 @@ async fn a_dialler_learns_whether_there_are_links() {
         drop(closed);
     });
     assert!(dial(&port_at(&address), Kind::Log).await.unwrap().is_none());
-    // One that hung up may have links.
+    // A port that closes the connection may still support links.
     let closed = dial(&port_at(&address), Kind::Asks).await.err().unwrap();
     assert!(matches!(closed, DialError::Broken { .. }), "{closed}");
     port.await.unwrap();
@@ -130,16 +130,16 @@ async fn a_dialler_learns_whether_there_are_links() {
 }
 
 #[tokio::test]
-async fn a_port_that_says_nothing_is_given_up() {
+async fn dialling_a_silent_port_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let port = Port { answer_timeout: Duration::from_millis(1), ..port_at(&address) };
-    // The system takes the connection, and nobody reads it.
+    // The kernel accepts the connection, but no program reads it.
     let silent = dial(&port, Kind::Calls).await.err().unwrap();
     assert!(matches!(silent, DialError::Broken { .. }), "{silent}");
 }
 
-/// The end of a link that answers with the numbers it is sent, and the other side's.
+/// Starts a link's accepting end, which echoes the numbers that it gets. Returns the other end.
 fn answering(silence_max: Duration) -> (Framed<DuplexStream, Replies>, JoinHandle<Result<(), tonic::Status>>) {
     let (here, there) = duplex(16);
     let rules = Rules {
@@ -163,7 +163,7 @@ fn request_without() -> pb::AppendRequest {
 type Replies = Frames<pb::AppendRequest, pb::LinkReply>;
 
 #[tokio::test]
-async fn messages_are_answered_and_so_are_questions() {
+async fn messages_and_pings_are_answered() {
     let (mut here, answering) = answering(Duration::from_secs(600));
     for (said, call) in [(request(1), 1), (request_without(), 0), (request_without(), 0), (request(2), 2)] {
         here.send(said).await.unwrap();
@@ -175,7 +175,7 @@ async fn messages_are_answered_and_so_are_questions() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_asks_is_there_and_who_says_nothing_is_gone() {
+async fn pings_keep_a_link_open_and_silence_closes_it() {
     let silence_max = Duration::from_secs(20);
     let (mut here, answering) = answering(silence_max);
     for _ in 0..10 {

@@ -1,5 +1,5 @@
-//! In simulation: a call's handler ends when its caller goes or its time is over, as tonic's own
-//! transport has it.
+//! For the simulation: cancels a call's handler when the caller leaves or the deadline passes, as
+//! tonic's real transport does.
 
 use std::{
     any::Any,
@@ -16,7 +16,7 @@ use tonic::{
 
 use crate::limits::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
 
-/// Messages of a call that comes on a link. The world is told of each.
+/// Reports each message of a call on a link to the simulation.
 pub fn noted<M: Any>(
     path: &'static str,
     requests: impl Stream<Item = Result<M, Status>> + Send + 'static,
@@ -29,11 +29,11 @@ pub fn noted<M: Any>(
     requests.inspect(note).boxed()
 }
 
-/// A service whose handlers are dropped when nobody waits for them.
+/// A service whose handlers are dropped when their caller stops waiting.
 pub struct Attended<S> {
     /// The service.
     pub service: S,
-    /// What a caller is told whose time is over.
+    /// The error for a caller whose deadline has passed.
     pub late: fn() -> Status,
 }
 
@@ -71,7 +71,7 @@ where
             Box::pin(received) as BoxMessageStream
         });
         let answer = self.service.call((path, request));
-        // Streams have no caller with them: their end is told by the transport.
+        // Streaming calls carry no caller, because the transport reports their end.
         let Some(caller) = caller else { return answer };
         let attended = caller.attend(KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT, answer);
         Box::pin(async move {

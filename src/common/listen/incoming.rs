@@ -1,8 +1,7 @@
-//! Connections as they come, on either port: counted, without Nagle's delay, after their TLS
-//! handshake where the port has TLS, and with a time limit on their first byte.
+//! Accepts connections on any port. It counts them, turns Nagle's algorithm off, does the TLS
+//! handshake if the port has TLS, and limits the wait for the first byte.
 //!
-//! Handshakes run beside each other and beside accepting. They count as open connections from the
-//! start.
+//! Handshakes run concurrently, and don't block accepting. They count as open connections.
 
 use std::{
     future::poll_fn,
@@ -34,8 +33,7 @@ use crate::{
     open_files,
 };
 
-/// How long accepting rests after the system refused it. Without a rest the error would come again
-/// at once, for ever.
+/// The pause after `accept` fails. Without it, a lasting error would cause a busy loop.
 const ACCEPT_REST: Duration = Duration::from_millis(50);
 
 /// The connections of a port.
@@ -46,10 +44,10 @@ pub struct Incoming {
     rest: Option<Pin<Box<Sleep>>>,
     tls: Option<Acceptor>,
     sorted: bool,
-    /// Those whose handshake isn't over, or that have said nothing yet; `None` comes of one that
-    /// failed. They end with this value.
+    /// Connections that are still in their handshake, or have sent nothing yet. A failed one yields
+    /// `None`. Dropping this value closes them.
     handshakes: JoinSet<Option<Connection>>,
-    /// Looks after the certificates, as long as this value lives.
+    /// The task that reloads the certificates, until this value is dropped.
     keeper: JoinSet<()>,
 }
 
@@ -60,7 +58,7 @@ impl Incoming {
     /// Opens a port.
     ///
     /// # Errors
-    /// What the system says.
+    /// The system's error.
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         let listener = TcpListener::bind(address).await?;
         let files = open_files::limit();
@@ -90,7 +88,7 @@ impl Incoming {
         self.open = other.open.clone();
     }
 
-    /// Takes connections with TLS alone. Must be called within the runtime.
+    /// Accepts only TLS connections. Must be called within the runtime.
     #[must_use]
     pub fn with_tls(mut self, acceptor: Acceptor) -> Self {
         self.keeper.spawn(acceptor.clone().keep());
@@ -98,8 +96,8 @@ impl Incoming {
         self
     }
 
-    /// Connections say whether they are [links](Connection::is_link): they come when they have
-    /// begun.
+    /// Detects [links](Connection::is_link). A connection is then yielded only after its first byte
+    /// or its handshake.
     #[must_use]
     pub fn sorted(self) -> Self {
         Self { sorted: true, ..self }
@@ -108,7 +106,7 @@ impl Incoming {
     /// Where it listens.
     ///
     /// # Errors
-    /// What the system says.
+    /// The system's error.
     pub fn address(&self) -> io::Result<SocketAddr> {
         self.listener.local_addr()
     }
@@ -134,7 +132,7 @@ impl Stream for Incoming {
                         tracing::warn!(%peer, most = self.most, "a connection was closed at once: too many are open");
                         continue;
                     }
-                    // An answer is one small write: it must not wait for more.
+                    // Each answer is one small write, which Nagle's algorithm would delay.
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(%peer, %error, "TCP_NODELAY can't be set");
                     }
@@ -173,7 +171,7 @@ fn asks_for_link(accepted: &Accepted) -> bool {
     accepted.get_ref().1.alpn_protocol() == Some(ringfence_link::PROTOCOL)
 }
 
-/// One of the open connections.
+/// Counts one open connection until it is dropped.
 struct Counted(Arc<AtomicUsize>);
 
 impl Counted {
@@ -189,13 +187,13 @@ impl Drop for Counted {
     }
 }
 
-/// What carries the bytes.
+/// The socket, with or without TLS.
 enum Wire {
     Plain(TcpStream),
     Tls(Box<Accepted>),
 }
 
-/// Does the same with either.
+/// Evaluates an expression with either kind of socket.
 macro_rules! on_wire {
     ($connection:expr, $stream:ident => $do:expr) => {
         match &mut $connection.wire {
@@ -205,7 +203,7 @@ macro_rules! on_wire {
     };
 }
 
-/// The name in the certificate of a connection; goes with each of its requests, as an extension.
+/// The name in the client's certificate. Each request of the connection carries it as an extension.
 #[derive(Clone, Debug)]
 pub struct CertificateName(pub Arc<str>);
 
@@ -214,17 +212,17 @@ pub struct CertificateName(pub Arc<str>);
 pub struct LastHeard(Arc<Mutex<Instant>>);
 
 impl LastHeard {
-    /// Bytes come now.
+    /// Starts at the current time.
     pub(crate) fn now() -> Self {
         Self(Arc::new(Mutex::new(Instant::now())))
     }
 
-    /// The moment.
+    /// The time of the last read.
     pub fn at(&self) -> Instant {
         *self.0.lock()
     }
 
-    /// Bytes come now, again.
+    /// Records that bytes have just arrived.
     pub(crate) fn note(&self) {
         *self.0.lock() = Instant::now();
     }
@@ -234,11 +232,11 @@ impl LastHeard {
 pub struct Connection {
     wire: Wire,
     is_link: bool,
-    /// Until the first byte has come.
+    /// The timeout for the first byte; `None` once it has arrived.
     silence: Option<Pin<Box<Sleep>>>,
-    /// Bytes that were looked at, and not read yet.
+    /// Bytes that were peeked at, and not yet read.
     ahead: Vec<u8>,
-    /// For whoever asked for it.
+    /// Kept only after a caller has asked for it.
     last_heard: Option<LastHeard>,
     has_written: bool,
     _counted: Counted,
@@ -250,21 +248,20 @@ impl Connection {
         Self { wire, is_link, silence, ahead: Vec::new(), last_heard: None, has_written: false, _counted: counted }
     }
 
-    /// Whether it is a link, on a port whose connections are sorted. Everything else is taken for
-    /// HTTP.
+    /// Whether it is a link. Only a sorted port detects links; all other connections count as HTTP.
     pub fn is_link(&self) -> bool {
         self.is_link
     }
 
-    /// Keeps in mind when something was heard, from now on.
+    /// Starts tracking the time of the last read, and returns the tracker.
     pub fn last_heard(&mut self) -> LastHeard {
         self.last_heard.get_or_insert_with(LastHeard::now).clone()
     }
 
-    /// Whether its first bytes are these. They stay to be read.
+    /// Checks whether the connection begins with these bytes, without consuming them.
     ///
     /// # Errors
-    /// What the system says, and that nothing came in time.
+    /// The system's error, or a timeout.
     pub async fn begins_with(&mut self, beginning: &[u8]) -> io::Result<bool> {
         while self.ahead.len() < beginning.len() && beginning.starts_with(&self.ahead) {
             let mut next = [0];
@@ -299,7 +296,7 @@ impl Connection {
         subject::whole(stream.get_ref().1.peer_certificates()?.first()?)
     }
 
-    /// What is below TLS, if there is any.
+    /// The TCP socket, below any TLS.
     pub fn tcp(&self) -> &TcpStream {
         match &self.wire {
             Wire::Plain(stream) => stream,
@@ -361,10 +358,10 @@ impl AsyncWrite for Connection {
         on_wire!(self, stream => Pin::new(stream).poll_write_vectored(context, slices))
     }
 
-    /// A link writes from one piece of memory, and the system does less for one.
+    /// A link writes from one buffer, for which a plain write is cheaper.
     ///
-    /// HTTP asks before its first write, and copies answers of up to a kibibyte beside their
-    /// trailers if it hears no: both leave in one write then.
+    /// `h2` asks before its first write. If the answer is no, it copies responses of up to 1 KiB
+    /// next to their trailers, and sends both in one write.
     fn is_write_vectored(&self) -> bool {
         let can = match &self.wire {
             Wire::Plain(stream) => stream.is_write_vectored(),

@@ -1,8 +1,8 @@
-//! A port: who connects, with or without TLS, and which protocol each connection speaks.
+//! Listens on ports, handles TLS, and detects each connection's protocol.
 //!
-//! [`Incoming`] gives the connections of either port as they come, counted and bounded. [`http`]
-//! serves those of the client port, so that busy ones don't hold up the others. What is said on
-//! them is the doors' matter, and the peer port's is raft's.
+//! [`Incoming`] yields a port's connections, up to a limit. [`http`] serves those of the client
+//! port, so that busy ones don't delay the others. The protocol crates handle the requests, and the
+//! raft crate handles the peer port's.
 
 #[cfg(madsim)]
 pub mod attended;

@@ -2,8 +2,7 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Raises this process's limit to the most that it may have without more rights. What can't be
-/// raised stays as it was.
+/// Raises this process's soft limit to its hard limit. If that fails, it logs a warning.
 pub fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
     if limit.current != limit.maximum {

@@ -1,5 +1,5 @@
-//! Ports in the simulated world: without TLS, and without HTTP, since gRPC has messages there for
-//! connections. Doors that speak bytes are served as on real ports.
+//! Simulated ports. They have no TLS and no HTTP, because simulated gRPC passes messages instead of
+//! bytes. Protocols that use byte streams are served as on real ports.
 
 use std::{
     io,
@@ -26,8 +26,8 @@ impl Incoming {
         TcpListener::bind(address).await.map(Self)
     }
 
-    /// Takes connections and serves them until `closing`; then takes no more, and returns when
-    /// those that are open have ended. Dropping the future cuts them off.
+    /// Accepts and serves connections until `closing`, and returns when the open ones have ended.
+    /// Dropping the future cuts them off.
     pub async fn serve<F: Future<Output = ()>>(self, serve: impl Fn(Connection, Stopping) -> F, closing: Stopping) {
         let mut connections = FuturesUnordered::new();
         loop {
@@ -43,7 +43,7 @@ impl Incoming {
     }
 }
 
-/// The name in the certificate of a connection: there is no TLS, and none has any.
+/// The name in a client's certificate. The simulation has no TLS, so no connection has one.
 #[derive(Clone, Debug)]
 pub struct CertificateName(pub Arc<str>);
 
@@ -56,7 +56,7 @@ impl Connection {
         None
     }
 
-    /// What carries it.
+    /// The simulated socket.
     pub fn tcp(&self) -> &TcpStream {
         &self.0
     }

@@ -1,5 +1,4 @@
-//! TLS of the two ports: which files, and what is made of them. In simulation there are no files
-//! and no TLS.
+//! The TLS files of the client port and the peer port. The simulation has no TLS.
 
 use std::path::PathBuf;
 
@@ -10,7 +9,8 @@ pub struct TlsFiles {
     pub cert: PathBuf,
     /// Its key, PEM.
     pub key: PathBuf,
-    /// The CAs that sign the certificates of those who connect, PEM. Without it they need none.
+    /// The CAs of the certificates that callers must present, PEM. Without it, callers need no
+    /// certificate.
     pub ca: Option<PathBuf>,
 }
 
@@ -31,26 +31,26 @@ mod files {
             }
         }
 
-        /// For the peer port of the member that the others find at this address, `host:port`.
+        /// For the peer port of the member that advertises this `host:port`.
         pub fn of_peer_port(&self, address: &str) -> Group {
             let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
             Group { member: Some(host.to_owned()), ..self.of_client_port() }
         }
     }
 
-    /// Both directions between members, by one group of files.
+    /// TLS for connections from and to other members, from one set of files.
     pub struct BetweenMembers {
-        /// For those who connect.
+        /// For incoming connections.
         pub acceptor: Acceptor,
-        /// For connecting.
+        /// For outgoing connections.
         pub connector: Connector,
     }
 
     impl BetweenMembers {
-        /// Reads the files of the member that the others find at this address.
+        /// Reads the files of the member that advertises this address.
         ///
         /// # Errors
-        /// What is wrong with them.
+        /// If a file is unreadable or invalid.
         pub fn read(files: &TlsFiles, address: &str) -> Result<Self, TlsError> {
             let group = files.of_peer_port(address);
             let connector = Connector::new(group.clone(), None)?.telling();

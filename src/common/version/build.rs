@@ -1,11 +1,10 @@
-//! Finds the commit: from `RINGFENCE_COMMIT`, for builds in which the history isn't at hand, or
-//! else from git.
+//! Finds the commit: in `RINGFENCE_COMMIT`, for builds without git's history, or else from git.
 
 use std::{env, process::Command};
 
 /// The variable that names the commit.
 const VARIABLE: &str = "RINGFENCE_COMMIT";
-/// Digits that tell commits apart.
+/// The length of the abbreviated hash.
 const DIGITS: usize = 12;
 
 fn main() {
@@ -19,8 +18,7 @@ fn main() {
     println!("cargo::rustc-env=RINGFENCE_VERSION={version}");
 }
 
-/// The commit that is checked out; `None` where these sources are no part of a repository, or there
-/// is no git.
+/// The checked-out commit. `None` if these sources aren't in a repository, or git is missing.
 fn of_checkout() -> Option<String> {
     // Sources unpacked inside another repository must not report that repository's commit.
     git(&["ls-files", "--error-unmatch", "build.rs"])?;

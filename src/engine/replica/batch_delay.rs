@@ -1,12 +1,12 @@
 //! Delays the next entry of the log, or the next round of reads, briefly, so that clients answered
 //! just now can join it.
 //!
-//! Clients that write again as soon as they are answered split into two halves: one half's entry is
-//! on its way while the other half queues, and each entry, which costs the same whatever it holds,
-//! carries half of the writes. A short delay joins the halves. It pays only if those clients do
-//! come back, which shows in the next entry: while one that carries nearly all of them is on its
-//! way, hardly anything new arrives. Where writes arrive whether or not others were answered, a
-//! delay is lost time, and is tried more and more rarely.
+//! Clients that write again as soon as they are answered split into two groups: one group's entry
+//! is in flight while the other group queues. An entry costs the same however many writes it holds,
+//! so a short delay that merges the groups saves half of the entries. The delay pays only if those
+//! clients really come back. The next entry shows that: if it carries nearly all of them, hardly
+//! any write arrives while it is in flight. If writes arrive regardless of the answers, a delay
+//! only loses time, so it is tried less and less often.
 //!
 //! The idea is that of PostgreSQL's `commit_delay` and `commit_siblings`.
 
@@ -14,27 +14,26 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The delay after the last arrival, unless another one is given. Timers are as fine as a
-/// millisecond, so it can be one more.
+/// The default delay after the last arrival. Timers have a resolution of 1 ms, so it can be 1 ms
+/// longer.
 const DELAY: Duration = Duration::from_millis(1);
-/// The delay for many clients: answering them one by one takes the processors as long as this.
+/// The delay for large batches. Answering that many clients takes about this much CPU time.
 const DELAY_FOR_MANY: Duration = Duration::from_millis(3);
-/// A delay ends after this, however many still arrive.
+/// The longest delay, even if requests keep arriving.
 const DELAY_MAX: Duration = Duration::from_millis(10);
-/// The smallest batch that is delayed: a single client has nobody to wait for.
+/// The smallest batch that is delayed. A single client has no others to wait for.
 const BATCH_MIN: usize = 2;
-/// Batches that leave without a delay after one that didn't pay: doubled each time, up to the
-/// maximum.
+/// After a delay that didn't pay, this many batches leave without one. The number doubles each
+/// time, up to the maximum.
 const PAUSE_MIN: u32 = 1;
 const PAUSE_MAX: u32 = 1024;
-/// From this size on some requests of a batch may be missing, and it counts as complete all the
-/// same.
+/// From this size on, a batch counts as complete even if some of its requests are missing.
 pub const MANY: usize = 16;
-/// After so many delays in a row that paid, the pauses begin small again. One is enough for a batch
-/// of [`MANY`].
+/// After this many delays in a row that paid, the pause returns to its minimum. One is enough for a
+/// batch of [`MANY`].
 const PROVEN: u32 = 4;
 
-/// Decides whether the next batch is delayed, from what became of the last ones.
+/// Decides whether to delay the next batch, from the results of earlier delays.
 #[derive(Debug)]
 pub struct BatchDelay {
     delay: Duration,
@@ -44,21 +43,21 @@ pub struct BatchDelay {
     paid: u32,
     /// The last delay was repeated at once, with a larger target.
     repeated: bool,
-    /// Batches before the next try.
+    /// The batches that remain before the next delay is tried.
     pausing: u32,
-    /// Batches between the next two tries.
+    /// The length of the next pause, in batches.
     pause: u32,
 }
 
 /// The batch that a delay waits for.
 #[derive(Clone, Copy, Debug)]
 struct Target {
-    /// Requests that it should have.
+    /// The number of requests to wait for.
     requests: usize,
-    /// Those of them that were queued when the delay began.
+    /// The number that was queued when the delay began.
     queued_before: usize,
     begun: Instant,
-    /// Those that were queued at the last look.
+    /// The number that was queued at the last check.
     queued: usize,
     /// The delay ends then, unless more have arrived.
     until: Instant,
@@ -73,18 +72,19 @@ impl Default for BatchDelay {
 }
 
 impl BatchDelay {
-    /// With this delay after the last arrival.
+    /// Uses this delay after the last arrival.
     pub fn new(delay: Duration) -> Self {
         Self { delay, target: None, paid: 0, repeated: false, pausing: 0, pause: PAUSE_MIN }
     }
 
-    /// Notes that `answered` requests are answered now, which unblocks so many callers, while
-    /// `queued` others arrived meanwhile.
+    /// Records that a batch of `answered` requests has finished, which unblocks `unblocked`
+    /// callers, while `queued` other requests arrived.
     pub fn answered(&mut self, answered: usize, unblocked: usize, queued: usize, now: Instant) {
         let clients = unblocked + queued;
         let target = self.target.take();
         let paid = target.is_some_and(|target| target.paid(answered, queued, now));
-        // All came, and others meanwhile, who may have been on their way when the target was set.
+        // The target was met, but more requests followed. Their clients may have been in flight
+        // when the target was set, so try once more.
         let repeat = !paid && !self.repeated && target.is_some_and(|target| answered >= most(target.requests));
         self.repeated = repeat;
         if !paid {
@@ -114,7 +114,7 @@ impl BatchDelay {
         if requests < MANY { self.delay } else { self.delay.max(DELAY_FOR_MANY) }
     }
 
-    /// Some of the clients that the delay waits for were busy until now: begins it anew.
+    /// Restarts the delay, because some of the clients that it waits for were busy until now.
     pub fn restart(&mut self, now: Instant) {
         if let Some(target) = self.target {
             self.target = Some(Target { until: now + self.delay_for(target.requests), ..target });
@@ -126,14 +126,14 @@ impl BatchDelay {
         self.target.filter(|target| now < target.until).map(|target| (target.requests, target.until))
     }
 
-    /// The delay is over with so many queued: it is extended as long as more arrive each time.
+    /// Extends an expired delay if more requests have been queued since the last check.
     pub fn extend(&mut self, queued: usize, now: Instant) {
         if let Some(target) = self.target.filter(|target| queued > target.queued && now < target.begun + DELAY_MAX) {
             self.target = Some(Target { queued, until: now + self.delay_for(target.requests), ..target });
         }
     }
 
-    /// The batch leaves now.
+    /// Records that the batch is sent now.
     pub fn leaves(&mut self, now: Instant) {
         if let Some(target) = &mut self.target {
             target.left.get_or_insert(now);
@@ -142,8 +142,8 @@ impl BatchDelay {
 }
 
 impl Target {
-    /// Whether the delay was worth it for a batch of so many, which is answered now: few requests
-    /// arrived while it was on its way, and at a lower rate than during the delay.
+    /// Whether the delay paid for the batch that is answered now: few requests arrived while it was
+    /// in flight, and at a lower rate than during the delay.
     fn paid(&self, batch: usize, arrived_since: usize, now: Instant) -> bool {
         let left = self.left.unwrap_or(self.begun);
         let (delayed, on_its_way) = (left - self.begun, now - left);
@@ -166,9 +166,9 @@ fn most(requests: usize) -> usize {
 mod tests {
     use super::*;
 
-    /// What entries carry, and whether they waited. `back` clients write again at once when they
-    /// are answered; while an entry is on the way so many `others` come, and as many more while one
-    /// waits in vain.
+    /// Simulates entries, and returns the size of each and whether it was delayed. `back` clients
+    /// write again as soon as they are answered. `others` more writes arrive while an entry is in
+    /// flight, and again during a useless delay.
     fn entries(back: usize, others: usize) -> Vec<(usize, bool)> {
         let (mut delay, now) = (BatchDelay::default(), Instant::now());
         // They begin in two halves.
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn two_halves_become_one_and_stay_so() {
+    fn two_groups_of_clients_merge_and_stay_merged() {
         for clients in [2, 3, 8, 64, 100] {
             let all = entries(clients, 0);
             let most = clients - clients / 16;
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn those_who_come_anyway_are_waited_for_ever_more_rarely() {
+    fn independent_writes_are_delayed_less_and_less_often() {
         for others in [1, 2, 5, 20] {
             let waits = entries(0, others).iter().filter(|(_, waited)| *waited).count();
             assert!((1..30).contains(&waits), "{others}: {waits} waits");
@@ -209,11 +209,12 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_seldom_there_is_not_waited_for() {
+    fn an_occasional_client_is_not_waited_for() {
         let (mut delay, now) = (BatchDelay::default(), Instant::now());
         let (mut in_vain, mut carried) = (0, 4);
         for entry in 0..1000 {
-            // Four come back at once each time; each third time a fifth has come who doesn't.
+            // Four clients always come back at once. Every third time a fifth writes, and doesn't
+            // come back.
             let fifth = usize::from(entry % 3 == 0);
             delay.answered(carried, carried, fifth, now);
             let (wanted, _) = delay.target(now).unwrap_or((0, now));
@@ -224,9 +225,9 @@ mod tests {
     }
 
     #[test]
-    fn who_was_on_the_way_when_it_was_counted_is_waited_for_at_once() {
+    fn clients_that_were_in_flight_join_the_next_target() {
         let (mut delay, now) = (BatchDelay::default(), Instant::now());
-        // Of 22 who come back at once each time, ten are on their way.
+        // 22 clients always come back at once, and ten of them are in flight.
         delay.answered(3, 3, 9, now);
         assert_eq!(delay.target(now).map(|(wanted, _)| wanted), Some(12));
         delay.answered(12, 12, 10, now);
@@ -241,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn one_alone_waits_for_nobody_and_nobody_waits_for_long() {
+    fn a_single_client_is_not_delayed_and_delays_are_short() {
         let (mut delay, now) = (BatchDelay::default(), Instant::now());
         delay.answered(1, 1, 0, now);
         assert_eq!(delay.target(now), None);
@@ -254,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn as_long_as_more_come_the_rest_are_waited_for_but_not_for_ever() {
+    fn arrivals_extend_a_delay_up_to_its_maximum() {
         let (mut delay, begun) = (BatchDelay::default(), Instant::now());
         delay.answered(64, 64, 0, begun);
         let (mut there, mut now) = (0, begun);
@@ -271,9 +272,9 @@ mod tests {
     }
 
     #[test]
-    fn a_long_wait_for_those_who_come_anyway_does_not_pay_however_many_they_become() {
-        // All come back each time, and ten more while an entry is on the way, which leaves after
-        // each of these waits.
+    fn a_long_delay_for_independent_writes_does_not_pay() {
+        // All clients come back each time, and ten more arrive during each entry. The entries leave
+        // after these delays.
         let is_waited_for_again = |waits_ms: [u64; 2]| {
             let (mut delay, begun) = (BatchDelay::default(), Instant::now());
             let at = |ms| begun + Duration::from_millis(ms);
@@ -284,10 +285,10 @@ mod tests {
             delay.answered(80, 80, 10, at(15));
             delay.target(at(15)).is_some()
         };
-        // Ten come each millisecond, answered or not. It is tried for more at once, but not a third
-        // time.
+        // Ten arrive each millisecond, regardless of answers. The delay is retried once, but not
+        // twice.
         assert!(!is_waited_for_again([6, 7]));
-        // Hardly any come that weren't answered.
+        // Nearly all arrivals are clients that were just answered.
         assert!(is_waited_for_again([1, 1]));
     }
 }

@@ -1,8 +1,8 @@
-//! Work that blocks a thread, beside the tasks of everybody else.
+//! Runs blocking work without blocking other tasks.
 
 use std::io;
 
-/// Runs it on a thread of its own; inline in a simulation, which has no other.
+/// Runs `work` on tokio's pool of blocking threads.
 ///
 /// # Errors
 /// If the work panicked.
@@ -15,7 +15,7 @@ where
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
 }
 
-/// Runs it on a thread of its own; inline in a simulation, which has no other.
+/// Runs `work` inline, because the simulation has only one thread.
 ///
 /// # Errors
 /// None here.

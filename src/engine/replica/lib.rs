@@ -1,9 +1,9 @@
-//! This member's copy of the replicated state, and those who wait for it.
+//! This member's copy of the replicated state, and waits for it to advance.
 //!
-//! The [`Replica`] is changed by raft's state machine alone and read by everybody; its
-//! [`Observer`]s see each entry once, in order. Beside it stand the few things that both raft and
-//! the service need: the signal that the server [stops](Stopping), the [delay of a
-//! batch](BatchDelay), and [`blocking()`] work.
+//! Only raft's state machine changes the [`Replica`], and any task may read it. Its [`Observer`]s
+//! see each entry once, in order. The crate also has the few things that both raft and the service
+//! need: the signal that the server [stops](Stopping), the [delay of a batch](BatchDelay), and
+//! [`blocking()`] work.
 
 mod batch_delay;
 mod blocking;

@@ -1,5 +1,4 @@
-//! The applied state of this node: raft's state machine alone changes what it says, everyone reads
-//! it.
+//! This node's applied state. Only raft's state machine changes it.
 //!
 //! Invariants: the applied index only grows, except where [`Replica::install`] replaces the whole
 //! state; observers see every entry once, in order, with the state already updated; a wait ends
@@ -20,30 +19,30 @@ use ringfence_core::{
 
 use crate::Waits;
 
-/// Someone who follows what is applied: the watch hub above all.
+/// A listener for applied entries, such as the watch hub.
 ///
 /// The calls come from raft's state machine, one at a time, with the state already updated. They
 /// must be quick and must not wait: no entry is applied meanwhile.
 pub trait Observer: Send + Sync {
     /// The entry with this index was applied.
     fn applied(&self, index: u64, outcome: &Outcome);
-    /// The same, for who needs to know what was asked for, and which member put it into the log.
+    /// The same, for observers that need the entry's requests, and the leader that wrote it.
     fn decided(&self, _leader: u64, _index: u64, _entry: &Entry, _outcome: &Outcome) {}
     /// The whole state was replaced by a snapshot that covers the log up to this index.
     fn installed(&self, index: u64, state: &State);
 }
 
-/// The applied state, with those who wait for it.
+/// The applied state, with its observers and waiters.
 pub struct Replica {
     applied: RwLock<Applied>,
     /// A copy of the applied index that is read without the lock.
     index: AtomicU64,
-    /// The same of the feature level.
+    /// A copy of the feature level that is read without the lock.
     level: AtomicU32,
     /// The same of the instance id.
     instance: AtomicU64,
-    /// By which rules it is decided who may do what, and, in the lowest bit, whether they are
-    /// enforced: each request asks.
+    /// The revision of the access rules, with their enforcement in the lowest bit. Every request
+    /// reads it, so it needs no lock.
     rules: AtomicU64,
     /// Held while an entry is applied, so that observers are called one at a time and in order.
     observers: RwLock<Vec<Arc<dyn Observer>>>,
@@ -78,13 +77,13 @@ impl Replica {
         self.observers.write().push(observer);
     }
 
-    /// Applies the entry at this index of the log; `None` for an entry that holds nothing for the
-    /// state (blank, membership). Called by raft alone, in the order of the log.
+    /// Applies the entry at this index. `entry` is `None` for blank and membership entries. Only
+    /// raft calls it, in log order.
     pub fn apply(&self, index: u64, entry: Option<&Entry>) -> Outcome {
         self.apply_of(0, index, entry)
     }
 
-    /// As [`Replica::apply`], of an entry that the member with this id put into the log.
+    /// As [`Replica::apply`], for an entry that the member `leader` put into the log.
     pub fn apply_of(&self, leader: u64, index: u64, entry: Option<&Entry>) -> Outcome {
         let observers = self.observers.write();
         #[cfg(madsim)]
@@ -142,14 +141,14 @@ impl Replica {
         self.rules.store(rules << 1 | u64::from(enforced), Ordering::Release);
     }
 
-    /// By which rules it is decided now who may do what. They are known here before anything that
-    /// was done after their change is told.
+    /// The revision of the current access rules, and whether they are enforced. It is updated
+    /// before observers hear of anything that followed a change of the rules.
     pub fn rules(&self) -> InForceAnswer {
         let rules = self.rules.load(Ordering::Acquire);
         InForceAnswer { rules: rules >> 1, enforced: rules & 1 == 1 }
     }
 
-    /// By mistake: raft's numbers come first, and the state of the snapshot later.
+    /// A planted mistake: installs a snapshot's index and revision before its state.
     #[cfg(madsim)]
     pub fn install_numbers(&self, index: u64, revision: Revision) {
         let mut applied = self.applied.write();
@@ -160,20 +159,20 @@ impl Replica {
         self.revisions.reached(revision);
     }
 
-    /// By mistake: tells observers what an entry will do, once it is committed.
+    /// A planted mistake: shows observers an entry's effect before it is committed.
     #[cfg(madsim)]
     pub fn foresee(&self, entry: &Entry) {
         if ringfence_probes::on(ringfence_probes::Bug::UncommittedEvent) {
             let (_, mut state) = self.state();
             let outcome = state.apply(entry);
-            // No entry with requests has index 0: so it can be told from one that was committed.
+            // No real entry with requests has index 0, so the checkers can recognise this one.
             for observer in self.observers.write().iter() {
                 observer.applied(0, &outcome);
             }
         }
     }
 
-    /// By mistake: the entry as this node's own clock stamps it.
+    /// A planted mistake: restamps the entry with this node's own clock.
     #[cfg(madsim)]
     fn by_own_clock(entry: &Entry) -> Entry {
         let mut entry = entry.clone();
@@ -185,19 +184,19 @@ impl Replica {
         entry
     }
 
-    /// Answers a question from what is applied now, however old that is.
+    /// Answers a query from the applied state, however stale that is.
     ///
-    /// The question is put to a clone of the state, so that a long read never holds up applying.
+    /// The query runs on a clone of the state, so that a long read never delays applying.
     ///
     /// # Errors
-    /// The question's [`Refusal`].
+    /// The query's [`Refusal`].
     pub fn read<Q: Query>(&self, query: &Q) -> Result<Q::Answer, Refusal> {
         let state = self.applied.read().state.clone();
         state.read(query)
     }
 
-    /// Gives up so many versions that were written to a file; see [`State::spill`]. True if more
-    /// are left.
+    /// Drops up to `versions_max` versions that were written to a file; see [`State::spill`].
+    /// Returns whether more are left.
     pub fn spill(&self, spilled: &mut SpilledBatch, versions_max: usize) -> bool {
         self.applied.write().state.spill(spilled, versions_max)
     }
@@ -248,14 +247,14 @@ impl Replica {
         self.applied.read().revision
     }
 
-    /// Waits until the entry at this index was applied. Cancel safe. Without an end of its own:
-    /// bound it where it is called.
+    /// Waits until the entry at this index is applied. Cancel safe. It has no timeout, so the
+    /// caller needs one.
     pub async fn wait_applied(&self, index: u64) {
         self.indexes.wait(index, || self.applied()).await;
     }
 
-    /// Waits until this revision was applied. Cancel safe. Without an end of its own: bound it
-    /// where it is called.
+    /// Waits until this revision is applied. Cancel safe. It has no timeout, so the caller needs
+    /// one.
     pub async fn wait_revision(&self, revision: Revision) {
         self.revisions.wait(revision, || self.revision()).await;
     }

@@ -1,15 +1,15 @@
-//! Waiting for a number to be reached: an applied index, a revision.
+//! Waits until a counter, such as the applied index or the revision, reaches a number.
 //!
-//! Only those whose number was reached are woken, lowest number first and first come first served
-//! among equals, so that the order is the same in every run of a simulation and an applied entry
-//! costs nothing to those who wait for later ones.
+//! Only waiters whose number was reached are woken: the lowest number first, and equal ones in the
+//! order of their arrival. So the order is the same in every run of a simulation, and an entry
+//! costs nothing for waiters on later ones.
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// Those who wait, in the order in which they will be woken.
+/// The waiters, in the order in which they will be woken.
 #[derive(Default)]
 pub struct Waits {
     waiting: Mutex<Waiting>,
@@ -31,7 +31,7 @@ impl Waits {
             let (ticket, woken) = self.enter(number);
             // A dropped waiter leaves nothing behind.
             let _place = Place { waits: self, key: (number, ticket) };
-            // The number may have been reached between the look and the entry.
+            // The number may have been reached between the check and the registration.
             if now() >= number {
                 return;
             }
@@ -39,7 +39,7 @@ impl Waits {
         }
     }
 
-    /// Wakes all who wait for this number or a lower one.
+    /// Wakes all waiters for this number or a lower one.
     pub fn reached(&self, number: u64) {
         let due = {
             let mut waiting = self.waiting.lock();
@@ -60,12 +60,12 @@ impl Waits {
         }
     }
 
-    /// How many wait.
+    /// The number of waiters.
     pub fn len(&self) -> usize {
         self.waiting.lock().by_number.len()
     }
 
-    /// Nobody waits.
+    /// Whether there is no waiter.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_those_whose_number_was_reached_are_woken() {
+    async fn only_waiters_whose_number_was_reached_are_woken() {
         let waits = Waits::default();
         let now = AtomicU64::new(0);
         let read = || now.load(Ordering::SeqCst);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_was_reached_already_is_not_waited_for() {
+    async fn a_wait_for_a_reached_number_returns_at_once() {
         let waits = Waits::default();
         waits.wait(7, || 7).await;
         assert!(waits.is_empty());

@@ -1,13 +1,13 @@
-//! Requests over HTTP/2 whose `:authority` can't be read: they count as requests without one.
+//! Treats an HTTP/2 request with an unparsable `:authority` as a request without one.
 //!
-//! Clients send there what they were configured with: several addresses, a URL, the path of a
-//! socket, `#initially=[http://10.0.0.1:2379]` (etcd's Go client 3.5.0). Go's and Java's servers
-//! don't mind. `h2` resets such a stream before anybody sees the request, and has no option for it.
-//! So [`Readable`] replaces the value by [`NONE`] in the bytes that `h2` is about to read.
+//! Clients put their configured target there: several addresses, a URL, a socket's path, or
+//! `#initially=[http://10.0.0.1:2379]` (etcd's Go client 3.5.0). Go's and Java's servers accept
+//! that. `h2` resets such a stream before we see the request, and has no option to allow it. So
+//! [`Readable`] replaces the value with [`NONE`] in the bytes that `h2` is about to read.
 //!
-//! The decoder of `h2` must keep the same table of fields as the client's encoder: later requests
-//! name fields by their number there. So a field is never added or left out, and its value only
-//! gets shorter. The decoder then forgets a field later than the encoder does, which is harmless.
+//! The HPACK table in `h2` must stay in step with the client's, because later requests refer to
+//! fields by their index. So we never add or remove a field, and only shorten its value. The
+//! decoder then evicts a field later than the encoder does, which is harmless.
 
 use std::{
     io,
@@ -22,14 +22,14 @@ use http::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Stands for an authority that can't be read. No host has this name.
+/// Replaces an unparsable authority. No host has this name.
 const NONE: &str = "-";
 
-/// The client sends so much before its first frame.
+/// The length of the client's preface, before its first frame.
 const PREFACE_BYTES: usize = 24;
-/// Before each frame stand its length, type, flags and stream.
+/// The size of a frame's header: length, type, flags and stream.
 const FRAME_HEAD_BYTES: usize = 9;
-/// `h2` takes no longer ones.
+/// The largest frame that `h2` accepts.
 const FRAME_BYTES_MAX: usize = 16 << 10;
 
 /// The type of the frame that begins a request, and its flags.
@@ -37,12 +37,12 @@ const HEADERS: u8 = 1;
 const PADDED: u8 = 0x8;
 const HAS_PRIORITY: u8 = 0x20;
 
-/// The number of `:authority` without a value in HPACK's table of usual fields.
+/// The index of `:authority`, with an empty value, in HPACK's static table.
 const AUTHORITY: usize = 1;
-/// The same name as text, and with Huffman's code.
+/// The same name as a literal, plain and Huffman-coded.
 const AUTHORITY_NAMES: [&[u8]; 2] = [b":authority", b"\xb8\x3b\x53\x39\xec\x32\x7d\x7f"];
 
-/// Takes the authority from a request that has none in truth.
+/// Removes the placeholder authority from a request.
 pub fn without_none<B>(mut request: Request<B>) -> Request<B> {
     if request.uri().authority().is_some_and(|authority| authority == NONE) {
         let mut parts = Parts::default();
@@ -52,26 +52,26 @@ pub fn without_none<B>(mut request: Request<B>) -> Request<B> {
     request
 }
 
-/// A connection with HTTP/2, as `h2` can read it. Bytes stay in the caller's memory, unless a frame
-/// comes in parts or must be changed.
+/// Wraps an HTTP/2 connection, so that `h2` can parse every authority. It copies bytes only if a
+/// frame arrives in parts or must be changed.
 pub struct Readable<C> {
     connection: C,
-    /// Bytes that pass before the next frame begins.
+    /// The bytes that remain before the next frame.
     pass: usize,
-    /// The beginning of a frame that isn't there yet as far as it must be seen.
+    /// The start of a frame of which too little has arrived to inspect it.
     held: BytesMut,
     /// Bytes that wait to be read.
     ready: BytesMut,
 }
 
 impl<C> Readable<C> {
-    /// From the first byte on.
+    /// Wraps a connection from its first byte.
     pub fn new(connection: C) -> Self {
         Self { connection, pass: PREFACE_BYTES, held: BytesMut::new(), ready: BytesMut::new() }
     }
 
-    /// How many of these bytes can be read as they are. A frame that can't, or that must be seen
-    /// further, begins behind them.
+    /// Returns how many of these bytes can pass unchanged. The frame after them is incomplete, or
+    /// must be changed.
     fn passes(&mut self, bytes: &[u8]) -> usize {
         let mut at = 0;
         loop {
@@ -85,7 +85,7 @@ impl<C> Readable<C> {
         }
     }
 
-    /// Makes ready what can be read of the bytes that are held.
+    /// Moves as many bytes as possible from `held` to `ready`.
     fn release(&mut self) {
         loop {
             let mut held = std::mem::take(&mut self.held);
@@ -158,22 +158,22 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for Readable<C> {
     }
 }
 
-/// What a frame needs, by its first bytes.
+/// The result of inspecting a frame's first bytes.
 enum Frame {
-    /// More must be there to know.
+    /// More bytes are needed.
     Begun,
-    /// It passes, with so many bytes.
+    /// The frame, of this length, passes unchanged.
     Fine(usize),
-    /// So many bytes, of which these say an authority that can't be read.
+    /// The frame, of this length, has an unparsable authority at this position.
     Unreadable(usize, Value),
 }
 
-/// Where a frame has the value of `:authority`.
+/// The position of the value of `:authority` in a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Value {
     start: usize,
     end: usize,
-    /// The field is one byte, which means the name and an empty value.
+    /// The field is a single index byte, which stands for the name with an empty value.
     with_name: bool,
 }
 
@@ -206,14 +206,14 @@ fn replaced(frame: &[u8], value: Value) -> Vec<u8> {
     frame
 }
 
-/// Fields as HPACK writes them (RFC 7541), without the table that later requests refer to.
+/// Scans HPACK fields (RFC 7541), without keeping the dynamic table.
 struct Fields<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
 impl Fields<'_> {
-    /// The value of the first `:authority` that stands here in full, unless it can be read.
+    /// Finds the first literal `:authority`, and returns its position if it is unparsable.
     fn unreadable_authority(&mut self) -> Option<Value> {
         loop {
             let start = self.at;
@@ -224,7 +224,7 @@ impl Fields<'_> {
                     _ => continue,
                 },
                 0x40.. => self.number(6)?,
-                // How large the table may be from now on.
+                // An update of the dynamic table's size.
                 0x20.. => {
                     self.number(5)?;
                     continue;
@@ -245,7 +245,7 @@ impl Fields<'_> {
         }
     }
 
-    /// A number that begins in the last bits of the next byte.
+    /// Reads an HPACK integer that begins in the last `bits` of the next byte.
     fn number(&mut self, bits: u32) -> Option<usize> {
         let most = (1 << bits) - 1;
         let mut number = usize::from(*self.bytes.get(self.at)?) & most;
@@ -253,7 +253,7 @@ impl Fields<'_> {
         if number < most {
             return Some(number);
         }
-        // More than four bytes mean nothing here.
+        // No valid length needs more than four further bytes.
         for shift in [0, 7, 14, 21] {
             let byte = usize::from(*self.bytes.get(self.at)?);
             self.at += 1;
@@ -265,7 +265,7 @@ impl Fields<'_> {
         None
     }
 
-    /// A text, and whether it has Huffman's code.
+    /// Reads a string, and whether it is Huffman-coded.
     fn text(&mut self) -> Option<(bool, &[u8])> {
         let is_coded = self.bytes.get(self.at)? & 0x80 != 0;
         let length = self.number(7)?;
@@ -275,7 +275,7 @@ impl Fields<'_> {
     }
 }
 
-/// Characters by the bits of their code, which counts up through each row and on into the next.
+/// HPACK's canonical Huffman code: the characters of each code length, in the order of their codes.
 const CODE: [&[u8]; 16] = [
     b"",
     b"",
@@ -295,14 +295,15 @@ const CODE: [&[u8]; 16] = [
     b"<`{",
 ];
 
-/// Reads Huffman's code; `None` if there is more than ASCII, which no authority has.
+/// Decodes a Huffman-coded string. Returns `None` at a character beyond the table, which no
+/// authority has.
 fn decode(coded: &[u8]) -> Option<Vec<u8>> {
     let mut bits = coded.iter().flat_map(|byte| (0..8).rev().map(move |at| usize::from(byte >> at & 1)));
     let mut text = Vec::with_capacity(coded.len() * 8 / 5);
     'characters: loop {
         let (mut code, mut first) = (0, 0);
         for characters in &CODE[1..] {
-            // What is left fills the last byte.
+            // The remaining bits are padding.
             let Some(bit) = bits.next() else { return Some(text) };
             (code, first) = (code << 1 | bit, first << 1);
             if let Some(character) = characters.get(code - first) {
@@ -328,7 +329,7 @@ mod tests {
         [&length[1..], &[kind, flags, 0, 0, 0, 1], payload].concat()
     }
 
-    /// What `h2` would read of these bytes, if they came in parts of so many.
+    /// Returns what `h2` would read if these bytes arrived `part` at a time.
     async fn read(sent: &[u8], part: usize) -> Vec<u8> {
         let (mut client, server) = duplex(part);
         let (mut server, mut read) = (Readable::new(server), Vec::new());
@@ -340,7 +341,7 @@ mod tests {
         read
     }
 
-    /// A request's fields before and after.
+    /// Checks that a request's `fields` become `expected`.
     async fn check(fields: &[u8], expected: &[u8]) {
         let all = |fields: &[u8]| {
             let padded = [&[2, 0, 0, 0, 0, 9], fields, &[0, 0]].concat();
@@ -359,7 +360,7 @@ mod tests {
         for (authority, expected) in [
             (&b"\x41\x0e127.0.0.1:7601"[..], &b"\x41\x0e127.0.0.1:7601"[..]),
             (b"\x41\x8a\x08\x9d\x5c\x0b\x81\x70\xdc\x13\x2e\xbf", b"\x41\x8a\x08\x9d\x5c\x0b\x81\x70\xdc\x13\x2e\xbf"),
-            // By its number in the table, and none at all.
+            // An index into the dynamic table, and no authority at all.
             (b"\xbe", b"\xbe"),
             (b"", b""),
             // `#initially=[http://127.0.0.1:2379]`, with Huffman's code.
@@ -372,7 +373,7 @@ mod tests {
             (b"\x81", b"\x01\x01-"),
             (b"\x00\x0a:authority\x00", b"\x00\x0a:authority\x01-"),
         ] {
-            // Behind a new size of the table, and between other fields.
+            // After an update of the table's size, and between other fields.
             let between = |authority| [&b"\x3f\xe1\x1f\x83\x44\x02/a"[..], authority, b"\x40\x01a\x02/b"].concat();
             check(&between(authority), &between(expected)).await;
         }

@@ -1,9 +1,8 @@
-//! The open calls of a connection, which go on within its task.
+//! The open calls of a connection, which run inside the connection's task.
 //!
-//! A call that runs as a task of its own stands in the runtime's queue beside everybody else's, so
-//! that a connection with thousands of calls gets thousands of turns for each one of another's.
-//! Here connections take turns, in each of which a bounded number of calls goes on, and what is
-//! answered in one turn leaves in one write.
+//! If each call were a task, a connection with thousands of calls would get thousands of turns for
+//! each turn of another connection. Here the connections take turns. Each turn polls a bounded
+//! number of calls, and its answers leave in one write.
 
 use std::{
     future::Future,
@@ -31,12 +30,12 @@ pub enum Kind {
 pub struct Calls {
     open: FuturesUnordered<Call>,
     lasting: usize,
-    /// How many may still go on in this turn.
+    /// The number of calls that may still be polled in this turn.
     left: Arc<AtomicUsize>,
 }
 
 impl Calls {
-    /// Adds one, which begins when the calls go on.
+    /// Adds a call, which starts at the next poll.
     pub fn add(&mut self, kind: Kind, call: impl Future<Output = ()> + Send + 'static) {
         self.lasting += usize::from(kind == Kind::Lasting);
         self.open.push(Call { answers: Box::pin(call), kind, left: self.left.clone() });
@@ -55,7 +54,7 @@ impl Calls {
         self.left.store(CALLS_PER_TURN, Ordering::Relaxed);
     }
 
-    /// Has those go on that have something to do, as many as the turn has left.
+    /// Polls the calls that were woken, up to the turn's remaining budget.
     pub fn go_on(&mut self, context: &mut Context<'_>) {
         while let Poll::Ready(Some(kind)) = self.open.poll_next_unpin(context) {
             self.lasting -= usize::from(kind == Kind::Lasting);
@@ -63,7 +62,7 @@ impl Calls {
     }
 }
 
-/// A call, which waits for the connection's next turn when this one has none left.
+/// A call that waits for the connection's next turn if this turn's budget is spent.
 struct Call {
     answers: Pin<Box<dyn Future<Output = ()> + Send>>,
     kind: Kind,
@@ -76,7 +75,8 @@ impl Future for Call {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Kind> {
         let left = self.left.load(Ordering::Relaxed);
         if left == 0 {
-            // The second that wakes itself ends the turn: see `FuturesUnordered`.
+            // `FuturesUnordered` yields after two futures have woken themselves, which ends the
+            // turn.
             context.waker().wake_by_ref();
             return Poll::Pending;
         }

@@ -45,7 +45,7 @@ fn too_many() -> Status {
     ))
 }
 
-/// Serves it from its first byte to its last. When the server closes, the calls that are open end.
+/// Serves an HTTP/2 connection until it ends. When the server closes, open calls may finish.
 pub async fn run<C, F>(mut connection: Connection, answers: Answers<C>, closing: Stopping) -> Result<(), h2::Error>
 where
     C: Fn(Request<RequestBody>) -> F + 'static,
@@ -71,13 +71,13 @@ where
             return Poll::Ready(Ok(()));
         }
         calls.take_turn();
-        // First the calls, so that their answers leave together.
+        // Poll the calls first, so that their answers leave together.
         calls.go_on(context);
         loop {
             let mut any = false;
             loop {
                 if calls.count(Kind::Short) >= STREAMS_PER_CONNECTION_MAX as usize {
-                    // The next requests stay in `http`, which reads and writes all the same.
+                    // Further requests wait in `http`, which must keep reading and writing.
                     if http.poll_closed(context)?.is_ready() {
                         return Poll::Ready(Ok(()));
                     }

@@ -1,4 +1,4 @@
-//! One request on a connection with HTTP/2, and how its answer leaves.
+//! Reads one HTTP/2 request's body, and sends its answer.
 
 use std::{
     future::{Future, poll_fn},
@@ -22,17 +22,17 @@ use super::{
     unbuffered,
 };
 
-/// What the answer to a request is.
+/// The answer to a request.
 pub enum Answer {
-    /// Of a unary call.
+    /// The outcome of a unary call.
     Unary(Outcome),
-    /// Of a unary call whose response must begin before its outcome is known.
+    /// A unary call whose response must begin before its outcome is known.
     Begun(BoxFuture<'static, Outcome>),
-    /// Of anything else.
+    /// Any other response.
     Response(Response<Body>),
 }
 
-/// What a client sends with a request.
+/// The body of a request.
 pub struct RequestBody(RecvStream);
 
 impl RequestBody {
@@ -40,11 +40,11 @@ impl RequestBody {
         Self(stream)
     }
 
-    /// The next bytes; `None` at the end, and when the client wants nothing more of it.
+    /// Polls for the next bytes. `None` at the end, and when the client has cancelled the stream.
     fn poll_data(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
         Poll::Ready(match ready!(self.0.poll_data(context)) {
             Some(Ok(data)) => {
-                // The client may send as much again. It fails when the stream is gone.
+                // Reopen the flow-control window. This fails only if the stream is gone.
                 let _ = self.0.flow_control().release_capacity(data.len());
                 Some(Ok(data))
             }
@@ -53,7 +53,7 @@ impl RequestBody {
         })
     }
 
-    /// As [`HttpBody::poll_frame`], without what follows the data.
+    /// As [`HttpBody::poll_frame`], without trailers.
     pub(super) async fn data(&mut self) -> Option<Result<Bytes, h2::Error>> {
         poll_fn(|context| self.poll_data(context)).await
     }
@@ -71,7 +71,7 @@ impl HttpBody for RequestBody {
             return Poll::Ready(Some(data.map(Frame::data)));
         }
         let trailers = ready!(self.0.poll_trailers(context));
-        // Of a stream that was given up there are none.
+        // A cancelled stream has no trailers.
         Poll::Ready(trailers.ok().flatten().map(|trailers| Ok(Frame::trailers(trailers))))
     }
 
@@ -80,7 +80,7 @@ impl HttpBody for RequestBody {
     }
 }
 
-/// Sends the answer when there is one. The handler is dropped when the client cancels the request.
+/// Waits for the answer, and sends it. Drops the handler if the client cancels the request.
 pub async fn exchange(mut respond: SendResponse<Bytes>, answer: impl Future<Output = Answer>) {
     let answer = unless(answer, |context| respond.poll_reset(context).map(drop)).await;
     let sent = match answer {
@@ -95,7 +95,7 @@ pub async fn exchange(mut respond: SendResponse<Bytes>, answer: impl Future<Outp
     }
 }
 
-/// What comes of it; `None` if the other is ready before.
+/// Awaits `outcome`. Returns `None` if `other` is ready first.
 async fn unless<T>(outcome: impl Future<Output = T>, mut other: impl FnMut(&mut Context<'_>) -> Poll<()>) -> Option<T> {
     let mut outcome = pin!(outcome);
     poll_fn(|context| match outcome.as_mut().poll(context) {
@@ -105,14 +105,14 @@ async fn unless<T>(outcome: impl Future<Output = T>, mut other: impl FnMut(&mut 
     .await
 }
 
-/// The head of every response of gRPC that has more than a head.
+/// The headers of every gRPC response that has a body.
 fn head() -> Response<()> {
     let mut head = Response::new(());
     head.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     head
 }
 
-/// Its head, the message and the status leave in one write.
+/// Sends the headers, the message and the status in one write.
 fn send_message(mut respond: SendResponse<Bytes>, message: Message) -> Result<(), h2::Error> {
     let mut stream = respond.send_response(head(), false)?;
     stream.send_data(message.framed, false)?;
@@ -129,7 +129,7 @@ async fn send_begun(mut respond: SendResponse<Bytes>, outcome: BoxFuture<'static
         }
         Some(Err(status)) => {
             let mut trailers = HeaderMap::new();
-            // What can't stand in headers is left out.
+            // Leave out what isn't valid in a header.
             let _ = status.add_header(&mut trailers);
             stream.send_trailers(trailers)
         }
@@ -145,7 +145,7 @@ async fn send_response(mut respond: SendResponse<Bytes>, response: Response<Body
     if is_whole { Ok(()) } else { send_body(stream, body).await }
 }
 
-/// Asks for the next piece when the client has room for one.
+/// Sends a body. It polls for the next piece only when the client's window has space.
 async fn send_body(mut stream: SendStream<Bytes>, mut body: Body) -> Result<(), h2::Error> {
     loop {
         let next = poll_fn(|context| Pin::new(&mut body).poll_frame(context));
@@ -161,7 +161,7 @@ async fn send_body(mut stream: SendStream<Bytes>, mut body: Body) -> Result<(), 
         };
         match frame.into_data() {
             Ok(data) => {
-                // One byte, since what is reserved is kept from the other streams.
+                // Reserve only one byte, because other streams can't use reserved capacity.
                 stream.reserve_capacity(usize::from(!data.is_empty()));
                 while !data.is_empty() && stream.capacity() == 0 {
                     match poll_fn(|context| stream.poll_capacity(context)).await {
@@ -183,7 +183,7 @@ async fn send_body(mut stream: SendStream<Bytes>, mut body: Body) -> Result<(), 
     }
 }
 
-/// The same response with the time, which HTTP asks for.
+/// Adds the `Date` header that HTTP requires.
 pub fn dated(mut response: Response<Body>) -> Response<Body> {
     if let Ok(now) = HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now())) {
         response.headers_mut().entry(DATE).or_insert(now);

@@ -1,5 +1,5 @@
-//! Two times for connections with HTTP/1.1, where `hyper` knows one: a client may rest long between
-//! two requests, and must send the head of a request soon once it has begun.
+//! Gives HTTP/1.1 connections two timeouts, where `hyper` has one. A client may idle for long
+//! between requests, but must finish a request's headers soon after it has begun them.
 
 use std::{
     future::Future,
@@ -16,12 +16,12 @@ use crate::{incoming::LastHeard, limits::HEADERS_TIMEOUT};
 /// Tells `hyper` when to give up waiting for the head of a request.
 pub struct HeadTimer {
     heard: LastHeard,
-    /// A connection comes here with its first bytes, so that its first head has begun.
+    /// A connection arrives here with its first bytes, so its first request has already begun.
     is_first: AtomicBool,
 }
 
 impl HeadTimer {
-    /// For the connection of which this says when bytes came.
+    /// Makes the timer for the connection that `heard` tracks.
     pub fn new(heard: LastHeard) -> Self {
         Self { heard, is_first: AtomicBool::new(true) }
     }
@@ -49,7 +49,8 @@ impl Timer for HeadTimer {
     }
 }
 
-/// The time for one head. `hyper` looks at it whenever bytes have come and the head isn't whole.
+/// The timeout for one request's headers. `hyper` polls it whenever bytes arrive and the headers
+/// are incomplete.
 struct Head {
     heard: LastHeard,
     since: tokio::time::Instant,
@@ -78,7 +79,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_may_rest_and_must_not_dawdle() {
+    async fn a_client_may_idle_but_must_send_headers_promptly() {
         let heard = LastHeard::now();
         let timer = HeadTimer::new(heard.clone());
         let is_over = |sleep: &mut Pin<Box<dyn Sleep>>| {

@@ -1,11 +1,11 @@
-//! Connections of the client port that speak HTTP, each with all of its calls in one task.
+//! Serves the client port's HTTP connections, each with all of its calls in one task.
 //!
-//! HTTP/1.1 and HTTP/2 are served alike. What is gRPC by its content type goes to `calls`, and
-//! every other request to a router, to which [doors add their routes](Answers::requests).
+//! It serves both HTTP/1.1 and HTTP/2. Requests with gRPC's content type go to `calls`. All others
+//! go to a router, to which [the protocols add their routes](Answers::requests).
 //!
-//! HTTP/2 stands on `h2` itself: [`connection`] accepts requests, [`exchange`] sends what they are
-//! answered. [Unary] calls are answered there without routers, codecs and bodies that only streams
-//! need; each door has a table of its busy ones.
+//! HTTP/2 uses `h2` directly: [`connection`] accepts requests, and [`exchange`] sends their
+//! answers. [Unary] calls bypass the routers, codecs and bodies that only streams need; each
+//! protocol has a table of its frequent ones.
 //!
 //! [Unary]: unary::Unary
 
@@ -46,13 +46,13 @@ use crate::{
     limits::{HTTP1_BUFFER_BYTES, IDLE_TIMEOUT, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT},
 };
 
-/// How the content type of all of gRPC's requests begins.
+/// The prefix of the content type of all gRPC requests.
 const GRPC: &[u8] = b"application/grpc";
 
-/// How a client of HTTP/2 begins. No method of HTTP/1.1 does.
+/// The first bytes from an HTTP/2 client. No HTTP/1.1 method begins with them.
 const BEGINNING: &[u8] = b"PRI";
 
-/// By this nginx knows that it must hand on each part of an answer as it comes.
+/// This header tells nginx to forward each part of a response at once.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 /// The handlers for each kind of request.
@@ -60,7 +60,7 @@ const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 pub struct Answers<C> {
     /// Calls of gRPC.
     pub calls: C,
-    /// Whether a call lasts until other clients act, or as long as its client likes, by its path.
+    /// Says by its path whether a call is long-lived: it waits for other clients, or is a stream.
     pub lasts: fn(&str) -> bool,
     /// All other requests.
     pub requests: Router,
@@ -90,15 +90,14 @@ where
     C: Fn(Request<RequestBody>) -> F + 'static,
     F: Future<Output = Answer> + 'static,
 {
-    /// How long the answer may take. Beside gRPC there are locks that last as long as their
-    /// requests.
+    /// Classifies a request. All that aren't gRPC count as long-lived, because one may hold a lock.
     fn kind<B>(&self, request: &Request<B>) -> Kind {
         let is_short = is_grpc(request.headers()) && !(self.lasts)(request.uri().path());
         if is_short { Kind::Short } else { Kind::Lasting }
     }
 
-    /// A request over HTTP/2. gRPC needs that. Browsers speak it with TLS alone, so that a page
-    /// whose name was bound to this address can't call either.
+    /// Answers an HTTP/2 request. gRPC is served only here. Browsers use HTTP/2 only with TLS, so a
+    /// page can't reach gRPC through DNS rebinding.
     fn answer(
         &self,
         mut request: Request<RequestBody>,
@@ -132,7 +131,7 @@ where
     })
 }
 
-/// Asks proxies to hand on a streamed answer bit by bit. Its length isn't known when it begins.
+/// Asks proxies not to buffer a response whose length is unknown when it begins.
 fn unbuffered<B: HttpBody>(mut response: Response<B>) -> Response<B> {
     let is_streamed = response.body().size_hint().exact().is_none() && !response.headers().contains_key(CONTENT_LENGTH);
     if is_streamed {
@@ -145,9 +144,9 @@ fn is_grpc(headers: &HeaderMap) -> bool {
     headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(GRPC))
 }
 
-/// Takes connections and serves them until `closing`; then takes no more connections and calls, and
-/// returns when those that are open have ended. Dropping the future cuts them off. `link` serves a
-/// [link](Connection::is_link) from its first byte to its last.
+/// Accepts and serves connections until `closing`. Then it accepts no more connections or calls,
+/// and returns when the open ones have ended. Dropping the future cuts them off. `link` serves a
+/// whole [link](Connection::is_link).
 pub async fn serve<C, F, L>(
     incoming: impl Stream<Item = std::io::Result<Connection>>,
     answers: Answers<C>,
@@ -179,12 +178,12 @@ pub async fn serve<C, F, L>(
                 None => break,
             }
         }
-        // The port is closed here, while calls that are open end.
+        // The port is closed by now, while the open calls finish.
     }
     while connections.join_next().await.is_some() {}
 }
 
-/// From the first byte to the last.
+/// Serves one connection until it ends.
 async fn run<C, F>(mut connection: Connection, answers: Answers<C>, closing: Stopping)
 where
     C: Fn(Request<RequestBody>) -> F + Send + Sync + 'static,
@@ -200,8 +199,8 @@ where
     }
 }
 
-/// By its TLS handshake, or else by its first bytes: a client that has agreed on HTTP/2 may wait
-/// for the server's word.
+/// Detects HTTP/2 by ALPN, or else by the first bytes. ALPN comes first, because a client that has
+/// negotiated HTTP/2 may wait for the server to speak.
 async fn speaks_http2(connection: &mut Connection) -> std::io::Result<bool> {
     match connection.alpn() {
         Some(agreed) => Ok(agreed == HTTP),
@@ -214,7 +213,7 @@ async fn run_http1(
     requests: Router,
     closing: Stopping,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    // HTTP/2 has pings for that.
+    // Use TCP keepalive to detect a dead client. HTTP/2 has pings instead.
     watch_over(connection.tcp(), KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT)?;
     let client = Client::of(&connection);
     let service =

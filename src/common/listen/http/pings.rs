@@ -1,5 +1,5 @@
-//! Whether the client of a connection is there: one that was silent for a while is asked, and is
-//! gone when it doesn't answer in time.
+//! Detects a dead HTTP/2 client: pings it after a silence, and gives up if it doesn't answer in
+//! time.
 
 use std::{
     future::Future,
@@ -17,7 +17,7 @@ use crate::{
 
 /// See the module.
 pub struct Pings {
-    /// There is one for each connection.
+    /// `h2` hands this out once for each connection.
     pings: Option<PingPong>,
     heard: LastHeard,
     asked: bool,
@@ -29,8 +29,7 @@ impl Pings {
         Self { pings, heard, asked: false, next: Box::pin(sleep(KEEPALIVE_INTERVAL)) }
     }
 
-    /// Resolves when the client is gone. What is to be sent leaves with the connection's next
-    /// write.
+    /// Resolves when the client is gone. A ping leaves with the connection's next write.
     pub fn poll_gone(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some(pings) = &mut self.pings else { return Poll::Pending };
         if self.asked && pings.poll_pong(context).is_ready() {
@@ -48,7 +47,7 @@ impl Pings {
             }
             self.asked = pings.send_ping(Ping::opaque()).is_ok();
             self.next.as_mut().reset(Instant::now() + KEEPALIVE_TIMEOUT);
-            // From now on the answer wakes the connection.
+            // Register the waker, so that the pong wakes the connection.
             let _ = pings.poll_pong(context);
         }
         Poll::Pending

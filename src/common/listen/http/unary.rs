@@ -1,4 +1,4 @@
-//! Unary calls of gRPC: one message comes, and one goes.
+//! Unary gRPC calls: one request and one response.
 
 use std::{collections::HashMap, future::Future};
 
@@ -12,12 +12,12 @@ use tonic::{Status, body::Body, metadata::MetadataMap};
 use super::RequestBody;
 use crate::limits::MESSAGE_BYTES_MAX;
 
-/// Before each message stand a byte that says whether it is compressed, and its length.
+/// The size of a message's prefix: a byte for compression, and the length.
 const FRAME_HEAD_BYTES: usize = 5;
-/// Says how a request's messages are compressed.
+/// The header that names a request's compression.
 const ENCODING: &str = "grpc-encoding";
 
-/// What comes of a call.
+/// The result of a call.
 pub type Outcome = Result<Message, Status>;
 /// Answers a request.
 pub type Method<C> = Box<dyn Fn(C, Request<RequestBody>) -> BoxFuture<'static, Outcome> + Send + Sync>;
@@ -62,8 +62,8 @@ impl<C: Send + 'static> Unary<C> {
         self.0.keys().copied()
     }
 
-    /// The method that a request is for, if it is one of these. Compressed messages aren't read
-    /// here.
+    /// Looks up a request's method. Returns `None` for compressed requests, which this path can't
+    /// read.
     pub fn method(&self, request: &Request<RequestBody>) -> Option<&Method<C>> {
         let method = self.0.get(request.uri().path())?;
         request.headers().get(ENCODING).is_none_or(|encoding| encoding == "identity").then_some(method)
@@ -74,7 +74,7 @@ impl<C: Send + 'static> Unary<C> {
 pub struct Message {
     /// As it goes on the wire.
     pub(super) framed: Bytes,
-    /// What its service says to the transport.
+    /// The extensions that the service passes to the transport.
     pub extensions: Extensions,
 }
 
@@ -89,7 +89,7 @@ impl Message {
         Ok(Self { framed: framed.into(), extensions })
     }
 
-    /// What stands behind it: all went well.
+    /// The trailers of a successful call.
     pub(super) fn trailers() -> HeaderMap {
         let mut trailers = HeaderMap::with_capacity(1);
         trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
@@ -108,8 +108,8 @@ impl From<Message> for Response<Body> {
     }
 }
 
-/// The only message of a request, once the client has ended its side. It is a copy: what was read
-/// from a connection in one piece would stay in memory as long as any part of it.
+/// Reads a request's only message, up to the end of the stream. It copies the bytes, because a
+/// slice would keep the connection's whole read buffer in memory.
 async fn read(mut body: RequestBody) -> Result<Bytes, Status> {
     let mut message = Incomplete::default();
     while let Some(data) = body.data().await {
@@ -118,7 +118,7 @@ async fn read(mut body: RequestBody) -> Result<Bytes, Status> {
     message.complete()
 }
 
-/// What has come of a message.
+/// The bytes of a message so far.
 #[derive(Default)]
 struct Incomplete(BytesMut);
 
@@ -134,12 +134,12 @@ impl Incomplete {
     }
 
     fn add(&mut self, data: &[u8]) -> Result<(), Status> {
-        // Behind its end is nothing that means anything.
+        // Ignore bytes after the end of the message.
         let wanted =
             self.length()?.map_or(usize::MAX, |length| (FRAME_HEAD_BYTES + length).saturating_sub(self.0.len()));
         self.0.extend_from_slice(&data[..wanted.min(data.len())]);
         match self.length()? {
-            // By this code doors know it.
+            // The protocols recognise this error by its code.
             Some(length) if length > MESSAGE_BYTES_MAX => Err(Status::out_of_range(format!(
                 "a message of {length} bytes is too long; {MESSAGE_BYTES_MAX} at most"
             ))),
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_says_why() {
+    fn a_malformed_message_is_refused_with_the_reason() {
         for bytes in [&b""[..], b"\0\0\0", b"\0\0\0\0\x05hell", b"\x01\0\0\0\x05hello"] {
             assert_eq!(read(&[bytes]).unwrap_err().code(), Code::Internal, "{bytes:?}");
         }
