@@ -19,12 +19,14 @@ use std::ops::Bound;
 use crate::command::{Revision, SessionKind};
 use crate::hash::Digest;
 use crate::levels::{LEVEL_DOORS, LEVEL_LARGE_TREE, LEVEL_TREE};
-use crate::limits::KEY_BYTES_MAX;
+use crate::limits::{self, KEY_BYTES_MAX};
 use crate::outcome::Reply;
 use crate::restore::REVISION_MAX;
+use crate::span::below;
 use crate::state::State;
 use crate::step::Step;
 use crate::tree::command::Lifetime;
+use crate::tree::path::ROOT_KEY;
 
 /// The greatest revision to begin with. It leaves room for writes below [`REVISION_MAX`].
 const FIRST_REVISION_MAX: Revision = REVISION_MAX - (1 << 32);
@@ -50,10 +52,12 @@ impl State {
     /// level 2, which has the same file format as level 1. A backup names this level, so that older
     /// versions can read it. A restored cluster raises its level again.
     pub fn backup_level(&self) -> u32 {
-        // Level 3 can't decode such a lifetime, or address such a key.
-        let mut nodes = self.nodes.iter();
-        if nodes
-            .any(|(key, node)| key.len() > KEY_BYTES_MAX || matches!(node.record.lifetime, Lifetime::ContainerMs(_)))
+        // Level 3 can't decode such a lifetime, address such a key, or write such data. A plain
+        // leaf has no record, so the keys must be visited too.
+        let data_bytes_max = limits::at(LEVEL_TREE).node_data_bytes_max;
+        let mut keys = self.keyspace.scan(&below(ROOT_KEY)).chain(self.keyspace.get(ROOT_KEY));
+        if keys.any(|version| version.key().len() > KEY_BYTES_MAX || version.value().len() > data_bytes_max)
+            || self.nodes.iter().any(|(_, node)| matches!(node.record.lifetime, Lifetime::ContainerMs(_)))
         {
             return self.level.min(LEVEL_LARGE_TREE);
         }
