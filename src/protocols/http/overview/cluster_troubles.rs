@@ -40,7 +40,7 @@ fn leadership(leader: Option<u64>, statuses: &[MemberStatus]) -> Vec<Trouble> {
     let voters = statuses.iter().filter(|status| status.member.as_ref().is_some_and(|member| member.voter));
     let (all, there) = (voters.clone().count(), voters.filter(|status| status.reachable).count());
     let advice = "Writes and fresh reads fail. A majority must run and reach each other: start those that are down, \
-                  and look at the network between them. If their disks are gone for good, save this member's data \
+                  and look at the network between them. If their disks are gone for good, save a survivor's data \
                   with `ringfence backup --stale`, and make a new cluster with `ringfenced restore`.";
     vec![critical(None, Kind::NoLeader, format!("Nobody leads: {there} of {all} voters answer"), advice)]
 }
