@@ -13,15 +13,28 @@ type Path = Vec<String>;
 /// Longer chains of re-exports aren't followed, so that a loop of them ends.
 const RE_EXPORTS_MAX: usize = 8;
 
+/// The folder of each crate, with a final slash: every folder that has a `lib.rs` or a `main.rs`.
+pub fn crate_folders(sources: &[Source]) -> BTreeSet<&str> {
+    let files = sources.iter().filter(|source| !source.is_test()).map(|source| source.path.as_str());
+    let folders = files.filter_map(|path| path.strip_suffix("lib.rs").or(path.strip_suffix("main.rs")));
+    folders.filter(|folder| folder.ends_with('/')).collect()
+}
+
 /// The imports between the files of one crate.
 pub struct Imports(BTreeMap<String, BTreeSet<String>>);
 
 impl Imports {
     /// Reads the crate in `folder`, which ends with a slash.
     pub fn of(sources: &[Source], folder: &str) -> Self {
-        let files = sources.iter().filter(|source| !source.is_test());
-        let modules = Modules(files.filter_map(|source| Module::read(source, folder)).collect());
-        assert!(modules.0.len() > 1, "there is no crate in {folder}");
+        let mut inner = crate_folders(sources);
+        inner.retain(|other| other.starts_with(folder) && *other != folder);
+        let is_own = |source: &&Source| !source.is_test() && !inner.iter().any(|other| source.path.starts_with(other));
+        // Beside a library, `main.rs` is a crate of its own, which no file of the library can name.
+        let has_library = sources.iter().any(|source| source.path == format!("{folder}lib.rs"));
+        let root = if has_library { "lib" } else { "main" };
+        let modules =
+            Modules(sources.iter().filter(is_own).filter_map(|source| Module::read(source, folder, root)).collect());
+        assert!(!modules.0.is_empty(), "there is no crate in {folder}");
         let imports = modules.0.iter().map(|(own, module)| {
             let homes = module.named.iter().filter_map(|path| modules.home(own, path, RE_EXPORTS_MAX));
             (module.file.clone(), homes.map(|home| home.file.clone()).filter(|file| *file != module.file).collect())
@@ -36,9 +49,9 @@ impl Imports {
     }
 
     /// Every import that is part of a circle.
-    pub fn circles(&self) -> Vec<String> {
+    pub fn circles(&self) -> Vec<(String, String)> {
         let imports = self.0.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to)));
-        imports.filter(|(from, to)| self.reaches(to, from)).map(|(from, to)| format!("{from} -> {to}")).collect()
+        imports.filter(|(from, to)| self.reaches(to, from)).map(|(from, to)| (from.clone(), to.clone())).collect()
     }
 
     fn reaches(&self, from: &str, to: &str) -> bool {
@@ -60,9 +73,9 @@ struct Module {
 }
 
 impl Module {
-    fn read(source: &Source, folder: &str) -> Option<(Path, Self)> {
+    fn read(source: &Source, folder: &str, root: &str) -> Option<(Path, Self)> {
         let file = source.path.strip_prefix(folder)?;
-        let own = file.trim_end_matches(".rs").split('/').filter(|name| !["lib", "mod"].contains(name));
+        let own = file.trim_end_matches(".rs").split('/').filter(|name| ![root, "mod"].contains(name));
         let without_tests = source.text.split("\nmod tests {").next()?;
         let (mut uses, mut named, mut words) = (Vec::new(), Vec::new(), Vec::new());
         for (_, statement) in measure::statements(without_tests) {
@@ -71,6 +84,8 @@ impl Module {
                     uses.extend(expand(tree));
                     named.extend(expand(tree).into_iter().filter(|_| visibility.is_empty()));
                 }
+                // `mod dial;` doesn't use the function in `pub use dial::dial;`.
+                None if statement.ends_with(';') && statement.split(' ').any(|word| word == "mod") => {}
                 None => {
                     let paths = statement.split(|c: char| !c.is_alphanumeric() && !"_:".contains(c)).map(segments);
                     for path in paths {
@@ -152,7 +167,7 @@ fn a_circle_is_found_however_it_is_written() {
             ("b.rs", back),
         ];
         let sources = files.map(|(path, text)| Source { path: format!("x/{path}"), text: text.to_owned() });
-        Imports::of(&sources, "x/").circles()
+        Imports::of(&sources, "x/").circles().iter().map(|(from, to)| format!("{from} -> {to}")).collect::<Vec<_>>()
     };
     for back in [
         "use crate::a::one::One;",

@@ -5,6 +5,7 @@
 
 mod comments;
 mod crates;
+mod cycles;
 mod imports;
 mod measure;
 mod tree;
@@ -138,19 +139,18 @@ fn the_clients_layers_look_down() {
 #[test]
 fn files_import_in_no_circle() {
     let all = sources();
+    let found = cycles::violations(&all, cycles::KNOWN);
+    none_of(found, "No new import cycles: move the shared part into a file below both. See tests/lint/cycles.rs.");
+}
+
+/// The core has a known cycle through its private files, which must not spread to its interface.
+#[test]
+fn the_cores_public_modules_import_in_no_circle() {
+    let all = sources();
     let core = &all.iter().find(|source| source.path == "src/engine/core/lib.rs").expect("the core has a root").text;
     let is_public = |file: &str| core.contains(&format!("pub mod {};", file.trim_end_matches(".rs")));
-    let crates = [
-        ("service", Imports::of(&all, "src/engine/service/")),
-        ("client", Imports::of(&all, "src/sdk/client/")),
-        ("core", Imports::of(&all, "src/engine/core/").among(is_public)),
-        // The simulation's type of entries and the types that it is made of define each other.
-        ("raft", Imports::of(&all, "src/engine/raft/").among(|file| file != "one_step.rs")),
-    ];
-    let found = crates
-        .iter()
-        .flat_map(|(name, imports)| imports.circles().into_iter().map(move |import| format!("src/{name}: {import}")));
-    none_of(found, "These imports form circles. Move the shared part into a file below both.");
+    let found = Imports::of(&all, "src/engine/core/").among(is_public).circles();
+    none_of(found.iter().map(|(from, to)| format!("{from} -> {to}")), "These imports of the core form circles.");
 }
 
 #[test]
