@@ -30,6 +30,17 @@ pub struct Expected {
     pub quick: bool,
 }
 
+/// The name under which a scenario's own checks report, as if they were a checker.
+pub const STORY: &str = "scenario";
+
+impl Expected {
+    /// The scenario that shows the mistake, if no profile does.
+    #[must_use]
+    pub fn scenario(&self) -> Option<&'static str> {
+        (self.bug == Bug::CalledFounderFounds).then_some("lone-founder")
+    }
+}
+
 /// Makes the table from lines.
 macro_rules! expected {
     ($($bug:ident, $profile:ident $(($pattern:ident))?, $quick:literal, [$($checker:literal),*], $what:literal;)*) => {
@@ -134,6 +145,10 @@ pub const EXPECTED: &[Expected] = expected! {
     RestoreKeepsDeadlines, Moments, false, ["restores"], "A restore doesn't give sessions their whole TTL.";
     LastRefusalCounts, Moments, false, ["certainty"], "The client reports the last refusal of a plain put, although an earlier attempt may be done.";
     LostSessionCounts, Moments, false, ["certainty", "one_effect"], "The client reports a lost session, although an earlier attempt may be done.";
+    SnapshotProvesMembership, Mishaps, false, ["raft"], "A member that has lost its log takes part, because it has a snapshot.";
+    InstanceNotCompared, Mishaps, false, ["agreement", "raft", "alarms"], "A member accepts the messages of another cluster of the same name.";
+    CalledFounderFounds, Calm, true, ["scenario"], "A founder with an empty disk founds a cluster, although a leader has called it.";
+    HashesNotCompared, Lies, false, ["agreement"], "Members take each other for equal, whatever their hashes are.";
 };
 
 /// Returns the expected result for a mistake.
@@ -303,6 +318,9 @@ pub fn run_bank(
 pub fn broken(expected: &Expected, seed: u64, seconds: u32, without: Option<Technique>) -> Option<String> {
     use crate::run::{Options, run};
     let verdict = |bug| {
+        if let Some(scenario) = expected.scenario().and_then(crate::scenarios::by_name) {
+            return Vec::from_iter(scenario.run(seed, bug).err().map(|broken| broken.checker.to_owned()));
+        }
         let options = Options { profile: Some(expected.profile), seconds, bug, without, ..Options::default() };
         let broken = run(seed, &options).verdict.broken;
         broken.into_iter().map(|broken| broken.checker.to_owned()).collect::<Vec<_>>()
@@ -325,7 +343,7 @@ mod tests {
         assert_eq!(bugs, Bug::ALL);
         assert!(bugs.len() >= 24);
         assert!(EXPECTED.iter().all(|expected| !expected.checkers.is_empty() && expected.what.ends_with('.')));
-        let known = |name: &&str| crate::checkers::names().any(|known| known == *name);
+        let known = |name: &&str| crate::checkers::names().chain([STORY]).any(|known| known == *name);
         assert!(EXPECTED.iter().all(|expected| expected.checkers.iter().all(known)));
     }
 

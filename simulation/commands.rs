@@ -66,8 +66,8 @@ fn scenario(arguments: &Arguments) -> bool {
         let begun = Instant::now();
         match scenario.run(seed, arguments.bug) {
             Ok(()) => println!("{name}, seed {seed}: as it should, in {:.1} s", begun.elapsed().as_secs_f64()),
-            Err(why) => {
-                println!("{name}, seed {seed}: {why}");
+            Err(broken) => {
+                println!("{name}, seed {seed}: {}: {}", broken.checker, broken.what);
                 return false;
             }
         }

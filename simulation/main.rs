@@ -31,8 +31,8 @@ struct Arguments {
     /// So many at a time; as many as there are processors, unless said.
     #[arg(long, value_name = "JOBS")]
     jobs: Option<usize>,
-    /// Draw all faults from this profile: see --list. Without it, odd seeds use `default`, and even
-    /// seeds take the other profiles in turn.
+    /// Draw all faults from this profile: see --list. Without it, the seed chooses: any forty
+    /// consecutive seeds have every profile, and about half of them `default`.
     #[arg(long, value_name = "PROFILE", value_parser = profile)]
     profile: Option<Profile>,
     /// Simulated seconds with faults.

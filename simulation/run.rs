@@ -1,10 +1,10 @@
 //! Runs one seed in one world: the cluster, its clients and the faults. The run then repairs a
 //! majority, with which every operation must work. Finally it repairs the other servers, which must
-//! reach the same state.
+//! reach the same state. In some seeds a majority then loses its disks, and the cluster must wait.
 
 use std::{
     cell::RefCell,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::File,
     io::BufWriter,
     panic::{self, AssertUnwindSafe},
@@ -18,7 +18,7 @@ use std::{
 
 use madsim::{Config, runtime::Runtime, time::TimeHandle};
 use rand::{SeedableRng, rngs::SmallRng};
-use ringfence_probes::{Bug, bugs, marks};
+use ringfence_probes::{Bug, bugs, hit, marks};
 use tracing::info;
 
 use crate::{
@@ -29,7 +29,7 @@ use crate::{
     techniques::Technique,
     trace::{To, Trace},
     workload::{self, Stop, Weights, Workers, patterns::Fleet},
-    world::{Plan, World},
+    world::{Plan, World, client},
 };
 
 /// A world that isn't over so long after its last fault counts as stuck.
@@ -41,6 +41,8 @@ const REAL_TIME_MAX: Duration = Duration::from_secs(300);
 const WORKS_WITHIN: Duration = Duration::from_secs(60);
 /// How long all members may take to come to the same state, once everything is mended.
 const SAME_WITHIN: Duration = Duration::from_secs(60);
+/// How long a cluster is watched after a majority has lost its disks.
+const WAITS_FOR: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(250);
 /// Stack size of a world's thread. Nested futures need a deep stack.
 pub(crate) const STACK: usize = 16 << 20;
@@ -315,7 +317,13 @@ async fn tell(schedule: &Schedule, without: Option<Technique>, recorder: Recorde
 
     faults.end();
     info!("no more faults");
-    let core: Vec<u64> = faults.mend_core().await.into_iter().collect();
+    let core: Vec<u64> = if schedule.profile == Profile::Lies {
+        // A majority that includes the member which differs can't work.
+        faults.mend_all().await;
+        world.servers()
+    } else {
+        faults.mend_core().await.into_iter().collect()
+    };
     info!(?core, "a majority is mended");
     workload::liveness_at(&world, &core, WORKS_WITHIN).await;
     faults.mend_all().await;
@@ -338,9 +346,42 @@ async fn tell(schedule: &Schedule, without: Option<Technique>, recorder: Recorde
     }
     same_state(&world, operator).await;
     world.record_logs();
+    let voters = operator.settled();
     let history = world.recorder().finish();
+    let loses_majority = schedule.profile == Profile::LostDisk || schedule.seed.is_multiple_of(5);
+    if let Some((voters, _)) = voters.filter(|_| loses_majority && !schedule.profile.has_real_disks()) {
+        let what = lose_majority(&world, &voters).await;
+        wrong.extend(what.map(|what| Broken { checker: "durability", at: world.recorder().now(), what }));
+    }
     world.end().await;
     (history, wrong)
+}
+
+/// Empties the disks of a majority of the voters. The cluster must then wait for an operator, since
+/// it may have lost acknowledged writes. Returns what it did instead.
+async fn lose_majority(world: &World, voters: &BTreeSet<u64>) -> Option<String> {
+    let first = (world.plan().seed / 5) as usize % voters.len().max(1);
+    let lost: Vec<u64> = voters.iter().copied().cycle().skip(first).take(voters.len() / 2 + 1).collect();
+    // Founders that all have empty disks can't know of the members that joined later.
+    if (1..=u64::from(world.plan().servers)).all(|founder| lost.contains(&founder)) {
+        return None;
+    }
+    info!(?lost, "a majority loses its disks");
+    hit(marks::MAJORITY_LOST);
+    lost.iter().for_each(|id| world.lose_disk(*id));
+    lost.iter().for_each(|id| _ = world.boot(*id));
+    let servers = world.servers();
+    let write = async move {
+        let written = client(&servers, WAITS_FOR)?.kv().put("after the loss", "x").await;
+        Ok(written.is_ok())
+    };
+    let (written, ()) = tokio::join!(world.on_client(1, write), tokio::time::sleep(WAITS_FOR));
+    let did = match lost.iter().find(|id| world.takes_part(**id)) {
+        Some(id) => format!("server {id} takes part again"),
+        None if written == Ok(true) => "the cluster acknowledges a write".to_owned(),
+        None => return None,
+    };
+    Some(format!("servers {lost:?}, a majority, have lost their disks, and {did}"))
 }
 
 /// Waits until `look` reports no more problems, and records whether that happened in time.

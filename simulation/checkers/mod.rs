@@ -6,6 +6,8 @@
 //! add a line to [`CHECKERS`]. [`facts`] and [`weather`] compute once the facts that several
 //! checkers need. [`search`] looks for a legal order of calls.
 
+mod agreement;
+mod alarms;
 mod certainty;
 mod deadlines;
 mod durability;
@@ -113,6 +115,8 @@ type Checker = fn(&Facts<'_>, &mut Findings);
 const CHECKERS: &[(&str, &str, Checker)] = &[
     ("raft", "the log is one, and what was committed stays and is on a majority of disks", raft::check),
     ("replicas", "all servers have the same state after the same entry", replicas::check),
+    ("agreement", "ready members never differ for long, and two clusters never merge", agreement::check),
+    ("alarms", "no member is quarantined, differs or loses its log without a cause", alarms::check),
     ("durability", "what was acknowledged is there", durability::check),
     ("one_effect", "a write is done once, and one that was refused isn't done", one_effect::check),
     ("certainty", "a client reports no refusal while an earlier attempt may be done", certainty::check),
@@ -169,6 +173,9 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("zk_lock", "the lock recipe has one owner, and its czxid grows", zookeeper::lock::check),
 ];
 
+/// The checkers whose promises hold even when a fault breaks the assumptions of the guarantees.
+const BEYOND_ASSUMPTIONS: [&str; 2] = ["agreement", "progress"];
+
 /// Describes the guarantee that a checker checks.
 #[must_use]
 pub fn promise(checker: &str) -> Option<&'static str> {
@@ -180,12 +187,13 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     CHECKERS.iter().map(|(name, ..)| *name)
 }
 
-/// Runs all checkers. The same history gives the same verdict.
+/// Runs all checkers that apply. The same history gives the same verdict.
 #[must_use]
 pub fn check(history: &History) -> Verdict {
     let facts = Facts::of(history);
     let mut verdict = Verdict::default();
-    for (name, _, checker) in CHECKERS {
+    let applies = |name| !history.is_beyond_assumptions || BEYOND_ASSUMPTIONS.contains(name);
+    for (name, _, checker) in CHECKERS.iter().filter(|(name, ..)| applies(name)) {
         let mut findings = Findings::of(name);
         checker(&facts, &mut findings);
         findings.broken.sort_by_key(|broken| broken.at);

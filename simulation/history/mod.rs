@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 mod clients;
 mod conditions;
+mod health;
 pub mod looks;
 pub mod patterns;
 pub mod recorder;
@@ -19,6 +20,7 @@ pub mod zookeeper;
 
 pub use clients::*;
 pub use conditions::{Changed, Condition, Machine};
+pub use health::Health;
 pub use looks::Look;
 pub use recorder::{OpenCall, OpenWatch, Recorder};
 pub use restores::{Restore, Tokens};
@@ -111,6 +113,11 @@ pub struct History {
     pub differences: Vec<Difference>,
     /// In order of time.
     pub failures: Vec<Failure>,
+    /// The servers' readiness and alarms, in order of time.
+    pub health: Vec<Health>,
+    /// A disk has lied, a member has applied an entry wrongly, or the cluster was restored. Only
+    /// the checkers `agreement` and `progress` apply then.
+    pub is_beyond_assumptions: bool,
     /// The servers' warnings.
     pub complaints: Vec<Complaint>,
     /// In order of their begin.

@@ -8,19 +8,25 @@
 use std::{future::Future, pin::Pin, time::Duration};
 
 use madsim::{Config, runtime::Runtime};
+use ringfence_consensus::AlarmKind;
 use ringfence_probes::{Bug, bugs};
 
 use crate::{
-    checkers,
+    bank::STORY,
+    checkers::{self, Broken},
     history::Recorder,
     workload::whole_keyspace,
     world::{Plan, World, client, status, until},
 };
 
 mod change_left_behind;
+mod dead_endpoints;
 mod leader_cut_off;
+mod lone_founder;
 mod quorum_of_both;
 mod replication_goes_on;
+mod restore;
+mod second_cluster;
 
 /// Whole time of a call.
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -67,6 +73,30 @@ pub const ALL: &[Scenario] = &[
         plan: change_left_behind::plan,
         story: |world| Box::pin(change_left_behind::story(world)),
     },
+    Scenario {
+        name: "dead-endpoints",
+        about: "a waiter's member falls behind, and most of its client's endpoints are dead",
+        plan: three_servers,
+        story: |world| Box::pin(dead_endpoints::story(world)),
+    },
+    Scenario {
+        name: "lone-founder",
+        about: "the only founder of a cluster that has grown loses its disk, and founds no second one",
+        plan: lone_founder::plan,
+        story: |world| Box::pin(lone_founder::story(world)),
+    },
+    Scenario {
+        name: "second-cluster",
+        about: "a cluster of the same name takes a member's addresses while a client holds a lock",
+        plan: three_servers,
+        story: |world| Box::pin(second_cluster::story(world)),
+    },
+    Scenario {
+        name: "restore",
+        about: "a restored cluster starts while an old member and old holders live",
+        plan: three_servers,
+        story: |world| Box::pin(restore::story(world)),
+    },
 ];
 
 /// The one with this name.
@@ -79,9 +109,10 @@ impl Scenario {
     /// Tells it, on a thread of its own, with a mistake if that is wanted.
     ///
     /// # Errors
-    /// What went wrong: the story's own words, the first promise that a checker found broken, or a
-    /// panic.
-    pub fn run(&'static self, seed: u64, bug: Option<Bug>) -> Result<(), String> {
+    /// The first promise that a checker found broken. A failure of the story itself, or a panic,
+    /// comes under the name [`STORY`].
+    pub fn run(&'static self, seed: u64, bug: Option<Bug>) -> Result<(), Broken> {
+        let failed = |what| Broken { checker: STORY, at: 0, what };
         let told = move || {
             bugs::switch(bug);
             let mut runtime = Runtime::with_seed_and_config(seed, Config::default());
@@ -95,18 +126,39 @@ impl Scenario {
                 world.record_logs();
                 let history = world.recorder().finish();
                 world.end().await;
-                told?;
-                let verdict = checkers::check(&history);
-                match verdict.broken.first() {
-                    Some(broken) => Err(format!("{}: {}", broken.checker, broken.what)),
-                    None => Ok(()),
-                }
+                told.map_err(failed)?;
+                checkers::check(&history).broken.into_iter().next().map_or(Ok(()), Err)
             })
         };
         let thread = std::thread::Builder::new().stack_size(crate::run::STACK).spawn(told);
-        let ended = thread.map_err(|error| error.to_string())?.join();
-        ended.unwrap_or_else(|_| Err("it panicked".to_owned()))
+        let ended = thread.map_err(|error| failed(error.to_string()))?.join();
+        ended.unwrap_or_else(|_| Err(failed("it panicked".to_owned())))
     }
+}
+
+fn three_servers() -> Plan {
+    Plan { clients: 3, ..Plan::default() }
+}
+
+/// Asks the server `through` to add another one, and to make it a voter.
+async fn add_voter(world: &World, through: u64, id: u64) -> Result<(), String> {
+    let member = world.member(id);
+    let add = async move {
+        let cluster = client(&[through], DEADLINE)?.cluster();
+        cluster.add_learner(id, &member.client_address, &member.peer_address).await.map_err(said)?;
+        until("the promotion", || async { cluster.promote(id, false).await.map(drop).map_err(said) }).await
+    };
+    world.on_client(ABOVE, add).await
+}
+
+/// Waits until a condition of the world holds.
+async fn until_true(what: &str, holds: impl Fn() -> bool) -> Result<(), String> {
+    until(what, || std::future::ready(holds().then_some(()).ok_or_else(|| "not yet".to_owned()))).await
+}
+
+/// Waits until a server reports an alarm of this kind.
+async fn alarm(world: &World, id: u64, kind: AlarmKind) -> Result<(), String> {
+    until_true(&format!("the alarm {} on server {id}", kind.name()), || world.has_alarm(id, kind)).await
 }
 
 /// Records what is there at the end.

@@ -145,8 +145,10 @@ impl Schedule {
         schedule.halved_changes(&mut faults);
         schedule.broken_answers(&mut faults);
         schedule.moments(&mut faults);
-        // The patterns need the newest feature level.
-        if !is_fleet {
+        schedule.mishaps(&mut faults);
+        schedule.lie(&mut faults);
+        // The patterns need the newest feature level, and so do instance ids and comparisons.
+        if !is_fleet && !matches!(profile, Profile::Mishaps | Profile::Lies) {
             schedule.upgrade(&mut faults);
         }
         // Numbered by time, so that the list reads as a story; those that are tied to an event come
@@ -297,7 +299,7 @@ impl Schedule {
         if chance.percent(60) || self.profile == Profile::Moments {
             return;
         }
-        self.level = LEVEL_NEWEST.saturating_sub(if chance.percent(50) { 1 } else { 2 });
+        self.level = chance.0.random_range(1..LEVEL_NEWEST);
         if self.profile == Profile::ZooKeeper {
             // Its clients can't work before the upgrade.
             faults.push((When::At(QUIET_MS), Fault::Rolling { down_ms: Ms(200), gap_ms: Ms(500) }));

@@ -22,6 +22,8 @@ pub enum Family {
     Members,
     /// Faults that are drawn only for a rare moment, at which they hurt.
     Moments,
+    /// Mistakes of operators with disks and configurations, and members that apply entries wrongly.
+    Mishaps,
 }
 
 impl Family {
@@ -48,6 +50,7 @@ impl Family {
             Family::Clocks => "clocks",
             Family::Members => "members",
             Family::Moments => "moments",
+            Family::Mishaps => "mishaps",
         }
     }
 }
@@ -486,5 +489,41 @@ faults! {
         room: u32,
         /// How long.
         ms: Ms,
+    }
+
+    /// A server loses its log, and keeps its snapshots. If it refuses to start, the operator
+    /// empties its disk.
+    OnlySnapshots = "only-snapshots" in Mishaps {
+        /// The server.
+        whom: Whom,
+        /// After how long it is started again.
+        down_ms: Ms,
+    }
+    /// A server loses its snapshots, and keeps its log. The operator acts as for `only-snapshots`.
+    OnlyLog = "only-log" in Mishaps {
+        /// The server.
+        whom: Whom,
+        /// After how long it is started again.
+        down_ms: Ms,
+    }
+    /// A second cluster of the same name takes a server's place, at its peer address.
+    Twin = "twin" in Mishaps {
+        /// The server.
+        whom: Whom,
+        /// After how long the operator empties its disk.
+        ms: Ms,
+    }
+    /// The operator copies a server's disk, and later starts the server from that copy. The
+    /// guarantees don't cover this.
+    RolledBack = "rolled-back" in Mishaps {
+        /// The server.
+        whom: Whom,
+        /// The age of the copy when it is put back.
+        back_ms: Ms,
+    }
+    /// A server puts a key of its own with one entry. The guarantees don't cover this.
+    Misapplied = "misapplied" in Mishaps {
+        /// The server.
+        whom: Whom,
     }
 }

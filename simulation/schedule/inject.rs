@@ -260,6 +260,11 @@ impl<T: Target> Injection<T> {
         | Fault::LostDisk { whom, .. }
         | Fault::EmptyDisk { whom, .. }
         | Fault::Rot { whom, .. }
+        | Fault::OnlySnapshots { whom, .. }
+        | Fault::OnlyLog { whom, .. }
+        | Fault::Twin { whom, .. }
+        | Fault::RolledBack { whom, .. }
+        | Fault::Misapplied { whom }
         | Fault::Remove { whom }
         | Fault::Replace { whom }
         | Fault::Transfer { to: whom }) = fault

@@ -4,6 +4,7 @@
 //! - [`faults`]: what can go wrong, and when.
 //! - [`draw`]: a list from a seed: families switched on and off, intensities and gaps log-uniform.
 //! - `moments`: faults for rare moments, which special workers bring about.
+//! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
 //! - [`profiles`]: the focus of a set of seeds.
 //! - [`text`]: the list as a file that a person reads and edits.
 //! - [`shrink`]: the smallest list that still fails.
@@ -20,6 +21,7 @@ pub mod faults;
 pub mod fields;
 pub mod inject;
 pub mod links;
+mod mishaps;
 mod moments;
 #[cfg(madsim)]
 pub mod operator;

@@ -10,6 +10,8 @@ use std::{
 
 use madsim::{runtime::Handle, task::NodeId};
 use ringfence_client::{Client, Error, Members};
+use ringfence_consensus::AlarmKind;
+use ringfence_probes::{hit, marks};
 
 use crate::{
     history::{Action, Answer, ClientId, Ended, History},
@@ -24,6 +26,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 const PATIENCE: Duration = Duration::from_secs(40);
 /// A server that was taken out hears of it within this time, and then is switched off.
 const FAREWELL: Duration = Duration::from_secs(2);
+/// How often the operator looks at the servers' alarms.
+const NOTICES_AFTER: Duration = Duration::from_secs(5);
 /// A cluster doesn't grow beyond so many servers.
 const MEMBERS_MAX: usize = 7;
 /// Fewer voters than this are never left.
@@ -288,15 +292,33 @@ impl Operator {
         self.known().replacing -= 1;
     }
 
-    /// A server loses its disk (see [`Operator::may_lose`]), and will come back with an empty one.
-    pub fn lost_disk(&self, id: u64) {
+    /// Notes that a server is about to lose data (see [`Operator::may_lose`]), and will return.
+    /// [`Operator::await_return`] must follow.
+    pub fn expect_return(&self) {
         self.known().replacing += 1;
-        self.world.lose_disk(id);
     }
 
-    /// Waits until a server that lost its disk takes part again, or has left the cluster.
+    /// Empties the disk of each server that reports a quarantine, for as long as the world lasts.
+    pub async fn end_quarantines(&self) {
+        loop {
+            tokio::time::sleep(NOTICES_AFTER).await;
+            for id in self.world.servers().into_iter().filter(|id| self.world.has_alarm(*id, AlarmKind::Quarantined)) {
+                hit(marks::QUARANTINED);
+                self.world.lose_disk(id);
+                self.world.boot(id);
+            }
+        }
+    }
+
+    /// Waits until a server that lost data takes part again, or has left the cluster. Empties its
+    /// disk if it refuses to start.
     pub async fn await_return(&self, id: u64) {
         while !self.world.takes_part(id) && !self.world.is_retired(id) {
+            if self.world.refuses_disk(id) {
+                hit(marks::DISK_REFUSED);
+                self.world.lose_disk(id);
+                self.world.boot(id);
+            }
             tokio::time::sleep(PAUSE).await;
         }
         let mut known = self.known();

@@ -27,6 +27,10 @@ pub enum Profile {
     Disk,
     /// Servers that lose their disks and come back empty, at the worst moments.
     LostDisk,
+    /// Disks that keep half of their files, and second clusters of the same name.
+    Mishaps,
+    /// One rolled-back disk or misapplied entry. Members must only agree again.
+    Lies,
     /// Members that come and go all the time.
     Members,
     /// Real sled in real directories. Processes are killed; disks have no faults.
@@ -69,6 +73,8 @@ const TABLE: &[(Profile, &str, &str)] = &[
     (Profile::Network, "network", "links and messages at their worst"),
     (Profile::Disk, "disk", "disks at their worst"),
     (Profile::LostDisk, "lost-disk", "servers that lose their disks and come back empty, while others are down"),
+    (Profile::Mishaps, "mishaps", "disks that keep half of their files, and second clusters of the same name"),
+    (Profile::Lies, "lies", "a rolled-back disk or a misapplied entry, after which members must agree again"),
     (Profile::Members, "members", "members that come and go all the time"),
     (Profile::Sled, "sled", "real sled in real directories: processes crash, disks don't"),
     (Profile::Moments, "moments", "as default, with every kind of work and faults at rare moments"),
@@ -88,15 +94,14 @@ impl Profile {
         TABLE.iter().map(|(profile, ..)| *profile)
     }
 
-    /// The profile of a seed in a run that names none. Odd seeds have the default profile, and even
-    /// seeds take the others in turn.
+    /// The profile of a seed in a run that names none. Of each forty consecutive seeds, every
+    /// other profile gets one, and the default profile the rest.
     #[must_use]
     pub fn of_seed(seed: u64) -> Profile {
-        if !seed.is_multiple_of(2) {
-            return Profile::Default;
-        }
-        let others = &TABLE[1..];
-        others[(seed / 2 % others.len() as u64) as usize].0
+        // Even seeds come first, so that a few seeds have both the default profile and others.
+        let (turn, is_even) = ((seed % 40 / 2) as usize, seed.is_multiple_of(2));
+        let place = if is_even { turn + 1 } else { 40 - turn };
+        TABLE.get(place).map_or(Profile::Default, |(profile, ..)| *profile)
     }
 
     fn row(self) -> Option<&'static (Profile, &'static str, &'static str)> {
@@ -146,7 +151,9 @@ impl Profile {
             Profile::Network => matches!(family, Family::Network | Family::Messages | Family::Connections),
             Profile::Disk => family == Family::Disk,
             Profile::Members => family == Family::Members,
+            Profile::Mishaps => family == Family::Mishaps,
             Profile::Default
+            | Profile::Lies
             | Profile::Calm
             | Profile::Three
             | Profile::Five

@@ -3,11 +3,12 @@
 use std::{collections::BTreeSet, future::Future, time::Duration};
 
 use ringfence_core::levels::LEVEL_NEWEST;
+use ringfence_raft::MemoryDisk;
 use tokio::sync::mpsc;
 use tracing::info;
 
 use super::{
-    Fault, Happening, Kept, Ms, Of, Timed,
+    Family, Fault, Happening, Kept, Ms, Of, Timed,
     inject::Injection,
     links::Link,
     operator::Operator,
@@ -15,7 +16,7 @@ use super::{
 };
 use crate::{
     history::{ClientId, Machine, Recorder, Server, Time},
-    world::{MessageFaults, Odds, Trouble, World},
+    world::{MessageFaults, Odds, Setup, Trouble, World},
 };
 
 /// A simulated world, and the operator that changes its members.
@@ -70,6 +71,48 @@ impl SimulatedTarget {
         injection.sleep(wait).await;
         info!(server = id, failure = world.failure(id), "a record of its log had rotted");
         operator.replace_lost(id).await;
+    }
+
+    /// Does a fault of the family [`Family::Mishaps`], and has the operator repair what it leaves.
+    async fn mishap(injection: &Injection<Self>, fault: Fault, id: Server, record: Record) {
+        let Self { world, operator } = &*injection.target;
+        match fault {
+            Fault::OnlySnapshots { down_ms, .. } | Fault::OnlyLog { down_ms, .. } if operator.may_lose(id) => {
+                record.effective(true);
+                operator.expect_return();
+                let keeps_log = matches!(fault, Fault::OnlyLog { .. });
+                world.damage_disk(id, if keeps_log { MemoryDisk::lose_snapshots } else { MemoryDisk::lose_log });
+                injection.sleep(down_ms).await;
+                injection.boot(id).await;
+                operator.await_return(id).await;
+            }
+            Fault::Twin { ms, .. } if world.all_know_instance() && operator.may_lose(id) => {
+                record.effective(true);
+                operator.expect_return();
+                if world.found_twin(id, || injection.over()).await {
+                    world.reconfigure(id, Setup::Twin { serves_clients: false });
+                    injection.boot(id).await;
+                    injection.sleep(ms).await;
+                }
+                world.reset(id);
+                injection.boot(id).await;
+                operator.await_return(id).await;
+            }
+            Fault::RolledBack { back_ms, .. } => {
+                let Some(copy) = world.disk(id).map(|disk| disk.copy()) else { return record.effective(false) };
+                injection.sleep(back_ms).await;
+                record.effective(true);
+                world.roll_back(id, &copy);
+                injection.boot(id).await;
+                operator.end_quarantines().await;
+            }
+            Fault::Misapplied { .. } => {
+                record.effective(true);
+                world.misapply(id);
+                operator.end_quarantines().await;
+            }
+            _ => record.effective(false),
+        }
     }
 }
 
@@ -266,7 +309,8 @@ impl Target for SimulatedTarget {
                     let lost = !world.plan().real_disks && operator.may_lose(id);
                     record.effective(lost);
                     if lost {
-                        operator.lost_disk(id);
+                        operator.expect_return();
+                        world.lose_disk(id);
                         injection.sleep(down_ms).await;
                         injection.boot(id).await;
                         operator.await_return(id).await;
@@ -274,6 +318,9 @@ impl Target for SimulatedTarget {
                 }
                 (Fault::Rot { back, down_ms, ms, .. }, Some(id)) => {
                     Self::rot(injection, id, back, (down_ms, ms), record).await;
+                }
+                (fault, Some(id)) if fault.family() == Family::Mishaps => {
+                    Self::mishap(injection, fault, id, record).await
                 }
                 (Fault::Remove { .. }, Some(id)) => record.effective(operator.remove(id).await),
                 (Fault::Replace { .. }, Some(id)) => record.effective(operator.replace(id).await),

@@ -30,7 +30,9 @@ fn a_seed_is_the_same_each_time_and_another_is_another() {
 fn every_kind_of_fault_and_every_happening_is_drawn() {
     let mut kinds: BTreeSet<&str> = Fault::KINDS.iter().map(|(kind, _)| *kind).collect();
     let mut happenings: BTreeSet<_> = text::happenings().collect();
-    for timed in (1..=SEEDS).flat_map(|seed| Schedule::draw(seed, Profile::Default, 60).faults) {
+    let seeds =
+        [Profile::Default, Profile::Lies].into_iter().flat_map(|profile| (1..=SEEDS).map(move |seed| (seed, profile)));
+    for timed in seeds.flat_map(|(seed, profile)| Schedule::draw(seed, profile, 60).faults) {
         kinds.remove(timed.fault.kind());
         if let When::On { happening, .. } = timed.when {
             happenings.remove(&happening);

@@ -9,7 +9,7 @@ use ringfence_probes::messages::pass;
 use ringfence_server::server::Server;
 use ringfence_service::Service;
 
-use super::{Machine, World};
+use super::{Machine, Setup, World};
 
 /// The way of a message to a server or back, at most.
 const WAY_MAX: Duration = Duration::from_millis(4);
@@ -64,7 +64,9 @@ impl World {
         let mut inner = self.inner();
         if let Some(machinery) = inner.servers.get_mut(&id) {
             machinery.node = Some(server.node().clone());
-            machinery.service = (level >= LEVEL_DOORS).then(|| server.service().clone());
+            machinery.replica = Some(server.replica().clone());
+            let has_door = level >= LEVEL_DOORS && machinery.setup == Setup::Member;
+            machinery.service = has_door.then(|| server.service().clone());
         }
     }
 }

@@ -58,6 +58,12 @@ impl hooks::World for Ear {
         world.inner().net.applies.get(&id).copied().unwrap_or_default()
     }
 
+    fn applies(&self) {
+        if let (Some(world), Some(Machine::Server(id))) = (self.world(), here()) {
+            world.misapply_if_due(id);
+        }
+    }
+
     fn confirm_time(&self) -> Duration {
         let (Some(world), Some(Machine::Server(id))) = (self.world(), here()) else { return Duration::ZERO };
         world.inner().net.confirmations.get(&id).copied().unwrap_or_default()

@@ -13,7 +13,12 @@ use ringfence_service::Service;
 use tokio::sync::oneshot;
 use tracing::info;
 
-use super::{CLIENT_PORT, Machine, PEER_PORT, World, address, ip, observer::Follower, zookeeper_address};
+use super::{
+    CLIENT_PORT, Machine, PEER_PORT, Setup, World, address, ip,
+    mishaps::{RESTORED, Unrecorded},
+    observer::Follower,
+    zookeeper_address,
+};
 use crate::{
     history::{self, Condition},
     schedule::Kept,
@@ -36,12 +41,20 @@ pub(super) struct Machinery {
     excused: bool,
     /// A record of its log has rotted.
     rotten: bool,
+    /// A part of its files is deleted, and no life has started from the rest.
+    pub(super) damaged: bool,
+    /// It applies its next entry wrongly.
+    pub(super) misapplies: bool,
+    /// The configuration of its next life.
+    pub(super) setup: Setup,
     /// The newest feature level that its next life understands.
     level: u32,
     /// What the doors of its life stand on, once they are open.
     pub(super) service: Option<Service>,
     /// The raft side of its life, once it serves.
     pub(super) node: Option<Node>,
+    /// The state of its life, once it serves.
+    pub(super) replica: Option<Arc<Replica>>,
 }
 
 impl World {
@@ -62,9 +75,13 @@ impl World {
             failure: None,
             excused: false,
             rotten: false,
+            damaged: false,
+            misapplies: false,
+            setup: Setup::Member,
             level,
             service: None,
             node: None,
+            replica: None,
         };
         self.inner().servers.insert(id, server);
         self.boot(id);
@@ -237,6 +254,7 @@ impl World {
         };
         server.paused = paused;
         drop(inner);
+        self.record_unready(id);
         self.halt(Machine::Server(id), node, paused);
         true
     }
@@ -331,7 +349,7 @@ impl World {
         disk.set_sync_time(self.plan().sync_time);
         if let Some(server) = self.inner().servers.get_mut(&id) {
             server.disk = disk;
-            server.rotten = false;
+            (server.rotten, server.damaged) = (false, false);
         }
         self.recorder().lost_disk(id);
     }
@@ -353,8 +371,9 @@ impl World {
             server.paused = false;
             server.stop = None;
             server.failure = failure;
-            (node, (server.service.take(), server.node.take()))
+            (node, (server.service.take(), server.node.take(), server.replica.take()))
         };
+        self.record_unready(id);
         self.recorder().condition(Condition::Down(Machine::Server(id)));
         if let Some(node) = node {
             self.shared.handle.kill(node);
@@ -367,7 +386,8 @@ impl World {
             Some(directory) => DataPlace::Directory(directory.path().join(format!("server-{id}"))),
             None => DataPlace::Memory(server.disk.clone()),
         };
-        let mut settings = Settings::new("simulated", id, address(id, CLIENT_PORT), address(id, PEER_PORT), place);
+        let name = if matches!(server.setup, Setup::Restored { .. }) { RESTORED } else { "simulated" };
+        let mut settings = Settings::new(name, id, address(id, CLIENT_PORT), address(id, PEER_PORT), place);
         settings.join = server.join;
         settings.members = (1..=u64::from(plan.servers)).map(member).collect();
         settings.node.heartbeat_ms = plan.heartbeat_ms;
@@ -378,6 +398,7 @@ impl World {
         settings.node.level = server.level;
         settings.zookeeper.listen = (plan.zookeeper && server.level >= LEVEL_TREE).then(|| zookeeper_address(id));
         settings.zookeeper.linearizable_reads = plan.seed.is_multiple_of(5);
+        server.setup.adjust(&mut settings);
         settings
     }
 }
@@ -385,14 +406,18 @@ impl World {
 /// One life, on the server's own machine.
 async fn live(world: World, id: u64, life: u32, settings: Settings, stop: oneshot::Receiver<oneshot::Sender<()>>) {
     let replica = Replica::new();
-    let follower = Follower { world: world.clone(), server: id, life, replica: Arc::downgrade(&replica) };
-    replica.observe(Arc::new(follower));
+    let is_foreign = world.inner().servers.get(&id).is_some_and(|server| server.setup != Setup::Member);
+    replica.observe(match is_foreign {
+        true => Arc::new(Unrecorded),
+        false => Arc::new(Follower { world: world.clone(), server: id, life, replica: Arc::downgrade(&replica) }),
+    });
     let level = settings.node.level;
     let server = match Server::start_with(replica, settings).await {
         Ok(server) => server,
         Err(error) => return world.ended_by_itself(id, Some(format!("it doesn't start: {error}"))),
     };
     world.serves(id, &server, level);
+    world.accepted_disk(id);
     let stopping = async {
         match stop.await {
             Ok(done) => done,
@@ -403,11 +428,13 @@ async fn live(world: World, id: u64, life: u32, settings: Settings, stop: onesho
         biased;
         failure = server.failed() => world.ended_by_itself(id, Some(failure.message)),
         done = stopping => {
+            world.record_unready(id);
             server.stop().await;
             world.ended_by_itself(id, None);
             let _ = done.send(());
         }
-        () = watch_leadership(&world, id, &server) => {}
+        () = watch_leadership(&world, id, &server), if !is_foreign => {}
+        () = world.watch_health(id, &server, is_foreign) => {}
     }
 }
 
@@ -443,7 +470,8 @@ impl World {
     fn ended_by_itself(&self, id: u64, failure: Option<String>) {
         info!(server = id, failure, "ended");
         if let Some(why) = &failure {
-            let excused = self.inner().servers.get(&id).is_some_and(|server| server.excused || server.rotten);
+            let excused =
+                self.inner().servers.get(&id).is_some_and(|server| server.excused || server.rotten || server.damaged);
             self.recorder().failed(id, why.clone(), excused);
         }
         if let Some(disk) = self.disk(id) {
@@ -453,7 +481,7 @@ impl World {
     }
 }
 
-fn member(id: u64) -> Member {
+pub(super) fn member(id: u64) -> Member {
     Member {
         id,
         client_address: address(id, CLIENT_PORT).to_string(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ringfence_raft::read_log;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::World;
+use super::{Setup, World};
 use crate::history::{self, Log};
 
 /// Terms of records that were read before: most of a log is the same the next time, and on the next
@@ -21,9 +21,12 @@ impl World {
         }
     }
 
-    /// Writes down what is durable on a server's disk now.
+    /// Writes down what is durable on a server's disk now. A damaged disk says nothing, and neither
+    /// does another cluster's.
     pub fn record_log(&self, id: u64) {
-        let Some(disk) = self.disk(id).filter(|_| !self.plan().real_disks) else { return };
+        let counts =
+            self.inner().servers.get(&id).is_some_and(|server| !server.damaged && server.setup == Setup::Member);
+        let Some(disk) = self.disk(id).filter(|_| counts && !self.plan().real_disks) else { return };
         let (records, committed) = read_log::durable(&disk);
         let mut entries = BTreeMap::new();
         let mut inner = self.inner();

@@ -1,6 +1,8 @@
 //! Servers with their disks and clocks, machines for clients, and the links between them.
 //!
 //! - [`lives`]: a server from start to end, and again from its disk.
+//! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
+//! - `health`: records each server's readiness and alarms.
 //! - [`net`]: links that are cut or slow, and the fates of messages.
 //! - [`connections`]: the same for connections that carry bytes.
 //! - [`observer`]: tells the recorder what replicas apply.
@@ -34,10 +36,12 @@ use crate::{
 pub mod connections;
 mod difference;
 mod door;
+mod health;
 mod hooks;
 pub mod lives;
 pub mod logs;
 pub mod look;
+mod mishaps;
 pub mod net;
 pub mod observer;
 mod requests;
@@ -46,6 +50,7 @@ pub use crate::{history::Machine, schedule::Kept};
 pub use connections::Trouble;
 pub use door::Unanswered;
 pub use look::{client, endpoint, status, until};
+pub use mishaps::Setup;
 pub use net::{MessageFaults, Odds};
 
 use lives::Machinery;

@@ -6,7 +6,7 @@ use ringfence_simulation::scenarios::ALL;
 fn all_of_them_end_well() {
     for scenario in ALL {
         for seed in 1..=3 {
-            scenario.run(seed, None).unwrap_or_else(|why| panic!("{}, seed {seed}: {why}", scenario.name));
+            scenario.run(seed, None).unwrap_or_else(|why| panic!("{}, seed {seed}: {why:?}", scenario.name));
         }
     }
 }

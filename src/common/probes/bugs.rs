@@ -202,6 +202,14 @@ bank! {
     LastRefusalCounts = "last-refusal-counts",
     /// The client reports a lost session, although an earlier attempt may be done.
     LostSessionCounts = "lost-session-counts",
+    /// A member that has lost its log takes part, because it has a snapshot.
+    SnapshotProvesMembership = "snapshot-proves-membership",
+    /// A member accepts the messages of another cluster of the same name.
+    InstanceNotCompared = "instance-not-compared",
+    /// A founder with an empty disk founds a cluster, although a leader has called it.
+    CalledFounderFounds = "called-founder-founds",
+    /// Members take each other for equal, whatever their hashes are.
+    HashesNotCompared = "hashes-not-compared",
 }
 
 thread_local! {

@@ -116,6 +116,8 @@ pub trait World {
     fn apply_time(&self) -> Duration {
         Duration::ZERO
     }
+    /// The current node, a server, is about to apply entries.
+    fn applies(&self);
     /// How long the current node, a server, takes to learn that a read is confirmed.
     fn confirm_time(&self) -> Duration;
     /// The size of a part of a revision, if it is smaller than the protocol's.
@@ -164,6 +166,11 @@ pub fn happened(happening: Happening) {
 #[must_use]
 pub fn apply_time() -> Duration {
     ask(|world| world.apply_time())
+}
+
+/// See [`World::applies`].
+pub fn applies() {
+    ask(|world| world.applies());
 }
 
 /// See [`World::confirm_time`].

@@ -115,7 +115,16 @@ marks! {
     LED_AGAIN = "leader regained its majority in the same term",
     /// A renewal was in the entry that ended its session.
     RENEWAL_IN_LAST_ENTRY = "renewal was in the entry that ended its session",
+    /// A majority of the voters lost their disks.
+    MAJORITY_LOST = "majority lost its disks",
+    /// A server refused to start with a part of its files.
+    DISK_REFUSED = "server refused half a disk",
+    /// A server met a second cluster of the same name at a member's address.
+    OTHER_INSTANCE = "server reported a second cluster",
 }
+
+/// An operator found a quarantined member. Only faults beyond the guarantees cause that.
+pub const QUARANTINED: &str = "member was quarantined";
 
 /// Replication asked for purged entries. This mark is counted but not required of a good set: fewer
 /// than one seed in two hundred reaches it. The tests of log reads cover the case.

@@ -4,7 +4,7 @@ use std::future::Future;
 
 use madsim::{task::spawn, time::sleep};
 
-use crate::hooks::{Fate, Happening, Message, apply_time, confirm_time, fate, happened, part_gap};
+use crate::hooks::{Fate, Happening, Message, applies, apply_time, confirm_time, fate, happened, part_gap};
 
 /// Sends a message (see [`Message`]) through `call`, and returns the result that the sender sees.
 /// The message may leave after the sender stops waiting, and continue after the sender is gone. The
@@ -64,6 +64,7 @@ pub async fn wait_to_apply() {
     if !time.is_zero() {
         sleep(time).await;
     }
+    applies();
 }
 
 /// Waits for as long as the confirmation of a read takes to reach the current node.

@@ -73,6 +73,8 @@ enum Next {
 /// Chooses the next step from this founder's stage, whether an existing cluster has called it, and
 /// the others' answers; `None` means no answer.
 fn next(own: Stage, was_contacted: bool, others: &BTreeMap<u64, Option<Stage>>) -> Next {
+    #[cfg(madsim)]
+    let was_contacted = was_contacted && !ringfence_probes::on(ringfence_probes::Bug::CalledFounderFounds);
     let is = |stage| others.values().any(|answer| *answer == Some(stage));
     let silent: BTreeSet<u64> = others.iter().filter(|(_, answer)| answer.is_none()).map(|(id, _)| *id).collect();
     match own {

@@ -74,6 +74,8 @@ impl Admission {
     /// message.
     pub fn other_instance(&self, member: u64, instance: u64) -> Option<String> {
         let (node, own) = (self.node, self.instance.get());
+        #[cfg(madsim)]
+        let own = if ringfence_probes::on(ringfence_probes::Bug::InstanceNotCompared) { instance } else { own };
         if own == instance || own == 0 || instance == 0 {
             return None;
         }

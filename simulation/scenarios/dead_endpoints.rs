@@ -1,0 +1,76 @@
+//! A waiter's member stops applying entries, and most endpoints of its client are dead.
+//!
+//! The others grant the lock. The client must find one of them in time, however many endpoints
+//! never answer: clients keep the addresses of servers that were replaced long ago.
+
+use std::time::Duration;
+
+use ringfence_probes::{hooks::Happening, tcp::TcpStream};
+use tokio::time::{sleep, timeout};
+
+use super::{ABOVE, DEADLINE, agreed, said, same_state};
+use crate::world::{Machine, World, client, until};
+
+const HOLDER: u32 = 1;
+const WAITER: u32 = 2;
+const DEAD: usize = 8;
+/// The bound of the checker `told_in_time`.
+const TOLD_WITHIN: Duration = Duration::from_secs(10);
+/// Neither session ends during the story.
+const TTL: Duration = Duration::from_secs(120);
+
+pub(super) async fn story(world: World) -> Result<(), String> {
+    let all = world.servers();
+    let leader = world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
+    let others: Vec<u64> = all.iter().copied().filter(|id| *id != leader).collect();
+    let dead: Vec<u64> = (0..DEAD).map(|_| world.new_server()).collect();
+    // Connections hang only if a port was open when its machine lost power.
+    sleep(Duration::from_secs(1)).await;
+    for id in &dead {
+        world.retire(*id);
+        world.links(&[Machine::Client(WAITER)], &[Machine::Server(*id)], false);
+    }
+    let connect = TcpStream::connect(world.member(dead[0]).client_address);
+    if world.on_client(WAITER, async move { Ok(timeout(DEADLINE, connect).await.is_ok()) }).await? {
+        return Err("a dead endpoint answers at once, so the story would show nothing".to_owned());
+    }
+    let servers = all.clone();
+    let hold = async move { client(&servers, DEADLINE)?.lock("lock").ttl(TTL).acquire().await.map_err(said) };
+    let held = world.on_client(HOLDER, hold).await?;
+
+    let endpoints = [dead, all.clone()].concat();
+    let wait = async move { client(&endpoints, 6 * DEADLINE)?.lock("lock").ttl(TTL).acquire().await.map_err(said) };
+    let mut happens = world.on_happening();
+    let waiting = world.spawn_on_client(WAITER, wait);
+    world.on_client(ABOVE, has_waiter(all.clone())).await?;
+    sleep(Duration::from_secs(1)).await;
+
+    // Only a wait on a follower is reported.
+    let mut happened = std::iter::from_fn(|| happens.try_recv().ok());
+    let member = happened.find(|(.., what)| *what == Happening::WaitBegun).map_or(leader, |(_, id, _)| id);
+    if member == leader {
+        let (servers, heir) = (all.clone(), others.first().copied());
+        let transfer = async move { client(&servers, DEADLINE)?.cluster().transfer_leader(heir).await.map_err(said) };
+        world.on_client(ABOVE, transfer).await?;
+    }
+    // A member that is cut off would end the wait itself, and one that hangs would miss a ping.
+    world.apply_time(member, 2 * TOLD_WITHIN);
+    let (rest, token) = (Vec::from_iter(all.iter().copied().filter(|id| *id != member)), held.token());
+    let release = async move { client(&rest, DEADLINE)?.locks().force_release("lock", token).await.map_err(said) };
+    world.on_client(ABOVE, release).await?;
+    let told = timeout(TOLD_WITHIN, waiting).await.map_err(|_| "the waiter isn't told of its grant in time")?;
+    let guard = told.map_err(|error| error.to_string())??;
+
+    world.apply_time(member, Duration::ZERO);
+    world.on_client(WAITER, async move { guard.release().await.map_err(said) }).await?;
+    world.on_client(ABOVE, same_state(all)).await
+}
+
+async fn has_waiter(servers: Vec<u64>) -> Result<(), String> {
+    let locks = client(&servers, DEADLINE)?.locks();
+    until("the second claim", || async {
+        let queue = locks.describe("lock", 2).await.map_err(said)?;
+        if queue.waiters.is_empty() { Err("nobody waits".to_owned()) } else { Ok(()) }
+    })
+    .await
+}

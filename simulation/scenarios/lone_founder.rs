@@ -1,0 +1,39 @@
+//! One server founds a cluster, which grows to three. Then the founder loses its disk.
+//!
+//! Its configuration still names only itself, so it must warn of that beforehand. The leader calls
+//! it as soon as it starts, so it must not found a second cluster, and is readmitted instead.
+
+use std::time::Duration;
+
+use ringfence_consensus::AlarmKind;
+
+use super::{ABOVE, DEADLINE, add_voter, agreed, alarm, said, same_state, until_true};
+use crate::world::{Plan, World, client};
+
+const FOUNDER: u64 = 1;
+
+pub(super) fn plan() -> Plan {
+    Plan { servers: 1, clients: 3, ..Plan::default() }
+}
+
+pub(super) async fn story(world: World) -> Result<(), String> {
+    world.on_client(ABOVE, agreed(vec![FOUNDER], 0)).await?;
+    let joined = vec![world.new_server(), world.new_server()];
+    for id in &joined {
+        add_voter(&world, FOUNDER, *id).await?;
+    }
+    alarm(&world, FOUNDER, AlarmKind::UnsafeFounding).await?;
+
+    world.lose_disk(FOUNDER);
+    let leader = world.on_client(ABOVE, agreed(joined, FOUNDER)).await?;
+    // The readmission must take longer than the founder listens.
+    world.apply_time(leader, Duration::from_secs(1));
+    world.boot(FOUNDER);
+    until_true("the founder to take part", || world.takes_part(FOUNDER)).await?;
+    world.apply_time(leader, Duration::ZERO);
+    let ask = async { client(&[FOUNDER], DEADLINE)?.cluster().members().await.map_err(said) };
+    if world.on_client(ABOVE, ask).await?.members.len() != 3 {
+        return Err("the founder has founded a second cluster, although the leader called it".to_owned());
+    }
+    world.on_client(ABOVE, same_state(world.servers())).await
+}

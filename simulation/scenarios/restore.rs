@@ -1,0 +1,85 @@
+//! A majority loses its disks, and a cluster restored from a backup takes their addresses. The last
+//! old member and two holders live on.
+//!
+//! The old cluster commits nothing more. The lock from before the backup stays taken. The holder of
+//! a later lock learns that it has lost it, and that lock's next token is higher.
+
+use std::time::Duration;
+
+use ringfence_client::{Error, LockGuard};
+use ringfence_core::State;
+use tokio::time::{sleep, timeout};
+
+use super::{ABOVE, DEADLINE, add_voter, agreed, said, same_state};
+use crate::world::{Setup, World, client};
+
+const EARLY_HOLDER: u32 = 1;
+const LATE_HOLDER: u32 = 2;
+const LONG_TTL: Duration = Duration::from_secs(60);
+const SHORT_TTL: Duration = Duration::from_secs(5);
+const JUMP: u64 = 1_000;
+
+pub(super) async fn story(world: World) -> Result<(), String> {
+    let all = world.servers();
+    world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
+    let _early = world.on_client(EARLY_HOLDER, hold(all.clone(), "early", LONG_TTL)).await?;
+    let state = world.on_client(ABOVE, restored_state(all.clone())).await?;
+    let late = world.on_client(LATE_HOLDER, hold(all.clone(), "late", SHORT_TTL)).await?;
+    let old_token = late.token();
+
+    // The seeds take each server in turn as the survivor, and so the leader too.
+    let [first, second, survivor] = [0, 1, 2].map(|place| all[(world.plan().seed as usize + place) % all.len()]);
+    world.lose_disk(second);
+    world.restore(first, state).await;
+    let lost = world.spawn_on_client(LATE_HOLDER, async move { timeout(SHORT_TTL, late.lost()).await.is_ok() });
+    sleep(Duration::from_secs(1)).await;
+    let old_entries = || world.recorder().read(|history| history.entries.len());
+    let entries_before = old_entries();
+    join(&world, first, second).await?;
+    if !lost.await.map_err(|error| error.to_string())? {
+        return Err("a holder still trusts its lock one TTL after its cluster has ended".to_owned());
+    }
+
+    let compare = async move {
+        let client = client(&[first], DEADLINE)?;
+        let taken = client.lock("early").try_acquire().await;
+        if !matches!(taken, Err(Error::LockHeld { .. })) {
+            return Err(format!("the lock from before the backup has a second owner: {taken:?}"));
+        }
+        let guard = client.lock("late").try_acquire().await.map_err(said)?;
+        if guard.token() <= old_token {
+            return Err(format!("token {} comes after token {old_token} of the old cluster", guard.token()));
+        }
+        guard.release().await.map_err(said)
+    };
+    world.on_client(ABOVE, compare).await?;
+    if old_entries() != entries_before {
+        return Err("the old member has applied entries with the help of the restored ones".to_owned());
+    }
+
+    world.lose_disk(survivor);
+    join(&world, first, survivor).await?;
+    world.on_client(ABOVE, same_state(all)).await
+}
+
+async fn hold(servers: Vec<u64>, name: &'static str, ttl: Duration) -> Result<LockGuard, String> {
+    client(&servers, DEADLINE)?.lock(name).ttl(ttl).acquire().await.map_err(said)
+}
+
+/// Takes a backup, and returns the first state of a cluster that is restored from it.
+async fn restored_state(servers: Vec<u64>) -> Result<State, String> {
+    let client = client(&servers, DEADLINE)?;
+    let (mut backup, mut file) = (client.cluster().backup().await.map_err(said)?, Vec::new());
+    while let Some(part) = backup.next().await.map_err(said)? {
+        file.extend_from_slice(&part);
+    }
+    let (_, saved) = ringfence_codec::backup::read(file.as_slice()).map_err(|error| error.to_string())?;
+    saved.restored_from_backup(JUMP).map_err(|error| error.to_string())
+}
+
+/// Starts a server with an empty disk, and makes it a voter of the restored cluster.
+async fn join(world: &World, first: u64, id: u64) -> Result<(), String> {
+    world.reconfigure(id, Setup::Restored { joins: true });
+    world.boot(id);
+    add_voter(world, first, id).await
+}

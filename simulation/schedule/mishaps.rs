@@ -1,0 +1,76 @@
+//! Draws the faults of the family [`Family::Mishaps`].
+
+use super::{Family, Fault, Kept, Ms, Profile, Schedule, When, Whom, draw::Chance};
+
+/// A new cluster has its instance id by then.
+const FIRST_MS: u64 = 3_000;
+
+fn loses_disk(fault: &Fault) -> bool {
+    matches!(fault, Fault::LostDisk { .. } | Fault::EmptyDisk { .. } | Fault::Rot { .. })
+}
+
+impl Schedule {
+    /// Adds the mishaps that the guarantees cover: half a disk, and a second cluster.
+    pub(super) fn mishaps(&self, faults: &mut Vec<(When, Fault)>) {
+        let mut chance = Chance::new(self.seed, "mishaps");
+        let is_stressed = self.profile.stresses(Family::Mishaps);
+        if self.profile.has_real_disks() || !(chance.percent(25) || is_stressed) {
+            return;
+        }
+        if is_stressed {
+            // Three servers bear only one lost disk at a time.
+            faults.retain(|(_, fault)| !loses_disk(fault));
+        }
+        let gap_ms = if is_stressed { 3_000 } else { chance.log_uniform(4_000, 40_000) };
+        let mut at = FIRST_MS;
+        loop {
+            at += chance.log_uniform(gap_ms / 2, gap_ms * 2);
+            if at >= u64::from(self.seconds) * 1000 {
+                return;
+            }
+            let (whom, down_ms) = (self.any_server(&mut chance), Ms(chance.log_uniform(50, 3_000)));
+            let fault = match chance.between(0, 2) {
+                0 => Fault::OnlySnapshots { whom, down_ms },
+                1 => Fault::OnlyLog { whom, down_ms },
+                _ => Fault::Twin { whom, ms: Ms(chance.log_uniform(1_000, 8_000)) },
+            };
+            faults.push((When::At(at), fault));
+        }
+    }
+
+    /// In the profile `lies`, adds one fault that the guarantees don't cover. Removes the faults
+    /// that take a disk or a voter away, so that a majority remains that agrees.
+    pub(super) fn lie(&self, faults: &mut Vec<(When, Fault)>) {
+        if self.profile != Profile::Lies {
+            return;
+        }
+        faults.retain(|(_, fault)| {
+            !loses_disk(fault) && !matches!(fault.family(), Family::Members | Family::Moments | Family::Mishaps)
+        });
+        let mut chance = Chance::new(self.seed, "lie");
+        let at = chance.between(FIRST_MS, (u64::from(self.seconds) * 500).max(FIRST_MS));
+        if chance.percent(40) {
+            return faults.push((When::At(at), Fault::Misapplied { whom: self.any_server(&mut chance) }));
+        }
+        let back_ms = chance.log_uniform(200, 4_000);
+        faults.push((When::At(at), Fault::RolledBack { whom: Whom::Follower(1), back_ms: Ms(back_ms) }));
+        if chance.percent(25) {
+            return;
+        }
+        // The history forks: a minority misses the writes, and then forms a majority with the
+        // server that has forgotten them.
+        for place in 2..=self.servers / 2 + 1 {
+            faults.push((
+                When::At(at),
+                Fault::Kill { whom: Whom::Follower(place), kept: Kept::All, down_ms: Ms(back_ms) },
+            ));
+        }
+        let side = (self.servers / 2 + 2..self.servers).map(Whom::Follower).chain([Whom::Leader]).collect();
+        let ms = Ms(chance.log_uniform(3_000, 8_000));
+        faults.push((When::At(at + back_ms - 1), Fault::Split { side, clients: Vec::new(), ms }));
+    }
+
+    fn any_server(&self, chance: &mut Chance) -> Whom {
+        if chance.percent(40) { Whom::Leader } else { Whom::Server(chance.between(1, self.servers.into())) }
+    }
+}

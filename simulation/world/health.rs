@@ -1,0 +1,48 @@
+//! Records each server's readiness and alarms.
+
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use ringfence_consensus::{AlarmKind, Consensus as _, Membership as _};
+use ringfence_probes::{hit, marks};
+use ringfence_server::server::Server;
+
+use super::World;
+use crate::history::Health;
+
+/// The checker `agreement` allows for this much.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+impl World {
+    /// Records a server's condition for as long as it runs.
+    pub(super) async fn watch_health(&self, id: u64, server: &Server, is_foreign: bool) {
+        loop {
+            let status = server.node().status();
+            if status.alarms.iter().any(|alarm| alarm.kind == AlarmKind::OtherInstance) {
+                hit(marks::OTHER_INSTANCE);
+            }
+            self.recorder().health(Health {
+                server: id,
+                is_ready: !is_foreign && server.ready().now_or_never().is_some(),
+                alarms: status.alarms.into_iter().map(|alarm| (alarm.kind.name(), alarm.message)).collect(),
+                follows_foreign: server.node().leadership().leader.filter(|leader| *leader != id && self.is_twin(id)),
+                ..Health::default()
+            });
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// Records that a server is down or paused.
+    pub(super) fn record_unready(&self, id: u64) {
+        self.recorder().health(Health { server: id, ..Health::default() });
+    }
+
+    /// Whether a server runs, and last reported an alarm of this kind.
+    #[must_use]
+    pub fn has_alarm(&self, id: u64, kind: AlarmKind) -> bool {
+        self.recorder().read(|history| {
+            let last = history.health.iter().rfind(|health| health.server == id);
+            last.is_some_and(|health| health.alarms.iter().any(|(name, _)| *name == kind.name()))
+        })
+    }
+}

@@ -1,0 +1,195 @@
+//! Damaged and rolled-back disks, second clusters, and misapplied entries.
+
+use std::time::Duration;
+
+use ringfence_core::{
+    Caller, Command, Entry, Op, Outcome, Put, Request, State, Txn, access::InForce, levels::LEVEL_INSTANCE,
+};
+use ringfence_probes::{effects, voters};
+use ringfence_raft::MemoryDisk;
+use ringfence_replica::Observer;
+use ringfence_server::config::Settings;
+
+use super::{Kept, World, address, lives::Machinery};
+
+/// Nobody connects to these ports.
+const UNKNOWN_CLIENT_PORT: u16 = 7701;
+const UNKNOWN_PEER_PORT: u16 = 7711;
+const POLL: Duration = Duration::from_millis(250);
+/// The name of a cluster that was restored from a backup.
+pub(super) const RESTORED: &str = "restored";
+
+/// The configuration with which a server starts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Setup {
+    /// It belongs to the world's cluster.
+    #[default]
+    Member,
+    /// It is the only founder of a cluster of the same name, and nobody reaches it.
+    HiddenTwin,
+    /// The same, but the first cluster's members reach it.
+    Twin {
+        /// The first cluster's clients reach it too.
+        serves_clients: bool,
+    },
+    /// It belongs to a cluster of another name, which was restored from a backup.
+    Restored {
+        /// It joins that cluster, and isn't its first member.
+        joins: bool,
+    },
+}
+
+impl Setup {
+    /// Changes the settings of a member of the world's cluster to this configuration.
+    pub(super) fn adjust(self, settings: &mut Settings) {
+        let id = settings.node.id;
+        if self == Self::Member {
+            return;
+        }
+        settings.join = self == Self::Restored { joins: true };
+        settings.members = vec![super::lives::member(id)];
+        settings.zookeeper.listen = None;
+        if matches!(self, Self::HiddenTwin | Self::Twin { serves_clients: false }) {
+            settings.client_listen = address(id, UNKNOWN_CLIENT_PORT);
+        }
+        if self == Self::HiddenTwin {
+            settings.node.peer_listen = address(id, UNKNOWN_PEER_PORT);
+        }
+    }
+}
+
+/// Observes a replica of another cluster, and keeps its effects out of the history.
+pub(super) struct Unrecorded;
+
+impl Observer for Unrecorded {
+    fn applied(&self, _: u64, _: &Outcome) {
+        drop((effects::take(), voters::take()));
+    }
+
+    fn installed(&self, _: u64, _: &State) {}
+}
+
+impl World {
+    /// Ends a server's process. Its next life has this configuration.
+    pub fn reconfigure(&self, id: u64, setup: Setup) {
+        self.kill(id, Kept::All);
+        if let Some(server) = self.inner().servers.get_mut(&id) {
+            server.setup = setup;
+        }
+    }
+
+    /// Empties a server's disk. Its next life belongs to the world's cluster.
+    pub fn reset(&self, id: u64) {
+        self.lose_disk(id);
+        self.reconfigure(id, Setup::Member);
+    }
+
+    pub(super) fn is_twin(&self, id: u64) -> bool {
+        let setup = self.inner().servers.get(&id).map(|server| server.setup);
+        matches!(setup, Some(Setup::HiddenTwin | Setup::Twin { .. }))
+    }
+
+    /// Whether every server has applied the cluster's instance id.
+    #[must_use]
+    pub fn all_know_instance(&self) -> bool {
+        let servers = self.servers();
+        self.recorder().read(|history| {
+            let raised = history.entries.iter().find(|(_, entry)| entry.level >= Some(LEVEL_INSTANCE));
+            let last = |id| history.applied.iter().rfind(|applied| applied.server == id).map(|applied| applied.index);
+            raised.is_some_and(|(index, _)| servers.iter().all(|id| last(*id) > Some(*index)))
+        })
+    }
+
+    /// Empties a server's disk, and has it found a cluster of its own where nobody reaches it.
+    /// Returns true once that cluster has its instance id, and false if the caller `gives_up`.
+    pub async fn found_twin(&self, id: u64, gives_up: impl Fn() -> bool) -> bool {
+        self.lose_disk(id);
+        self.reconfigure(id, Setup::HiddenTwin);
+        let mut was_founded = false;
+        while !gives_up() && !self.is_retired(id) {
+            self.boot(id);
+            tokio::time::sleep(POLL).await;
+            let replica = self.inner().servers.get(&id).and_then(|server| server.replica.clone());
+            let is_founded = replica.is_some_and(|replica| replica.instance() != 0);
+            if is_founded && was_founded {
+                return true;
+            }
+            was_founded = is_founded;
+        }
+        false
+    }
+
+    /// Empties a server's disk, and has it found a cluster of another name with this state.
+    ///
+    /// `ringfenced restore` writes real files. Here the state goes straight into the replica, while
+    /// the founder still listens for a leader, so it reaches the disk only with the first snapshot.
+    pub async fn restore(&self, id: u64, state: State) {
+        self.recorder().break_assumptions();
+        self.lose_disk(id);
+        self.reconfigure(id, Setup::Restored { joins: false });
+        self.boot(id);
+        loop {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            let replica = self.inner().servers.get(&id).and_then(|server| server.replica.clone());
+            if let Some(replica) = replica {
+                return replica.install(0, state);
+            }
+        }
+    }
+
+    /// Ends a server's process, and deletes a part of its files. It may refuse to start.
+    pub fn damage_disk(&self, id: u64, damage: fn(&MemoryDisk)) {
+        self.kill(id, Kept::All);
+        if let Some(server) = self.inner().servers.get_mut(&id) {
+            damage(&server.disk);
+            server.damaged = true;
+        }
+    }
+
+    /// Whether a server has refused to start from its damaged disk.
+    #[must_use]
+    pub fn refuses_disk(&self, id: u64) -> bool {
+        self.failure(id).is_some() && self.inner().servers.get(&id).is_some_and(|server| server.damaged)
+    }
+
+    /// Judges a server that has started from a damaged disk. Unless it waits for readmission, the
+    /// checkers hold it to all that it has promised.
+    pub(super) fn accepted_disk(&self, id: u64) {
+        let was_damaged = self.inner().servers.get_mut(&id).is_some_and(|server| std::mem::take(&mut server.damaged));
+        match was_damaged {
+            true if self.takes_part(id) => self.record_log(id),
+            true => self.recorder().lost_disk(id),
+            false => {}
+        }
+    }
+
+    /// Ends a server's process, and gives its disk the contents of an earlier copy.
+    pub fn roll_back(&self, id: u64, copy: &MemoryDisk) {
+        self.recorder().break_assumptions();
+        self.kill(id, Kept::All);
+        if let Some(disk) = self.disk(id) {
+            disk.roll_back_to(copy);
+        }
+    }
+
+    /// Makes a server put a key of its own with the next entry that it applies.
+    pub fn misapply(&self, id: u64) {
+        if let Some(server) = self.inner().servers.get_mut(&id) {
+            server.misapplies = true;
+        }
+    }
+
+    /// Makes the change that [`World::misapply`] has asked for.
+    pub(super) fn misapply_if_due(&self, id: u64) {
+        let due = |server: &mut Machinery| server.replica.clone().filter(|_| std::mem::take(&mut server.misapplies));
+        let Some(replica) = self.inner().servers.get_mut(&id).and_then(due) else { return };
+        self.recorder().break_assumptions();
+        let (index, mut state) = replica.state();
+        let rules = state.read(&InForce).unwrap_or_default().rules;
+        let by = (rules > 0).then(|| Caller { principal: String::new(), rules });
+        let put = Command::Txn(Txn { then: vec![Op::Put(Put::new("misapplied", "wrong"))], ..Txn::default() });
+        state.apply(&Entry { requests: vec![Request { by, ..put.into() }], ..Entry::default() });
+        drop(effects::take());
+        replica.install(index, state);
+    }
+}
