@@ -2,6 +2,8 @@
 
 use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, cli::Cli, wait::until};
+use ringfence_raft::{DataPlace, MemoryDisk};
+use ringfence_server::{Server, Settings};
 use serde_json::{Value, json};
 
 use crate::http::api::send;
@@ -248,13 +250,18 @@ async fn pages_read_only_the_pulse_of_other_members(own: &str, other: &str) {
 
 #[tokio::test]
 async fn a_forced_release_works_before_the_log_can_carry_its_reason() {
-    // The level stays at 0 while a member has never answered.
-    let world = TestCluster::prepare(Cluster::builder().nodes(3).setting("found_without", "3"));
-    [1, 2].into_iter().for_each(|id| world.node(id).spawn().unwrap());
-    until("two to found the cluster", async || world.raw(1).put("a", "b").await).await;
+    // A server in this process stands in for a version of level 2.
+    let world = TestCluster::prepare(Cluster::builder().nodes(1));
+    let node = world.node(1);
+    let [client, peer] = [node.client_address(), node.peer_address()].map(|address| address.parse().unwrap());
+    let mut settings = Settings::new("older", 1, client, peer, DataPlace::Memory(MemoryDisk::new()));
+    settings.node.level = 2;
+    let server = Server::start(settings).await.unwrap();
+    until("its first write", async || world.raw(1).put("a", "b").await).await;
     let api = Api::of(&world, 1);
     let token = api.claim("nightly", "job", "").await["token"].take();
     api.ask(&format!("DELETE /v1/locks/nightly?token={token}&reason=hung"), "").await;
     let lock = api.get_when("browse/lock?name=nightly", |lock| lock["history"][0]["token"] == token).await;
     assert_eq!(fields(&lock["history"][0], &["ended", "reason"]), json!(["forced", null]));
+    server.stop().await;
 }

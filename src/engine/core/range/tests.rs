@@ -55,3 +55,11 @@ fn replies_to_writes_change_with_the_feature_level_alone() {
         assert_eq!(read.results.iter().map(keys).collect::<Vec<_>>(), expected);
     }
 }
+
+#[test]
+fn a_page_can_start_after_the_longest_node_of_level_3() {
+    let mut longest = b"zk/".to_vec();
+    longest.resize(crate::limits::KEY_BYTES_MAX, b'n');
+    let next = Span::From([&longest[..], b"\0"].concat().into());
+    assert_eq!(state(3).read(&Range::new(Select::Span(next))).unwrap().keys, []);
+}
