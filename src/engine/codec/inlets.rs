@@ -73,7 +73,7 @@ pub fn apply(state: &mut State, entry: &Entry) {
 /// A state that was built from anything comes back from its own snapshot.
 pub fn survives_a_snapshot(state: &State) {
     let mut written: Vec<pb::StateRecord> = Vec::new();
-    for gathered in records::gathered(state).flatten() {
+    for gathered in records::in_frames(state.records()).flatten() {
         written.extend(messages::<pb::StateRecord>(&gathered.raw));
     }
     let mut written = written.into_iter();

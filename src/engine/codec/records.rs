@@ -37,7 +37,7 @@ pub fn gathered(state: &State) -> impl Iterator<Item = io::Result<Gathered>> + S
     in_frames(state.backup_records())
 }
 
-fn in_frames(
+pub(crate) fn in_frames(
     mut all: impl Iterator<Item = io::Result<Record>> + Send,
 ) -> impl Iterator<Item = io::Result<Gathered>> + Send {
     iter::from_fn(move || {

@@ -184,7 +184,11 @@ impl Founder {
     fn missing(&self, silent: &BTreeSet<u64>) -> String {
         let absent: Vec<String> = silent.union(&self.without).map(u64::to_string).collect();
         let advice = if 2 * absent.len() < self.founders.len() {
-            format!(". If it never ran, and won't soon, start the others with --found-without {}", absent.join(","))
+            format!(
+                ". If it was restored from a backup, start it. Only if it has no data and won't run soon, start the others \
+                 with --found-without {}",
+                absent.join(",")
+            )
         } else {
             String::new()
         };
@@ -200,7 +204,11 @@ impl Founder {
         let needed = if silent.is_empty() {
             String::new()
         } else {
-            format!("; a majority without this member must run, and {} doesn't answer", self.names(&silent))
+            format!(
+                "; a majority without this member must run, and {} doesn't answer. If most disks are gone, restore a \
+                 survivor with `ringfenced restore`",
+                self.names(&silent)
+            )
         };
         // The caller may be a forgotten member of an earlier cluster, which the operator must find.
         let is_unlisted = |id: &u64| !self.founders.contains_key(id);

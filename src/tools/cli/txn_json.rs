@@ -413,9 +413,9 @@ mod tests {
     fn the_manuals_example_is_read() {
         let read = txn(r#"{
             "if": [{"key": "k", "version": 0}, {"key": "k", "value": "v", "is": "!="},
-//!           {"lock": "l", "holds": 12}],
+                     {"lock": "l", "holds": 12}],
             "then": [{"put": {"key": "k", "value": "v", "session": "1f",
-//!                    "sequential": true, "prev": true}},
+                              "sequential": true, "prev": true}},
                      {"delete": {"prefix": "jobs/", "prev": true}}],
             "else": [{"get": {"key_base64": "/w=="}}, {"list": {"prefix": "jobs/", "keys_only": true, "limit": 5}}]
         }"#);

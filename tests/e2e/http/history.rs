@@ -3,7 +3,7 @@
 use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, cli::Cli, wait::until};
 use ringfence_raft::{DataPlace, MemoryDisk};
-use ringfence_server::{Server, Settings};
+use ringfence_server::{Server, config::Settings};
 use serde_json::{Value, json};
 
 use crate::http::api::send;

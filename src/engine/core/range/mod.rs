@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::command::{Revision, Span};
 use crate::keyspace::{Keyspace, PackedVersion, PastVersion, after};
-use crate::levels::{LEVEL_DOORS, LEVEL_NEWEST};
+use crate::levels::{LEVEL_DOORS, LEVEL_LARGE_TREE, LEVEL_TREE};
 use crate::limits::{RANGE_BYTES_MAX, RANGE_ENTRIES_MAX};
 use crate::query::{Filter, LargerThan, Page, Query, Range, RangeAnswer, Select, Sort, WholeRange};
 use crate::refusal::Refusal;
@@ -43,13 +43,15 @@ impl Budget {
 
 /// The level whose key lengths bound a query. Queries don't enter the log, and the page after a
 /// node with the longest key of level 3 starts at a longer one.
-const QUERY_LEVEL: u32 = LEVEL_NEWEST;
+fn query_level(state: &State) -> u32 {
+    if state.level == LEVEL_TREE { LEVEL_LARGE_TREE } else { state.level }
+}
 
 impl Query for Range {
     type Answer = RangeAnswer;
 
     fn answer(&self, state: &State) -> Result<RangeAnswer, Refusal> {
-        self.check(QUERY_LEVEL)?;
+        self.check(query_level(state))?;
         fill(state, self, true, &mut Budget(RANGE_BYTES_MAX), Ties::Ascending)
     }
 }
@@ -59,7 +61,7 @@ impl Query for WholeRange {
 
     fn answer(&self, state: &State) -> Result<RangeAnswer, Refusal> {
         let range = Range { whole: true, ..self.0.clone() };
-        range.check(QUERY_LEVEL)?;
+        range.check(query_level(state))?;
         fill(state, &range, true, &mut Budget::unbounded(), Ties::Ascending)
     }
 }
@@ -68,7 +70,7 @@ impl Query for Page {
     type Answer = RangeAnswer;
 
     fn answer(&self, state: &State) -> Result<RangeAnswer, Refusal> {
-        self.range.check(QUERY_LEVEL)?;
+        self.range.check(query_level(state))?;
         if self.range.sort != Sort::Key || self.range.whole {
             return Err(Refusal::InvalidArgument("pages come in the order of keys, and are never all".to_owned()));
         }
