@@ -1,36 +1,32 @@
-//! Keeps Raft running on a follower whose committed entries aren't the leader's.
+//! Keeps a follower from mixing its committed entries with another history.
 //!
-//! That happens only after a disk was rolled back. openraft assumes that it can't: it would move
-//! its commit index back, or end the process. The follower must keep its vote until the
-//! [comparison](crate::comparison) decides who is right, so this module hides the contradicting
-//! part of a request.
+//! A leader's log contradicts a follower's committed entries only after a disk was rolled back.
+//! openraft assumes that this can't happen: it would acknowledge entries without storing them, and
+//! could then elect the follower. So the follower refuses such entries. It still answers heartbeats
+//! and votes, until the [comparison](crate::comparison) decides who is right.
 
 use openraft::raft::AppendEntriesRequest;
 use tonic::Status;
 
 use crate::types::{LogId, TypeConfig};
 
-/// Removes the entries that contradict the follower's `committed` ones. Returns the request's last
-/// log id if that was removed, because the leader expects it in the answer.
+/// Checks a request against the follower's `committed` entry, and drops a commit index that
+/// contradicts it.
 ///
 /// # Errors
-/// If the remaining entries can't follow the committed ones.
-pub fn trim(request: &mut AppendEntriesRequest<TypeConfig>, committed: Option<LogId>) -> Result<Option<LogId>, Status> {
-    let Some(committed) = committed else { return Ok(None) };
-    let contradicts = |id: LogId| id.index <= committed.index && id > committed;
+/// If the request's entries contradict the committed ones.
+pub fn check(request: &mut AppendEntriesRequest<TypeConfig>, committed: Option<LogId>) -> Result<(), Status> {
+    // Raft tells a deposed leader of the higher vote.
+    let Some(committed) = committed.filter(|committed| committed.leader_id <= request.vote.leader_id) else {
+        return Ok(());
+    };
+    // Within one history, log ids and indexes have the same order.
+    let contradicts = |id: LogId| id.cmp(&committed) != id.index.cmp(&committed.index);
     request.leader_commit = request.leader_commit.filter(|id| !contradicts(*id));
-    let mut ids = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
-    // Log ids grow, so the entry after the committed one is the only one that can be too old.
-    if ids.clone().any(|id| id.index == committed.index + 1 && id < committed) {
+    if request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)).any(contradicts) {
         return Err(Status::failed_precondition("the leader's log contradicts this member's committed entries"));
     }
-    if !ids.clone().any(contradicts) {
-        return Ok(None);
-    }
-    let last = ids.next_back();
-    request.entries.retain(|entry| entry.log_id.index > committed.index);
-    request.prev_log_id = Some(committed);
-    Ok(last.filter(|_| request.entries.is_empty()))
+    Ok(())
 }
 
 #[cfg(test)]
@@ -63,20 +59,20 @@ mod tests {
         let history = [id(1, 8), id(2, 9), id(2, 10), id(3, 11), id(3, 12)];
         for (from, to) in (0..5).flat_map(|from| (from..5).map(move |to| (from, to))) {
             let mut sent = request(&history[from..=to]);
-            assert_eq!(trim(&mut sent, Some(id(2, 10))).unwrap(), None);
+            check(&mut sent, Some(id(2, 10))).unwrap();
             assert_eq!((ids(&sent), sent.leader_commit), (history[from..=to].to_vec(), Some(history[to])));
         }
     }
 
     #[test]
-    fn contradicting_entries_are_hidden() {
-        let committed = id(2, 10);
-        let mut longer = request(&[id(1, 8), id(3, 9), id(3, 10), id(3, 11)]);
-        assert_eq!(trim(&mut longer, Some(committed)).unwrap(), None);
-        assert_eq!(ids(&longer), [committed, id(3, 11)]);
-        let mut shorter = request(&[id(1, 8), id(3, 9)]);
-        assert_eq!(trim(&mut shorter, Some(committed)).unwrap(), Some(id(3, 9)));
-        assert_eq!((ids(&shorter), shorter.leader_commit), (vec![committed], None));
-        assert!(trim(&mut request(&[id(1, 10), id(1, 11)]), Some(committed)).is_err());
+    fn contradicting_entries_are_refused_and_heartbeats_pass() {
+        let committed = Some(id(2, 10));
+        for foreign in [[id(1, 8), id(3, 9)], [id(3, 10), id(3, 11)], [id(1, 10), id(1, 11)]] {
+            assert!(check(&mut request(&foreign), committed).is_err(), "{foreign:?}");
+        }
+        check(&mut request(&[id(1, 10), id(1, 11)]), Some(id(4, 10))).expect("its leader is deposed");
+        let mut heartbeat = AppendEntriesRequest { leader_commit: Some(id(3, 9)), ..request(&[id(1, 8)]) };
+        check(&mut heartbeat, committed).unwrap();
+        assert_eq!(heartbeat.leader_commit, None);
     }
 }

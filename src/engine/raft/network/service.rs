@@ -1,6 +1,6 @@
 //! The peer service: what this member answers to others.
 
-use std::{collections::BTreeMap, io, pin::Pin, sync::Arc};
+use std::{io, pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt};
 use openraft::{
@@ -71,7 +71,7 @@ impl PeerService {
         &self,
         mut request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, Status> {
-        foreign_history::trim(&mut request, committed(&self.raft))?;
+        foreign_history::check(&mut request, committed(&self.raft))?;
         self.raft.append_entries(request).await.map_err(unavailable)
     }
 
@@ -98,9 +98,6 @@ impl PeerService {
         messages: impl Stream<Item = Result<pb::AppendRequest, Status>> + Send + 'static,
     ) -> AppendAnswers {
         let (admission, metrics) = (self.admission.clone(), self.raft.data_metrics());
-        // The log ids that trimmed requests expect in their answers, by the requests' numbers.
-        let expected: Arc<Mutex<BTreeMap<usize, LogId>>> = Arc::default();
-        let (trimmed, mut received) = (expected.clone(), 0);
         let refused: Arc<Mutex<Option<Status>>> = Arc::default();
         let refusal = refused.clone();
         let mut breaking = Breaking { leader: None, dead_leader: self.dead_leader.clone() };
@@ -115,15 +112,12 @@ impl PeerService {
             has_room(!free_space.is_full() || message.records.is_empty())?;
             let mut request = convert::append_request_from(message).map_err(|error| invalid(&error))?;
             let committed = metrics.borrow_watched().local_committed;
-            if let Some(last) = foreign_history::trim(&mut request, committed)? {
-                trimmed.lock().insert(received, last);
-            }
-            received += 1;
+            foreign_history::check(&mut request, committed)?;
             Ok(request)
         };
         let requests = until_refused(messages, convert, refusal);
-        let answers = self.raft.stream_append(requests).enumerate().map(move |(number, answer)| match answer {
-            Ok(answer) => Ok(convert::stream_response_to(&answer.map(|last| expected.lock().remove(&number).or(last)))),
+        let answers = self.raft.stream_append(requests).map(|answer| match answer {
+            Ok(answer) => Ok(convert::stream_response_to(&answer)),
             Err(fatal) => Err(Status::unavailable(fatal.to_string())),
         });
         let last_word = futures::stream::once(async move { refused.lock().take() });

@@ -1,6 +1,6 @@
 //! Members whose states differ, after a bug or a rolled-back disk.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use ringfence_consensus::{AlarmKind, Consensus as _, Membership as _};
 use ringfence_core::Entry;
@@ -101,7 +101,19 @@ async fn a_member_with_writes_that_a_rolled_back_majority_lacks_stops_serving() 
 
     let nodes = vec![roll_back(&plan, rolled_back, &copy).await, plan.start(late_id).await];
     same_everywhere(&nodes, propose(&nodes, vec![put("instead", "1")]).await).await;
+
+    // Beside the leader alone, the keeper must acknowledge nothing that it doesn't store.
+    let mut nodes = nodes;
+    let away = nodes.remove(1 - leader(&nodes).await);
+    let away_id = away.node.status().id;
+    kill(away).await;
     let keeper = plan.start(keeper).await;
+    until("the difference", || alarms(&keeper) == [AlarmKind::Differs]).await;
+    let leading = &nodes[leader(&nodes).await].node;
+    let unsafe_write = leading.propose(Entry { requests: vec![put("alone", "1")], ..Entry::default() });
+    assert!(!matches!(tokio::time::timeout(Duration::from_secs(1), unsafe_write).await, Ok(Ok(_))));
+
+    nodes.push(plan.start(away_id).await);
     quarantined(&keeper).await;
     assert_eq!(value(&keeper, "lost").as_deref(), Some(&b"1"[..]), "the evidence stays");
     propose(&nodes, vec![put("later", "1")]).await;
