@@ -239,6 +239,13 @@ impl Cuts {
     }
 }
 
+/// The moment after sled has created its snapshot's file, and before it writes to it. A drawn cut
+/// seldom hits it.
+fn half_written_snapshot(record: &Record) -> Option<usize> {
+    let is_it = |op: &Op| matches!(op, Op::Made { name, .. } if name.to_string_lossy().ends_with(".generating"));
+    record.ops.iter().position(is_it).map(|at| at + 1)
+}
+
 /// A moment at which the power is cut.
 struct Cut<'a> {
     disk: &'a Disk<'a>,
@@ -310,8 +317,9 @@ impl Trial {
         let cuts = Cuts::of(&record);
         let mut chosen: Vec<usize> = (0..SECOND_CUTS).map(|_| cuts.draw(rng)).collect();
         chosen.sort_unstable();
-        let mut disk = Disk::new(&record);
+        chosen.extend(half_written_snapshot(&record));
         for at in chosen {
+            let mut disk = Disk::new(&record);
             disk.advance(at);
             let (begun, done) = cuts.notes(at);
             // Until it was open, nobody had seen what the first cut left.
