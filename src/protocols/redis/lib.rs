@@ -1,0 +1,1 @@
+//! Serves Redis' lock libraries.
