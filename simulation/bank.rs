@@ -149,6 +149,13 @@ pub const EXPECTED: &[Expected] = expected! {
     InstanceNotCompared, Mishaps, false, ["agreement", "raft", "alarms"], "A member accepts the messages of another cluster of the same name.";
     CalledFounderFounds, Calm, true, ["scenario"], "A founder with an empty disk founds a cluster, although a leader has called it.";
     HashesNotCompared, Lies, false, ["agreement"], "Members take each other for equal, whatever their hashes are.";
+    RedisOldClock, Default, false, ["progress"], "A Redis command reads the state's clock without waiting for a new entry.";
+    RedisEndNotCompared, Default, false, ["progress"], "A Redis command's transaction doesn't compare the expiry times of its keys.";
+    RedisTokenKept, Default, false, ["progress"], "A `SET` with another value keeps the key's creation revision, which is its token.";
+    RedisStaleRead, Default, false, ["progress"], "A member answers a Redis command that changes nothing without catching up.";
+    SetInTwoEntries, Default, false, ["progress"], "A member proposes the claims of a set in two log entries.";
+    SetTokensUnchecked, Default, false, ["progress"], "A member keeps a set whose tokens aren't consecutive.";
+    GrantAfterUnknownRequeue, Default, false, ["progress"], "A member reports a grant after a requeue with an unknown outcome.";
 };
 
 /// Returns the expected result for a mistake.

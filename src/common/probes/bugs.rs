@@ -210,6 +210,20 @@ bank! {
     CalledFounderFounds = "called-founder-founds",
     /// Members take each other for equal, whatever their hashes are.
     HashesNotCompared = "hashes-not-compared",
+    /// A Redis command reads the state's clock without waiting for a new entry.
+    RedisOldClock = "redis-old-clock",
+    /// A Redis command's transaction doesn't compare the expiry times of its keys.
+    RedisEndNotCompared = "redis-end-not-compared",
+    /// A `SET` with another value keeps the key's creation revision, which is its token.
+    RedisTokenKept = "redis-token-kept",
+    /// A member answers a Redis command that changes nothing without catching up.
+    RedisStaleRead = "redis-stale-read",
+    /// A member proposes the claims of a set in two log entries.
+    SetInTwoEntries = "set-in-two-entries",
+    /// A member keeps a set whose tokens aren't consecutive.
+    SetTokensUnchecked = "set-tokens-unchecked",
+    /// A member reports a grant after a requeue with an unknown outcome.
+    GrantAfterUnknownRequeue = "grant-after-unknown-requeue",
 }
 
 thread_local! {
