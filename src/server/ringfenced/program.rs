@@ -23,6 +23,7 @@ use ringfence_server::{
 };
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
+    sync::mpsc,
     time::timeout,
 };
 
@@ -70,10 +71,12 @@ pub fn main() -> ExitCode {
             return ExitCode::from(CANNOT_START);
         }
     };
+    loaded.chosen.iter().for_each(|(key, address)| say(&format!("{key} is {address}")));
+    let stdin = end_of_stdin(matches.get_flag("stop-with-stdin"));
     let code = runtime.block_on(async {
         match collector {
-            Some(collector) => collector.during(&loaded.settings, run(&loaded)).await,
-            None => run(&loaded).await,
+            Some(collector) => collector.during(&loaded.settings, run(&loaded, stdin)).await,
+            None => run(&loaded, stdin).await,
         }
     });
     // A task that doesn't end must not hold up the process.
@@ -89,6 +92,18 @@ fn workers() -> usize {
     std::thread::available_parallelism().map_or(1, |processors| processors.get().saturating_sub(1).max(1))
 }
 
+/// Returns a channel that gets one message when standard input ends, or none unless `is_watched`.
+fn end_of_stdin(is_watched: bool) -> mpsc::Receiver<()> {
+    let (sender, receiver) = mpsc::channel(1);
+    if is_watched {
+        std::thread::spawn(move || {
+            let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+            let _ = sender.try_send(());
+        });
+    }
+    receiver
+}
+
 /// Reports all problems in the configuration.
 pub fn wrong_configuration(error: &ConfigError) -> ExitCode {
     eprintln!("ringfenced: the configuration is wrong:");
@@ -97,13 +112,13 @@ pub fn wrong_configuration(error: &ConfigError) -> ExitCode {
 }
 
 /// Runs the server, and restarts it when a full disk has space again.
-async fn run(loaded: &Loaded) -> ExitCode {
+async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
     let settings = &loaded.settings;
     let (Ok(terminate), Ok(interrupt)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt())) else {
         complain(settings, "signals can't be received");
         return ExitCode::from(CANNOT_START);
     };
-    let mut signals = Signals { terminate, interrupt, first: None };
+    let mut signals = Signals { terminate, interrupt, stdin, first: None };
     tracing::info!(
         version = ringfence_version::VERSION,
         cluster = settings.cluster,
@@ -260,6 +275,7 @@ async fn stop(server: &Server, signals: &mut Signals) -> bool {
 struct Signals {
     terminate: Signal,
     interrupt: Signal,
+    stdin: mpsc::Receiver<()>,
     /// The first signal's name, and its time.
     first: Option<(&'static str, Instant)>,
 }
@@ -272,6 +288,8 @@ impl Signals {
                 biased;
                 _ = self.terminate.recv() => "SIGTERM",
                 _ = self.interrupt.recv() => "SIGINT",
+                // After a signal, this must not count as a second one.
+                Some(()) = self.stdin.recv(), if self.first.is_none() => "the end of standard input",
             };
             if !self.first.is_some_and(|(first, at)| is_echo(first, name, at.elapsed())) {
                 self.first.get_or_insert((name, Instant::now()));

@@ -1,10 +1,6 @@
 //! Defines the command line, and loads settings from it.
 
-use std::{
-    net::{Ipv4Addr, TcpListener},
-    path::PathBuf,
-    time::Duration,
-};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{
     Arg, ArgAction, ArgMatches, Command,
@@ -15,6 +11,7 @@ use ringfence_input::typed;
 use super::{
     ConfigError, Settings,
     dev_data::DevData,
+    free_ports,
     keys::KEYS,
     offline,
     source::{Origin, Value, Values},
@@ -32,7 +29,7 @@ Every key of the file is also a flag and a variable, RINGFENCE_ and the key in c
 
 Examples:
   ringfenced --dev                                  one member, temporary data, on 127.0.0.1:7601
-  ringfenced --dev --client-listen 127.0.0.1:7700   the same on another port
+  ringfenced --dev --client-listen 127.0.0.1:7700   the same on another port; 0 takes a free one
   ringfenced --config node1.toml                    a member of a cluster
   ringfenced --config node1.toml --check-config     show what it would run with
   ringfenced restore FILE --config node1.toml       the first member of a new cluster, out of a backup
@@ -62,6 +59,13 @@ pub fn command() -> Command {
                 .action(ArgAction::SetTrue)
                 .conflicts_with("config")
                 .help("Run one member on 127.0.0.1:7601 with temporary data, for trying things"),
+        )
+        .arg(
+            Arg::new("stop-with-stdin")
+                .long("stop-with-stdin")
+                .action(ArgAction::SetTrue)
+                .conflicts_with("config")
+                .help("Stop when standard input ends, so that the server can't outlive the test that started it"),
         )
         .arg(
             Arg::new("check-config")
@@ -109,6 +113,8 @@ pub struct Loaded {
     pub values: Values,
     /// Temporary data, deleted on drop.
     pub temporary: Option<DevData>,
+    /// The keys that were given with port 0, each with the address that it got.
+    pub chosen: Vec<(&'static str, SocketAddr)>,
 }
 
 /// Loads the settings from the command line, the environment and the file.
@@ -127,6 +133,7 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
         let nothing = "no configuration: name a file with --config FILE, or try things with --dev; --help tells more";
         return Err(ConfigError::new(values.emptiness().unwrap_or_else(|| nothing.to_owned())));
     }
+    let chosen = free_ports::choose(&mut values)?;
     let mut temporary = None;
     if dev {
         if values.get("data_dir").is_none() {
@@ -142,7 +149,7 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
         // No existing cluster can know this member.
         settings.node.listens_before_founding = Duration::ZERO;
     }
-    Ok(Loaded { settings, values, temporary })
+    Ok(Loaded { settings, values, temporary, chosen })
 }
 
 /// Adds the values from the file, the environment and the flags.
@@ -166,12 +173,13 @@ pub(super) fn given(
 
 /// Adds the defaults of `--dev`, which every other source overrides.
 fn add_dev(values: &mut Values) -> Result<(), ConfigError> {
-    let port = free_port().map_err(|error| ConfigError::new(format!("no free port for members: {error}")))?;
+    let peer = free_ports::reserve(([127, 0, 0, 1], 0).into());
+    let peer = peer.map_err(|error| ConfigError::new(format!("no free port for members: {error}")))?;
     for (key, word) in [
         ("cluster", "dev".to_owned()),
         ("node_id", "1".to_owned()),
         ("client_listen", DEV_CLIENT_LISTEN.to_owned()),
-        ("peer_listen", format!("127.0.0.1:{port}")),
+        ("peer_listen", peer.to_string()),
     ] {
         values.set(key, Value::Word(word), Origin::Dev);
     }
@@ -192,9 +200,4 @@ fn found_alone(values: &mut Values) {
     let peer = or(word("peer_address"), word("peer_listen").replace("0.0.0.0", "127.0.0.1"));
     let members = format!("{}={client}/{peer}", word("node_id"));
     values.set("members", Value::Word(members), Origin::Dev);
-}
-
-/// A port on which nobody listens now.
-fn free_port() -> std::io::Result<u16> {
-    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port())
 }

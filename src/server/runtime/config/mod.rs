@@ -11,6 +11,7 @@ pub mod collector;
 pub mod dev_data;
 mod error;
 pub mod flags;
+mod free_ports;
 mod jwt;
 pub mod keys;
 pub mod offline;
