@@ -16,7 +16,7 @@ from pathlib import Path
 # Selecting these too gives the dependencies the features that they have in the whole workspace, so
 # cargo doesn't build them a second time.
 SAME_FEATURES = "-p ringfence-tests -p ringfence -p ringfenced -p ringfence-core"
-START_PROGRAMS = {"ringfence-tests", "ringfence-torture"}
+START_PROGRAMS = {"ringfence-testing", "ringfence-tests", "ringfence-torture"}
 TEST = re.compile(r"#\[(?:\w+::)?test\b.*?\bfn (\w+)", re.DOTALL)
 
 
