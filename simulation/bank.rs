@@ -18,20 +18,16 @@ use crate::{
 /// The expected result for one mistake.
 #[derive(Clone, Copy, Debug)]
 pub struct Expected {
-    /// The mistake.
     pub bug: Bug,
     /// A one-sentence description.
     pub what: &'static str,
     /// Checkers, any of which may find it first.
     pub checkers: &'static [&'static str],
-    /// The profile under which it shows soon.
+    /// The profile that finds it soonest.
     pub profile: Profile,
-    /// It shows within a few seeds: one for the quick half.
+    /// A few seeds find it, so the quick bank includes it.
     pub quick: bool,
 }
-
-/// The name under which a scenario's own checks report, as if they were a checker.
-pub const STORY: &str = "scenario";
 
 impl Expected {
     /// The scenario that shows the mistake, if no profile does.
@@ -41,7 +37,7 @@ impl Expected {
     }
 }
 
-/// Makes the table from lines.
+/// Generates the table, with one line for each mistake.
 macro_rules! expected {
     ($($bug:ident, $profile:ident $(($pattern:ident))?, $quick:literal, [$($checker:literal),*], $what:literal;)*) => {
         &[$(Expected {
@@ -56,17 +52,17 @@ macro_rules! expected {
 
 /// All mistakes.
 pub const EXPECTED: &[Expected] = expected! {
-    VoteBeforeSync, Storm, true, ["raft", "durability"], "A vote is answered before it is synced: after a power cut it is given again.";
-    AppendBeforeSync, Storm, true, ["raft", "durability", "replicas"], "An append is acknowledged before it is synced: a power cut takes what was committed.";
-    SyncErrorIgnored, Disk, true, ["raft", "durability", "progress"], "A sync's error is ignored: what it forgot counts as written.";
-    LocalReadOnFormerLeader, Network, true, ["revision_order", "linearizable_keys"], "Who believes that it leads answers linearizable reads without asking a quorum.";
-    LeaseNotCarriedOver, Default, true, ["leases", "progress"], "A new leader's clock begins anew: sessions of the dead live on.";
+    VoteBeforeSync, Storm, true, ["raft", "durability"], "A vote is answered before it is synced.";
+    AppendBeforeSync, Storm, true, ["raft", "durability", "replicas"], "An append is acknowledged before it is synced.";
+    SyncErrorIgnored, Disk, true, ["raft", "durability", "progress"], "A sync's error is ignored.";
+    LocalReadOnFormerLeader, Network, true, ["revision_order", "linearizable_keys"], "A node that believes that it leads answers linearizable reads without asking a quorum.";
+    LeaseNotCarriedOver, Default, true, ["leases", "progress"], "A new leader starts sessions' deadlines from an older clock.";
     ExpiryByFollowersClock, Default, true, ["replicas"], "Each replica expires sessions by its own clock.";
-    RenewalFromReceipt, Network, true, ["one_owner", "leases"], "The client counts a lease from when the renewal's answer came.";
+    RenewalFromReceipt, Network, true, ["one_owner", "leases"], "The client counts a lease from when the renewal's answer arrived.";
     TokenResetBySnapshot, Default, true, ["tokens", "replicas"], "A snapshot forgets the counter that tokens come from.";
     QueueMissingInSnapshot, Default, true, ["replicas", "one_owner", "queue_order"], "A snapshot forgets the queues.";
-    RetriesMissingInSnapshot, Storm, false, ["replicas", "one_effect"], "A snapshot forgets the remembered replies.";
-    NoRetryTable, Network, true, ["one_effect", "linearizable_keys"], "Replies aren't remembered: a retry is done again.";
+    RetriesMissingInSnapshot, Storm, false, ["replicas", "one_effect"], "A snapshot forgets remembered replies.";
+    NoRetryTable, Network, true, ["one_effect", "linearizable_keys"], "Replies aren't remembered at all.";
     WatchResumesLate, Network, true, ["watches"], "A watch resumes one revision too late.";
     WatchResumesEarly, Network, true, ["watches"], "A watch resumes one revision too early.";
     UncommittedEvent, Default, true, ["watches"], "An event is delivered before its entry is committed.";
@@ -75,37 +71,37 @@ pub const EXPECTED: &[Expected] = expected! {
     SnapshotInTwoSteps, Default, false, ["revision_order", "linearizable_keys", "reads"], "A snapshot is installed in two steps, and readers see the middle.";
     PurgeBeforeSnapshot, Storm, true, ["durability", "raft", "progress"], "The log is purged before the snapshot that covers it is durable.";
     VoterSwappedInOneStep, Members, true, ["raft", "durability", "replicas"], "A voter is swapped for another without a joint configuration.";
-    HashMapOrder, Default, true, ["replicas"], "What is applied depends on the order of a hash map.";
+    HashMapOrder, Default, true, ["replicas"], "The result of applying an entry depends on the order of a hash map.";
     ReleaseFreesSuccessor, Default, true, ["one_owner", "queue_order"], "An expired owner's late release frees its successor.";
-    CancelledWaiterStays, Default, true, ["queue_order", "progress"], "A waiter that gave up stays in the queue: only owners are released.";
-    ForwardedTwice, Network, false, ["one_effect", "linearizable_keys"], "A forwarded write whose answer is late is sent again.";
-    StaleBehindMinRevision, Default, true, ["revision_order", "reads"], "A stale read ignores the smallest revision that was asked for.";
+    CancelledWaiterStays, Default, true, ["queue_order", "progress"], "A waiter that gave up stays in the queue.";
+    ForwardedTwice, Network, false, ["one_effect", "linearizable_keys"], "A forwarded write is applied twice.";
+    StaleBehindMinRevision, Default, true, ["revision_order", "reads"], "A stale read ignores the smallest revision that the client asked for.";
     SemaphoreOneTooMany, Default, true, ["one_owner", "queue_order"], "A semaphore admits one more than it has permits.";
     ReaderOvertakesWriter, Default, true, ["queue_order"], "A reader overtakes a writer that waits.";
     ReplyToAnotherCall, Network, false, ["reads", "revision_order", "linearizable_keys", "one_effect"], "On a link, the answer to a call that was given up goes to another one.";
-    RepeatedAfterBreak, Network, true, ["one_effect", "linearizable_keys"], "Calls that were sent before a link broke are taken for unsent, and made again.";
-    LeftWhenClosing, Storm, false, ["one_effect", "linearizable_keys"], "What is open at a member that is closing is made again at once.";
-    FrameReadTwice, Network, false, ["watches", "one_effect"], "A message on a link is read twice if the next one has come in part.";
-    LevelRaisedTooEarly, Storm, false, ["levels"], "The feature level is raised although a member didn't say what it understands.";
-    LevelNotAsked, Default, false, ["levels"], "A write is checked by what its member's version understands, not by what the cluster does.";
-    AnewKeepsCreation, Default, false, ["transactions"], "A key that is deleted and made again in one command keeps its creation.";
+    RepeatedAfterBreak, Network, true, ["one_effect", "linearizable_keys"], "After a link breaks, the client treats its sent calls as unsent, and repeats them.";
+    LeftWhenClosing, Storm, false, ["one_effect", "linearizable_keys"], "When a member announces that it is closing, the client repeats its open calls at once.";
+    FrameReadTwice, Network, false, ["watches", "one_effect"], "A link reads a message twice if only a part of the next one has arrived.";
+    LevelRaisedTooEarly, Storm, false, ["levels"], "The leader raises the feature level although a member hasn't reported its own.";
+    LevelNotAsked, Default, false, ["levels"], "A member checks a write against its own feature level instead of the cluster's.";
+    AnewKeepsCreation, Default, false, ["transactions"], "A key that one command deletes and creates again keeps its creation revision.";
     FirstKeyCompared, Default, false, ["transactions"], "A comparison over a range looks at the first key alone.";
-    DeletedClaimHasNoHeir, Default, false, ["queue_order", "progress"], "A claim that a transaction deletes has no heir.";
-    PermitsGrantNobody, Default, false, ["queue_order"], "More permits let nobody in who waits.";
+    DeletedClaimHasNoHeir, Default, false, ["queue_order", "progress"], "When a transaction deletes a claim, the next waiter gets no grant.";
+    PermitsGrantNobody, Default, false, ["queue_order"], "Raising a semaphore's permits grants nothing to its waiters.";
     PermitsMissingInSnapshot, Default, false, ["replicas", "progress"], "A snapshot forgets the permits that were set.";
-    RulesNotLookedAtAgain, Default, false, ["terms"], "A write isn't held against the rules again when it is done.";
+    RulesNotLookedAtAgain, Default, false, ["terms"], "The state doesn't check the access rules again when it applies a write.";
     WriteOvertakesPredecessor, Default, false, ["terms"], "A write of a connection doesn't wait for the one before it.";
     FormerConnectionWrites, Default, false, ["terms"], "A session's former connection still writes.";
-    NamesResetBySnapshot, Default, false, ["replicas", "numbered_names"], "A snapshot forgets the number that names end with.";
+    NamesResetBySnapshot, Default, false, ["replicas", "numbered_names"], "A snapshot forgets the counter for sequential names.";
     ForcedReleaseUnseen, Default, true, ["progress"], "The client doesn't see that its lock was released by force.";
     ChangeSentTwice, Default, false, ["watches"], "Watchers are sent changes twice, which our own client hides.";
-    BackupOfTheStale, Default, false, ["revision_order", "linearizable_keys"], "A backup is taken of what a member has, however old that is.";
-    DeletionsForAll, Default, false, ["watches"], "A watch that leaves deletions out is told of them.";
+    BackupOfTheStale, Default, false, ["revision_order", "linearizable_keys"], "A member takes a backup from its local state without catching up.";
+    DeletionsForAll, Default, false, ["watches"], "A watch that excludes deletions receives them.";
     PageBeginsWithLast, Default, false, ["looks"], "A page of locks begins with the last one of the page before.";
     PathListedTwice, Default, false, ["transactions"], "A path is listed once for each key below it.";
     BlankFounds, LostDisk, true, ["durability", "raft", "replicas", "progress"], "A founder whose disk is empty founds the cluster without asking the others.";
-    BlankVotes, LostDisk, false, ["durability", "raft", "replicas", "progress"], "A member whose disk is empty votes before it has everything again.";
-    ReadmittedWithoutBarrier, LostDisk, false, ["durability", "raft", "replicas", "progress"], "A member whose disk is empty takes part with a snapshot that the leader had already.";
+    BlankVotes, LostDisk, false, ["durability", "raft", "replicas", "progress"], "A member with an empty disk votes and acknowledges entries before it has caught up.";
+    ReadmittedWithoutBarrier, LostDisk, false, ["durability", "raft", "replicas", "progress"], "A member with an empty disk votes again after a snapshot that is older than its loss.";
     ShareBeforeGrant, Fleet(Shards), false, ["shards"], "A process works on a share before the cluster has granted its lock.";
     RunWithoutGuard, Fleet(Sagas), false, ["sagas"], "A worker records a run's progress without proving that it still owns the share.";
     EffectBeforeRecord, Fleet(Sagas), false, ["sagas"], "A worker executes a run's first step before it has recorded the run.";
@@ -127,7 +123,7 @@ pub const EXPECTED: &[Expected] = expected! {
     FirstAnswerForgotten, Moments, false, ["one_effect"], "A repeated write is forbidden, although its first attempt was done.";
     NestedSessionUnchecked, Moments, false, ["terms"], "The state doesn't check the owners of sessions in nested transactions.";
     RefusalsMisplaced, Moments, false, ["one_effect"], "A full state gives several refusals of one entry to the wrong requests.";
-    OnceMarkNotKept, Fleet(Once), false, ["once"], "The mark of a finished run goes with its caller.";
+    OnceMarkNotKept, Fleet(Once), false, ["once"], "The record of a finished run is deleted with its caller's session.";
     SnapshotDropsEvents, Moments, false, ["watches"], "A snapshot drops the events that a watch hasn't delivered yet.";
     SnapshotWakesNobody, Moments, false, ["told_in_time"], "A snapshot that contains a grant doesn't wake the waiter.";
     PartsKeptAfterBreak, Moments, false, ["watches"], "The client keeps the first parts of a revision when their stream breaks.";
@@ -148,7 +144,7 @@ pub const EXPECTED: &[Expected] = expected! {
     SnapshotProvesMembership, Mishaps, false, ["raft"], "A member that has lost its log takes part, because it has a snapshot.";
     InstanceNotCompared, Mishaps, false, ["agreement", "raft", "alarms"], "A member accepts the messages of another cluster of the same name.";
     CalledFounderFounds, Calm, true, ["scenario"], "A founder with an empty disk founds a cluster, although a leader has called it.";
-    HashesNotCompared, Lies, false, ["agreement"], "Members take each other for equal, whatever their hashes are.";
+    HashesNotCompared, Lies, false, ["agreement"], "Members don't compare their state hashes.";
     RedisOldClock, Default, false, ["progress"], "A Redis command reads the state's clock without waiting for a new entry.";
     RedisEndNotCompared, Default, false, ["progress"], "A Redis command's transaction doesn't compare the expiry times of its keys.";
     RedisTokenKept, Default, false, ["progress"], "A `SET` with another value keeps the key's creation revision, which is its token.";
@@ -167,15 +163,14 @@ pub fn expected(bug: Bug) -> Option<&'static Expected> {
 /// The scope of a search for mistakes.
 #[derive(Clone, Debug)]
 pub struct Effort {
-    /// Which mistakes; empty: all.
+    /// The mistakes to search for; empty for all.
     pub bugs: Vec<Bug>,
-    /// The first seed.
     pub from: u64,
-    /// From how many first seeds each is looked for.
+    /// The number of searches for each mistake, each from another first seed.
     pub starts: u32,
-    /// Seeds from each of them, at most.
+    /// Maximum seeds in one search.
     pub seeds_max: u64,
-    /// Worlds at the same time, each on a thread of its own.
+    /// The number of worlds that run in parallel.
     pub jobs: usize,
 }
 
@@ -186,7 +181,7 @@ impl Effort {
         Self { bugs: Vec::new(), from, starts: 5, seeds_max: 200, jobs }
     }
 
-    /// Those that show soon, from one first seed.
+    /// The mistakes that a few seeds find, from one first seed.
     #[must_use]
     pub fn quick_half(from: u64, jobs: usize) -> Self {
         let quick = EXPECTED.iter().filter(|expected| expected.quick);
@@ -201,28 +196,27 @@ impl Effort {
     }
 }
 
-/// One of the searches for a mistake.
+/// The result of a successful search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
     /// The name of the checker that reported the first violation.
     pub checker: String,
     /// The seed that showed it.
     pub seed: u64,
-    /// How many seeds that took, itself included.
+    /// The number of seeds tried, including this one.
     pub seeds: u64,
 }
 
 /// The search results for one mistake.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// The mistake.
     pub bug: Bug,
     /// One for each first seed; `None` where it wasn't found.
     pub searches: Vec<Option<Found>>,
 }
 
 impl Row {
-    /// Whether the median search found the mistake.
+    /// Returns true if the median search found the mistake.
     #[must_use]
     pub fn found(&self) -> bool {
         self.median().is_some()
@@ -259,10 +253,10 @@ impl fmt::Display for Row {
     }
 }
 
-/// The heads of the columns of a [`Row`].
+/// The column headings for a [`Row`].
 pub const HEAD: &str = "mistake                       found by              seeds    found  with seed";
 
-/// All rows.
+/// The search results for all mistakes.
 #[derive(Clone, Debug, Default)]
 pub struct Bank {
     /// In the order in which they were tried.
@@ -270,7 +264,7 @@ pub struct Bank {
 }
 
 impl Bank {
-    /// All mistakes were found.
+    /// Returns true if every mistake was found.
     #[must_use]
     pub fn all_found(&self) -> bool {
         self.rows.iter().all(Row::found)
@@ -299,7 +293,7 @@ pub fn run_bank(
 ) -> Bank {
     let wanted = EXPECTED.iter().filter(|expected| effort.bugs.is_empty() || effort.bugs.contains(&expected.bug));
     let row = |expected: &Expected| {
-        // Far apart, so that no seed is looked at twice.
+        // The searches share no seed.
         let starts = (0..u64::from(effort.starts)).map(|start| effort.from + start * effort.seeds_max);
         let searches = starts.map(|from| {
             (from..from + effort.seeds_max).find_map(|seed| {
@@ -350,7 +344,8 @@ mod tests {
         assert_eq!(bugs, Bug::ALL);
         assert!(bugs.len() >= 24);
         assert!(EXPECTED.iter().all(|expected| !expected.checkers.is_empty() && expected.what.ends_with('.')));
-        let known = |name: &&str| crate::checkers::names().chain([STORY]).any(|known| known == *name);
+        let known =
+            |name: &&str| crate::checkers::names().chain([crate::checkers::SCENARIO]).any(|known| known == *name);
         assert!(EXPECTED.iter().all(|expected| expected.checkers.iter().all(known)));
     }
 
@@ -367,9 +362,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_found_fails_the_bank() {
+    fn a_missed_mistake_fails_the_bank() {
         let effort = Effort { starts: 3, seeds_max: 2, ..Effort::quick_half(1, 2) };
-        // Found from one first seed of three: the median says that it isn't.
+        // One search of three finds it, so the median search fails.
         let bank = run_bank(&effort, |_, seed| (seed == 1).then(|| "keys".to_owned()), |_| {});
         assert!(!bank.all_found() && bank.rows.iter().all(|row| row.median().is_none()));
         assert!(bank.to_string().contains("not found"), "{bank}");

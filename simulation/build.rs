@@ -1,5 +1,5 @@
-//! For the simulated world: how requests are read whose types the transport has forgotten. Written
-//! from the descriptors of the API, so that nobody keeps a list of calls.
+//! Generates a decoder for each request of the API, since the simulated transport erases their
+//! types. It reads the API's descriptors, so no list of calls needs upkeep.
 
 #[cfg(not(madsim))]
 fn main() {}

@@ -29,12 +29,12 @@ use ringfence_simulation::{
 
 use crate::Arguments;
 
-/// Candidates that shrinking runs at most.
+/// Maximum number of candidates that shrinking runs.
 const SHRINK_TRIES_MAX: u32 = 2000;
-/// Where nobody watches a bar, progress is said this often.
+/// The interval of progress lines when the output is no terminal.
 const SAY_EVERY: Duration = Duration::from_secs(15);
 
-/// Does what was asked for. Says how it ended.
+/// Runs the command that the arguments name, and returns its exit code.
 pub fn work(arguments: &Arguments) -> ExitCode {
     let options = match options(arguments) {
         Ok(options) => options,
@@ -54,7 +54,7 @@ pub fn work(arguments: &Arguments) -> ExitCode {
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Tells a story from each seed, up to the first that goes wrong.
+/// Runs a scenario for each seed, until one fails.
 fn scenario(arguments: &Arguments) -> bool {
     let name = arguments.scenario.as_deref().unwrap_or_default();
     let Some(scenario) = scenarios::by_name(name) else {
@@ -102,7 +102,7 @@ fn bug_bank(arguments: &Arguments) -> bool {
     if is_blind { found.rows.iter().all(|row| row.checker().is_none()) } else { found.all_found() }
 }
 
-/// Worlds at a time.
+/// Returns the number of worlds to run in parallel.
 fn jobs(arguments: &Arguments) -> usize {
     arguments.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from))
 }
@@ -126,7 +126,7 @@ fn read(path: &Path) -> Result<Schedule, String> {
     text.parse().map_err(|why| format!("{}: {why}", path.display()))
 }
 
-/// The arguments on which a run depends beside its seed.
+/// Returns the arguments that determine a run, apart from its seed.
 fn depends_on(arguments: &Arguments) -> Vec<String> {
     let mut words = Vec::new();
     if let Some(profile) = arguments.profile {
@@ -144,7 +144,7 @@ fn depends_on(arguments: &Arguments) -> Vec<String> {
     words
 }
 
-/// Says how a seed failed, and how to see it again.
+/// Describes a seed's failure, with the command that repeats it.
 fn failed(outcome: &Outcome, arguments: &Arguments) -> String {
     let seed = outcome.schedule.seed;
     let mut text = failure_text(&outcome.history, seed, &outcome.verdict, &depends_on(arguments).join(" "));
@@ -240,7 +240,7 @@ fn many(arguments: &Arguments, options: &Options) -> bool {
     totals.failed == 0 && missed.is_none() && written
 }
 
-/// How far many seeds are: a bar at a terminal, else a line from time to time.
+/// Shows progress: a bar on a terminal, otherwise a line at intervals.
 struct Progress {
     bar: ProgressBar,
     begun: Instant,
@@ -251,7 +251,7 @@ struct Progress {
 impl Progress {
     fn new(seeds: u64) -> Self {
         let bar = ProgressBar::new(seeds);
-        // The template is ours, and tried by every run.
+        // The template is constant, so it always parses.
         if let Ok(style) = ProgressStyle::with_template("{bar:30} {pos}/{len} seeds, {msg}, {elapsed}, {eta} left") {
             bar.set_style(style);
         }
@@ -329,7 +329,6 @@ fn check_determinism(arguments: &Arguments, count: u64) -> bool {
     same
 }
 
-/// So many from the first on.
 fn seeds(first: u64, count: u64) -> impl Iterator<Item = u64> + Send {
     (0..count).map(move |place| first.wrapping_add(place))
 }

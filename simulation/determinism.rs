@@ -1,4 +1,4 @@
-//! Each seed in two processes, compared step by step.
+//! Runs a seed in two processes, and compares their traces.
 
 use std::{
     fs::File,
@@ -12,22 +12,22 @@ use std::{
 pub struct Difference {
     /// Its line in both traces, from 1.
     pub line: u64,
-    /// What the first process did; `None`: it was at its end.
+    /// The first process's line, or `None` if its trace had ended.
     pub first: Option<String>,
-    /// What the second one did.
+    /// The second process's line.
     pub second: Option<String>,
 }
 
-/// Runs this program twice with the arguments of a seed, and compares the traces. Gives how many
-/// steps they have in common, if all.
+/// Runs this program twice with a seed's arguments. Returns the traces' length if they are equal,
+/// else their first difference.
 ///
 /// # Errors
-/// If a process can't be run, or a trace can't be read.
+/// A process can't be run, or a trace can't be read.
 pub fn compare(seed: u64, arguments: &[String]) -> io::Result<Result<u64, Difference>> {
     let paths = ["first", "second"].map(|which| file(seed, which));
     let ran = both(seed, arguments, &paths).and_then(|()| first_difference(&paths[0], &paths[1]));
     for path in &paths {
-        // What can't be removed is in a directory for such.
+        // A leftover file in the temporary directory does no harm.
         let _ = std::fs::remove_file(path);
     }
     ran
@@ -53,10 +53,10 @@ fn both(seed: u64, arguments: &[String], paths: &[PathBuf; 2]) -> io::Result<()>
     processes.iter_mut().try_for_each(|process| process.wait().map(drop))
 }
 
-/// Reads two traces side by side.
+/// Finds the first line in which two traces differ.
 ///
 /// # Errors
-/// If one can't be read.
+/// A trace can't be read.
 pub fn first_difference(first: &Path, second: &Path) -> io::Result<Result<u64, Difference>> {
     let open = |path| File::open(path).map(|file| BufReader::new(file).lines());
     let (mut first, mut second) = (open(first)?, open(second)?);

@@ -1,31 +1,30 @@
-//! The real server and the real client in one deterministic world.
+//! Runs the real server and the real client in a deterministic simulation.
 //!
-//! Here the cluster runs on a simulated network, a simulated disk and a simulated clock, in one
-//! thread: the sources are those of the programs, compiled with `--cfg madsim`. Everything that can
-//! vary comes from a seed, so that what happened once happens again: the same seed gives the same
-//! trace, in another process too, and a failure is found by its seed alone.
+//! A **world** is one simulated cluster with its clients, network, disks and clocks. It runs on one
+//! thread, from the programs' own sources compiled with `--cfg madsim`. A seed determines
+//! everything that can vary, so the same seed gives the same trace in any process.
 //!
-//! - [`history`]: what happened, as the checkers read it.
-//! - [`checkers`]: what is promised, one promise a file.
-//! - [`bank`]: mistakes that the checkers must find.
+//! A seed passes through these modules:
+//!
+//! 1. [`schedule`] draws the faults.
+//! 2. `run` starts a `world`, injects the faults, and repairs them at the end.
+//! 3. [`workload`] runs the clients, and records each call in the [`history`].
+//! 4. [`checkers`] compare the history with the guarantees, one in each file.
+//! 5. [`report`] explains the result.
+//!
+//! The other modules support them:
+//!
+//! - [`bank`]: planted mistakes that the checkers must find.
 //! - [`techniques`]: the parts of the simulation that some of those mistakes need.
-//! - [`schedule`]: the faults of a run, made up front from the seed.
-//! - [`report`]: what a run tells whoever started it.
-//! - [`world`]: three servers with their disks, clients, and links that can be cut and healed.
-//! - [`scenarios`]: stories with a known course.
-//! - [`workload`]: what the clients do, each call written down.
-//! - [`testbed`]: what the workload asks of the world in which it works, simulated or of real
-//!   processes.
-//! - [`watched_log`]: what the log did, where only watchers tell of it.
-//! - `run`: one seed, one world: the cluster, its clients, the faults, and the end at which
-//!   everything has to work.
-//! - [`determinism`]: a seed in two processes, compared step by step.
-//! - [`several`]: many seeds, several at a time.
-//! - [`trace`]: everything that anybody said, with the moment by the simulated clock, and its hash.
+//! - `scenarios`: tests with a fixed sequence of faults.
+//! - `trace`: all log lines with their simulated times, and their hash.
+//! - [`determinism`]: compares the traces of one seed in two processes.
+//! - [`several`]: runs seeds in parallel.
+//! - [`testbed`]: the workload's interface to a simulated world or to real processes.
+//! - [`watched_log`]: reconstructs the log of real processes from watches.
 //!
-//! Without `--cfg madsim` there is no world here; the program `simulation` says how to run it then.
-//! Histories, checkers, schedules, reports and the workload are there in both: `tests/torture` uses
-//! them with real processes, and so do the stories in `tests`.
+//! Without `--cfg madsim`, the crate has no world. It keeps the histories, checkers, schedules,
+//! reports and workload, which `tests/torture` and the end-to-end tests use with real processes.
 
 pub mod bank;
 pub mod checkers;
@@ -49,7 +48,7 @@ pub mod world;
 #[cfg(madsim)]
 pub mod run;
 
-/// A sixth less processor time than with the system's.
+/// Uses a sixth less processor time than the system's allocator.
 #[cfg(madsim)]
 #[global_allocator]
 static ALLOCATOR: ringfence_allocator::Allocator = ringfence_allocator::Allocator;

@@ -1,5 +1,4 @@
-//! Runs worlds: one seed, many seeds, a schedule from a file; shrinks what fails, and proves that a
-//! seed is one world.
+//! The program `simulation`: runs seeds or a schedule, shrinks failures, and checks determinism.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -14,21 +13,20 @@ use ringfence_simulation::{
 #[cfg(madsim)]
 mod commands;
 
-/// The real server and the real client in one deterministic world, with everything going wrong that
-/// can.
+/// Runs the real server and client in a deterministic simulation with injected faults.
 #[derive(Debug, Parser)]
 #[command(
     name = "simulation",
     after_help = "Each seed is a world of its own. The same seed gives the same trace, whenever and wherever it runs."
 )]
 struct Arguments {
-    /// Run so many seeds.
+    /// Run this many seeds.
     #[arg(long, value_name = "N", default_value_t = 1)]
     seeds: u64,
-    /// The first of them.
+    /// Start with this seed.
     #[arg(long, value_name = "SEED", default_value_t = 1)]
     from: u64,
-    /// So many at a time; as many as there are processors, unless said.
+    /// Run this many seeds in parallel. The default is the number of processors.
     #[arg(long, value_name = "JOBS")]
     jobs: Option<usize>,
     /// Draw all faults from this profile: see --list. Without it, the seed chooses: any forty
@@ -41,10 +39,10 @@ struct Arguments {
     /// Run this seed.
     #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from"])]
     seed: Option<u64>,
-    /// Print everything that happens, with the simulated time before it, on standard error.
+    /// Print every event with its simulated time to standard error.
     #[arg(long)]
     trace: bool,
-    /// Write everything that happens into a file.
+    /// Write every event to a file.
     #[arg(long, value_name = "FILE", hide = true)]
     trace_to: Option<PathBuf>,
     /// Find the fewest faults with which this seed still fails.
@@ -53,33 +51,34 @@ struct Arguments {
     /// Run the faults of this file; with --shrink, shrink them.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "from"])]
     schedule: Option<PathBuf>,
-    /// Print the faults of this seed, as --schedule takes them.
+    /// Print the faults of this seed, in the format of --schedule.
     #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from", "seed", "shrink"])]
     print_schedule: Option<u64>,
-    /// Run so many seeds in two processes each, and compare every step.
+    /// Run this many seeds in two processes each, and compare every step.
     #[arg(long, value_name = "K", conflicts_with_all = ["seeds", "seed", "shrink", "print_schedule"])]
     check_determinism: Option<u64>,
-    /// Tell a story with a known course, from --seeds seeds: see --list.
+    /// Run a scenario with a fixed sequence of faults, for --seeds seeds: see --list.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["shrink", "print_schedule", "check_determinism", "schedule"])]
     scenario: Option<String>,
-    /// Make a mistake on purpose: see --list.
+    /// Enable a planted mistake: see --list.
     #[arg(long, value_name = "NAME", value_parser = bug)]
     bug: Option<Bug>,
     /// Leave out one technique, to see which mistakes need it.
     #[arg(long, value_name = "TECHNIQUE", conflicts_with_all = ["print_schedule", "scenario"])]
     without: Option<Technique>,
-    /// Make each mistake, and count the seeds until it is found: whole, or quick for those that
-    /// show soon. blind leaves out the technique that a mistake needs, and passes if none is found.
-    /// With --bug that one alone; --seeds bounds each search.
+    /// Enable each mistake in turn, and count the seeds until a checker finds it. `whole` tries all
+    /// mistakes, and `quick` those that a few seeds find. `blind` leaves out the technique that a
+    /// mistake needs, and passes if none is found. --bug selects one mistake, and --seeds limits
+    /// each search.
     #[arg(long, value_name = "PART", num_args = 0..=1, default_missing_value = "whole", value_parser = ["whole", "quick", "blind"])]
     bug_bank: Option<String>,
-    /// From so many first seeds; 5 for the whole bank, else 1.
+    /// Search from this many first seeds. The default is 5 for the whole bank, else 1.
     #[arg(long, value_name = "STARTS", requires = "bug_bank")]
     starts: Option<u32>,
-    /// Report in lines of JSON: one object a seed, and the totals in the last where there are many.
+    /// Print one line of JSON for each seed, and the totals in the last line.
     #[arg(long)]
     json: bool,
-    /// Write a page to look at: the time line of a --seed, or the charts of many.
+    /// Write an HTML report: the time line of one --seed, or charts for many.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
     /// List profiles, faults, scenarios and bugs.

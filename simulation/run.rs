@@ -32,37 +32,37 @@ use crate::{
     world::{Plan, World, client},
 };
 
-/// A world that isn't over so long after its last fault counts as stuck.
+/// A world that still runs this long after its last fault counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(900);
 /// Maximum real time for a world, after which the run gives up: simulated time may have stopped. A
 /// world normally takes a few seconds.
 const REAL_TIME_MAX: Duration = Duration::from_secs(300);
-/// How long one of each operation may take once a majority is mended.
+/// Maximum time for each kind of operation once a majority is repaired.
 const WORKS_WITHIN: Duration = Duration::from_secs(60);
-/// How long all members may take to come to the same state, once everything is mended.
+/// Maximum time for all members to reach the same state once everything is repaired.
 const SAME_WITHIN: Duration = Duration::from_secs(60);
-/// How long a cluster is watched after a majority has lost its disks.
+/// The time for which a cluster is observed after a majority has lost its disks.
 const WAITS_FOR: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(250);
 /// Stack size of a world's thread. Nested futures need a deep stack.
 pub(crate) const STACK: usize = 16 << 20;
 
-/// How a seed is run.
+/// The options for running a seed.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The profile from which the faults are drawn. `None` leaves the choice to the seed.
     pub profile: Option<Profile>,
     /// Simulated seconds with faults.
     pub seconds: u32,
-    /// A mistake to be made.
+    /// The planted mistake to enable.
     pub bug: Option<Bug>,
     /// A technique to leave out.
     pub without: Option<Technique>,
-    /// The faults, if they aren't to be drawn from the seed.
+    /// The faults. `None` draws them from the seed.
     pub schedule: Option<Schedule>,
-    /// Everything that happens goes to standard error.
+    /// Prints the trace to standard error.
     pub print: bool,
-    /// Everything that happens goes into this file.
+    /// Writes the trace to this file.
     pub trace_to: Option<PathBuf>,
     /// Includes all debug messages in the trace. `print` and `trace_to` imply it.
     pub detail: bool,
@@ -88,16 +88,15 @@ impl Default for Options {
 pub struct Outcome {
     /// The complete schedule of faults.
     pub schedule: Schedule,
-    /// All that happened.
     pub history: History,
     /// The checkers' findings, plus failures that need no checker: a panic, a stuck world, or an
     /// operation that didn't work.
     pub verdict: Verdict,
     /// Hash of the trace.
     pub trace: u64,
-    /// Lines of the trace.
+    /// The number of lines in the trace.
     pub lines: u64,
-    /// States that were reached.
+    /// The count of each mark.
     pub marks: BTreeMap<&'static str, u64>,
     /// Real time that it took.
     pub real: Duration,
@@ -110,7 +109,7 @@ impl Outcome {
         self.verdict.broken.iter().min_by_key(|broken| broken.rank())
     }
 
-    /// In figures.
+    /// Summarizes the run in numbers.
     #[must_use]
     pub fn figures(&self) -> Run {
         let figures = Figures::of(&self.history, &self.marks);
@@ -145,7 +144,7 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
     outcome
 }
 
-/// The outcome of a world that couldn't be made.
+/// Builds the outcome of a world that couldn't start.
 fn nothing(schedule: Schedule, why: &str) -> Outcome {
     let broken = vec![Broken { checker: NO_PANIC, at: 0, what: why.to_owned() }];
     Outcome {
@@ -159,7 +158,7 @@ fn nothing(schedule: Schedule, why: &str) -> Outcome {
     }
 }
 
-/// The outcome of a world that came to no end in real time: what is known of it so far.
+/// Builds the outcome of a world that ran out of real time, from its history so far.
 fn endless(schedule: Schedule, recorder: &Recorder, trace: &Trace) -> Outcome {
     let (moment, last) = trace.last();
     let at = nanoseconds(moment);
@@ -176,7 +175,7 @@ fn endless(schedule: Schedule, recorder: &Recorder, trace: &Trace) -> Outcome {
     Outcome { history, verdict: Verdict { broken, unknown: Vec::new() }, ..nothing(schedule, "") }
 }
 
-/// Names of worlds' threads begin so.
+/// The prefix of the names of worlds' threads.
 const THREAD: &str = "world";
 
 thread_local! {
@@ -217,21 +216,21 @@ fn trace(options: &Options) -> Trace {
     Trace::new(to, options.detail || options.print || options.trace_to.is_some())
 }
 
-/// On the world's thread.
+/// Runs and checks a world. Must run on the world's own thread.
 fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Recorder)) -> Outcome {
     bugs::switch(options.bug);
     drop(marks::take());
-    let (story, limit) = (recorder.clone(), STUCK_AFTER + Duration::from_secs(schedule.seconds.into()));
+    let (world_recorder, limit) = (recorder.clone(), STUCK_AFTER + Duration::from_secs(schedule.seconds.into()));
     let ended = tracing::subscriber::with_default(trace.clone(), || {
         panic::catch_unwind(AssertUnwindSafe(|| {
             let mut runtime = Runtime::with_seed_and_config(schedule.seed, Config::default());
             runtime.set_time_limit(limit);
             // sled has threads of its own.
             runtime.set_allow_system_thread(schedule.profile.has_real_disks());
-            runtime.block_on(async { tell(schedule, options.without, story).await })
+            runtime.block_on(async { tell(schedule, options.without, world_recorder).await })
         }))
     });
-    // A world that fell apart has not finished its history.
+    // A world that panicked has not finished its history.
     let panicked = PANIC.take();
     let (history, wrong) = match ended {
         Ok(ended) => ended,
@@ -403,13 +402,13 @@ where
     world.recorder().liveness(Liveness { what: what.to_owned(), from, done, last });
 }
 
-/// Every server that lost its disk has a successor.
+/// Waits until every server that lost its disk has a successor.
 async fn all_replaced(world: &World, operator: &Operator) {
     let look = async || if operator.replaced_all() { Ok(()) } else { Err("one is still missing".to_owned()) };
     in_time(world, "servers without disks are replaced", look).await;
 }
 
-/// All members have applied as much as each other, and came to the same state.
+/// Waits until all members have the same applied index and hash.
 async fn same_state(world: &World, operator: &Operator) {
     let look = async || {
         let members = operator.members().await.ok_or("the members are not known")?;

@@ -1,12 +1,11 @@
-//! Much to do, several things at a time.
+//! Runs jobs in parallel.
 
 use std::{
     sync::{Mutex, mpsc},
     thread,
 };
 
-/// Does `work` for each of these, `jobs` at a time, and tells each result as it comes, in whatever
-/// order.
+/// Calls `work` for each item on `jobs` threads, and reports each result as soon as it is ready.
 pub fn several<Item: Send, T: Send>(
     items: impl IntoIterator<Item = Item, IntoIter: Send>,
     jobs: usize,
@@ -21,7 +20,7 @@ pub fn several<Item: Send, T: Send>(
             let (sender, next, work) = (sender.clone(), &next, &work);
             scope.spawn(move || {
                 while let Some(item) = next() {
-                    // Nobody hears of it only once this function panics.
+                    // Sending fails only if the receiving function has panicked.
                     let _ = sender.send(work(item));
                 }
             });

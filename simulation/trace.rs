@@ -1,6 +1,5 @@
-//! Everything that anybody in the world says through `tracing`, each line with the simulated time
-//! before it. Two runs with the same trace took the same steps: what the servers, the consensus and
-//! the client log at their debug level is far finer than what they promise.
+//! Collects all `tracing` events of a world, each with its simulated time. Debug messages are so
+//! detailed that two runs with the same trace took the same steps.
 
 use std::{
     collections::BTreeMap,
@@ -26,20 +25,17 @@ use crate::{
     world,
 };
 
-/// Whose words count: ours, and the consensus'.
+/// The prefixes of the targets whose events the trace includes.
 const TARGETS: [&str; 2] = ["ringfence", "openraft"];
 
-/// Where the lines go, beside into the hash.
+/// The destination of the lines, in addition to the hash.
 pub enum To {
-    /// Nowhere.
     Nowhere,
-    /// To standard error.
     Stderr,
-    /// Into a file.
     File(Mutex<BufWriter<File>>),
 }
 
-/// A trace in the making; a clone is the same one.
+/// A handle to a growing trace. Clones share it.
 #[derive(Clone)]
 pub struct Trace {
     inner: Arc<Inner>,
@@ -51,15 +47,15 @@ struct Inner {
     lines: AtomicU64,
     spans: AtomicU64,
     hash: Mutex<Xxh3>,
-    /// The last thing that anybody said, and when.
+    /// The last line and its time.
     last: Mutex<(Duration, String)>,
-    /// What servers warned of, by server and by what is left of it without numbers.
+    /// The servers' warnings, by server and by their text without numbers.
     complaints: Mutex<BTreeMap<(Server, String), Complaint>>,
 }
 
 impl Trace {
-    /// An empty one. With `detail` it has everything that is said at the debug level; else what we
-    /// say at the level of information and all warnings, which takes a fraction of the time.
+    /// Creates an empty trace. With `detail` it includes all debug messages. Without, it has our
+    /// info messages and all warnings, which is much faster.
     #[must_use]
     pub fn new(to: To, detail: bool) -> Self {
         let inner = Inner {
@@ -80,14 +76,13 @@ impl Trace {
         self.inner.hash.lock().unwrap_or_else(PoisonError::into_inner).digest()
     }
 
-    /// The last thing that anybody said, and when by the simulated clock: for whoever waits for a
-    /// world that comes to no end.
+    /// Returns the last line and its simulated time, to diagnose a world that hangs.
     #[must_use]
     pub fn last(&self) -> (Duration, String) {
         self.inner.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What servers warned of so far.
+    /// Returns the servers' warnings so far.
     #[must_use]
     pub fn complaints(&self) -> Vec<Complaint> {
         self.inner.complaints.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
@@ -104,13 +99,13 @@ impl Trace {
         complaint.times += 1;
     }
 
-    /// How many lines so far.
+    /// Returns the number of lines so far.
     #[must_use]
     pub fn lines(&self) -> u64 {
         self.inner.lines.load(Ordering::Relaxed)
     }
 
-    /// One line more.
+    /// Appends a line.
     pub fn add(&self, line: &str) {
         self.inner.lines.fetch_add(1, Ordering::Relaxed);
         let mut hash = self.inner.hash.lock().unwrap_or_else(PoisonError::into_inner);
@@ -119,7 +114,7 @@ impl Trace {
         match &self.inner.to {
             To::Nowhere => {}
             To::Stderr => eprintln!("{line}"),
-            // A trace that can't be written is found out by who reads it.
+            // The file's reader will notice a failed write.
             To::File(file) => {
                 let mut file = file.lock().unwrap_or_else(PoisonError::into_inner);
                 let _ = writeln!(file, "{line}");

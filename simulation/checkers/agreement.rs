@@ -36,7 +36,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let Some(lineage) = Lineage::of(history) else { return };
     let weather = Weather::of(facts);
     let mut servers: BTreeMap<Server, (Option<Point>, bool)> = BTreeMap::new();
-    // The pairs of ready servers that differ, and since when. `None` once that is reported.
+    // The pairs of ready servers that differ, each with the start of that; `None` once reported.
     let mut differing: BTreeMap<(Server, Server), Option<Time>> = BTreeMap::new();
     for (at, server, event) in events(history) {
         for ((one, other), since) in &mut differing {
@@ -88,7 +88,7 @@ impl Lineage {
         has_forked.then_some(Self(parents))
     }
 
-    /// Whether neither point leads to the other.
+    /// Returns true if neither point leads to the other.
     fn differ(&self, one: Point, other: Point) -> bool {
         let (earlier, mut later) = (one.min(other), one.max(other));
         while later.0 > earlier.0 {

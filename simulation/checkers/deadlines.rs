@@ -11,7 +11,7 @@ use super::{
 };
 use crate::history::{Renewed, Time};
 
-/// As many an entry ends at most.
+/// Maximum sessions that one entry expires.
 const EXPIRIES_MAX: usize = 256;
 
 struct Session {
@@ -25,7 +25,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut before = None;
     for (&index, entry) in &facts.history.entries {
         let at = facts.shown_at(index);
-        // Where the log isn't told whole, or without its clock, nobody knows.
+        // The check needs a complete log with its clock.
         let (Some(clock_ms), true) = (entry.clock_ms, before.is_none_or(|before| before + 1 == index)) else { return };
         before = Some(index);
         for session in &entry.expired {

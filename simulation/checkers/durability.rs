@@ -1,5 +1,5 @@
-//! Every acknowledged write is in the log as it was applied, and what is there at the end is what
-//! the log made.
+//! Every acknowledged write is in the applied log, and the final keyspace is the result of that
+//! log.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     last(facts, findings);
 }
 
-/// Something that the call was told is written, and isn't.
+/// Describes an acknowledged write of this call that the log lacks.
 fn missing(facts: &Facts<'_>, call: &Call) -> Option<String> {
     let Ended::Ok(answer) = &call.ended else { return None };
     let revision = answer.made()?;
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_and_stays_is_accepted() {
+    fn acknowledged_writes_that_stay_are_accepted() {
         accepts(check, &written());
         let mut early = written();
         (early.last, early.last_revision) = (vec![seen("a", "y", 2), seen("b", "z", 2)], 2);

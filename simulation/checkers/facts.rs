@@ -8,12 +8,12 @@ use crate::report::words;
 
 /// One claim, through its whole life in the log.
 #[derive(Clone, Debug)]
-pub(super) struct Claim<'a> {
+pub(crate) struct Claim<'a> {
     pub name: &'a str,
     pub session: u64,
     /// Its key, if the log has it.
     pub key: Option<&'a str>,
-    /// How it shares its name, if the log or a call says so.
+    /// Its mode, if the log or a call states it.
     pub mode: Option<Mode>,
     /// Index of the entry that made it an owner.
     pub granted: Option<u64>,
@@ -25,7 +25,7 @@ pub(super) struct Claim<'a> {
 
 /// A time in which the state's clock stood still.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ClockStop {
+pub(crate) struct ClockStop {
     /// The clock's reading, in milliseconds.
     pub clock_ms: u64,
     pub from: Time,
@@ -35,10 +35,9 @@ pub(super) struct ClockStop {
 /// While there are sessions, a leader writes a stamp each second.
 const CLOCK_STANDS_MIN: Time = 1_500_000_000;
 
-/// See the module.
-pub(super) struct Facts<'a> {
+pub(crate) struct Facts<'a> {
     pub history: &'a History,
-    /// When each entry was first applied by anybody.
+    /// The time at which any replica first applied each entry.
     applied: BTreeMap<u64, Time>,
     /// Like `applied`, but without the times inferred only from grants that clients received.
     told: BTreeMap<u64, Time>,
@@ -48,9 +47,9 @@ pub(super) struct Facts<'a> {
     pub by_key: BTreeMap<&'a str, Vec<&'a Version>>,
     /// Index of the entry that made each revision.
     pub made_in: BTreeMap<u64, u64>,
-    /// By their tokens.
+    /// The claims, by token.
     pub claims: BTreeMap<u64, Claim<'a>>,
-    /// Moments and the newest revision from then on, both growing.
+    /// The newest revision from each time on. Times and revisions both grow.
     newest: Vec<(Time, u64)>,
 }
 
@@ -128,7 +127,7 @@ impl<'a> Facts<'a> {
         for (&index, entry) in &history.entries {
             let told = entry.claimed.iter().map(|(name, session, token, mode)| (name, session, token, Some(*mode)));
             for (name, session, token, mode) in told {
-                // The first counts: a token that is given again says nothing of what was before.
+                // The first report counts, even if the token is wrongly issued again.
                 let claim = self.claim(name, *session, *token);
                 claim.mode = claim.mode.or(mode);
             }
@@ -175,12 +174,12 @@ impl<'a> Facts<'a> {
         self.claims.entry(token).or_insert(new)
     }
 
-    /// When an entry was first applied, if anybody was seen applying it.
+    /// Returns when an entry was first applied, if that was observed.
     pub fn applied_at(&self, index: u64) -> Option<Time> {
         self.applied.get(&index).copied()
     }
 
-    /// When an entry was first applied; the world's end where that isn't known.
+    /// Returns when an entry was first applied, or the world's end if that is unknown.
     pub fn shown_at(&self, index: u64) -> Time {
         self.applied_at(index).unwrap_or(self.history.end)
     }
@@ -197,8 +196,8 @@ impl<'a> Facts<'a> {
         self.applied.iter().map(|(index, at)| (*index, *at))
     }
 
-    /// The newest revision that anybody had applied at this moment; `None` if the history doesn't
-    /// say when anything was applied.
+    /// Returns the newest revision that any replica had applied at this time, or `None` if the
+    /// history has no such times.
     pub fn newest_at(&self, at: Time) -> Option<u64> {
         if self.newest.is_empty() {
             return None;
@@ -291,7 +290,7 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// A claim's key lies directly under its name.
+/// Returns true if the key lies below the lock's name.
 fn under(key: &str, name: &str) -> bool {
     key.strip_prefix(name).is_some_and(|rest| rest.starts_with('/'))
 }
@@ -304,13 +303,13 @@ pub(super) fn acquired(history: &History) -> impl Iterator<Item = (&Call, u64)> 
     })
 }
 
-/// A call in words.
+/// Describes a call for a report.
 pub(super) fn say(call: &Call) -> String {
     let (asked, ended) = (words::action(&call.action), words::ended(&call.ended));
     format!("client {}: {asked} → {ended} (from {} to {})", call.client, time(call.start), time(call.end))
 }
 
-/// A moment in words, as the report shows it.
+/// Formats a time as the report does.
 pub(super) fn time(at: Time) -> String {
     format!("{}.{:06} s", at / 1_000_000_000, at / 1_000 % 1_000_000)
 }

@@ -1,6 +1,5 @@
-//! What a token protects never goes back: a register takes only tokens that were granted, none
-//! lower than one before; and a transaction that a token guards is done only while the token is an
-//! owner's.
+//! Fenced data never goes back. A register accepts only granted tokens, and none lower than an
+//! earlier one. A transaction that a token guards succeeds only while that token owns its lock.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +12,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     transactions(facts, findings);
 }
 
-/// The register outside of the cluster.
+/// Checks the register outside the cluster.
 fn register(facts: &Facts<'_>, findings: &mut Findings) {
     let accepted = |call: &&Call| matches!(call.action, Action::Register { .. }) && matches!(call.ended, Ended::Ok(_));
     let ended: Vec<&Call> = facts.history.calls.iter().filter(accepted).collect();
@@ -41,7 +40,7 @@ fn register(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// The comparison `holds`. Unanswered ones are found in the log by their values.
+/// Checks the comparison `holds`. Finds unanswered transactions in the log by their values.
 fn transactions(facts: &Facts<'_>, findings: &mut Findings) {
     let mut made: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     for (index, version) in &facts.versions {
@@ -97,8 +96,8 @@ mod tests {
 
     const X: Mode = Mode::Exclusive;
 
-    /// Token 1 until revision 4, token 2 from then on; revisions 3 and 5 are written by whom the
-    /// calls say.
+    /// Token 1 owns the lock until revision 4, and token 2 from then on. The calls write revisions
+    /// 3 and 5.
     fn handed_over(list: Vec<Call>) -> History {
         let mut history = calls(list);
         log(
@@ -131,7 +130,7 @@ mod tests {
                 call(1, 60, 70, fenced("l", 1, "k", "w"), unchanged(5)),
             ]),
         );
-        // At once, in either order.
+        // Concurrent writes may arrive in either order.
         accepts(check, &handed_over(vec![register(1, 50, 70, 1, done()), register(2, 55, 60, 2, done())]));
     }
 

@@ -1,9 +1,9 @@
-//! Histories written by hand.
+//! Helpers for the handwritten histories in the checkers' tests.
 
 use super::{Broken, Facts, Findings};
 use crate::history::*;
 
-/// What a checker finds in a history.
+/// Runs a checker, and returns its violations.
 pub(super) fn broken(check: super::Checker, history: &History) -> Vec<Broken> {
     let mut findings = Findings::of("it");
     check(&Facts::of(history), &mut findings);
@@ -11,13 +11,13 @@ pub(super) fn broken(check: super::Checker, history: &History) -> Vec<Broken> {
     findings.broken
 }
 
-/// The checker finds nothing.
+/// Asserts that the checker finds no violation.
 pub(super) fn accepts(check: super::Checker, history: &History) {
     let found = broken(check, history);
     assert!(found.is_empty(), "{found:#?}");
 }
 
-/// The checker finds something, and says this of it.
+/// Asserts that the checker reports a violation that contains `word`.
 pub(super) fn rejects(check: super::Checker, history: &History, word: &str) {
     let found = broken(check, history);
     assert!(found.iter().any(|broken| broken.what.contains(word)), "nothing says {word:?}: {found:#?}");
@@ -87,7 +87,7 @@ pub(super) fn seen(key: &str, value: &str, mod_revision: u64) -> Seen {
     Seen { key: key.into(), value: value.into(), mod_revision }
 }
 
-/// Read this value of a key, at the revision; the version's own revision is the same.
+/// The answer of a read that found these keys at this revision.
 pub(super) fn read(found: &[Seen], revision: u64) -> Ended {
     Ended::Ok(Answer::Read { found: found.to_vec(), revision })
 }
@@ -116,12 +116,12 @@ pub(super) fn log(history: &mut History, entries: Vec<(Time, Entry)>) {
     }
 }
 
-/// An entry that changes these.
+/// An entry with these changes.
 pub(super) fn changes(changes: &[Version]) -> Entry {
     Entry { changes: changes.to_vec(), ..Entry::default() }
 }
 
-/// A name, and a session, and a token.
+/// Converts a claim's name, session and token to their owned form.
 fn three((name, session, token): &(&str, u64, u64)) -> (String, u64, u64) {
     ((*name).into(), *session, *token)
 }

@@ -19,7 +19,7 @@ use crate::history::{History, Led, Time};
 const MS: Time = 1_000_000;
 /// The longest renewal window.
 const WINDOW: Time = 500 * MS;
-/// A tick, and the way of an entry to a quorum in good weather.
+/// One tick, plus the time for an entry to reach a quorum without faults.
 const SLACK: Time = 1_000 * MS;
 /// The state's clock counts whole milliseconds.
 const ROUNDING: Time = 2 * MS;
@@ -102,8 +102,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Whether a repeated request opened the session again after it had expired in this entry, and its
-/// client learnt only of that second life. The client's lease then says nothing about the first.
+/// Returns true if a repeated request reopened the session after it expired in this entry, and its
+/// client learned only of the reopened one. The client's lease then says nothing about the first.
 fn is_known_later(facts: &Facts<'_>, session: u64, expired_in: u64) -> bool {
     let mut later = facts.history.entries.range(expired_in..);
     let again = later.find(|(_, entry)| entry.alive.iter().any(|(id, _)| *id == session));
@@ -126,7 +126,7 @@ fn late(facts: &Facts<'_>, (from, to): (Time, Time), at: Time, what: String, fin
     findings.broken(stop.from, format!("{clock}\nso {what}"));
 }
 
-/// Sessions that somebody closed, or may have.
+/// Returns the sessions that a client closed, or may have closed.
 fn closed(history: &History) -> BTreeMap<u64, Time> {
     use crate::history::Action;
     let closing = history.calls.iter().filter_map(|call| match call.action {
@@ -145,7 +145,7 @@ fn latest(facts: &Facts<'_>, weather: &Weather, from: Time, at: Time, ttl_ms: u6
     from + ttl + without + changes * STAMPS + WINDOW + SLACK + weather.delay(from, at)
 }
 
-/// Time within these two moments in which nobody was seen to lead.
+/// Returns the time in this interval without an observed leader.
 fn nobody_led(leaders: &[Led], from: Time, to: Time) -> Time {
     let mut terms: Vec<(Time, Time)> = leaders.iter().map(|led| (led.from, led.until)).collect();
     if terms.is_empty() {
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_end_in_bad_weather_is_accepted() {
+    fn a_late_end_under_slow_or_lossy_links_is_accepted() {
         let mut history = session(Some(15));
         rejects(check, &history, "in time");
         let weather = |at, late, lossy| Weather { at: at * SECOND, late: late * SECOND / 4, lossy };
@@ -267,12 +267,12 @@ mod tests {
         let mut history = session(Some(20));
         history.leaders = vec![led(1, 0, 4), led(2, 10, 60)];
         accepts(check, &history);
-        // The same one, which had lost its majority.
+        // The same leader returns after it had lost its majority.
         history.leaders = vec![led(1, 0, 4), led(1, 10, 60)];
         accepts(check, &history);
         history.leaders = vec![led(1, 0, 4), led(2, 5, 60)];
         rejects(check, &history, "in time");
-        // Somebody called itself leader, and nothing was applied.
+        // A server considered itself leader, but applied nothing.
         let mut silent = session(Some(20));
         silent.applied.retain(|applied| applied.at < 5 * SECOND || applied.at > 12 * SECOND);
         accepts(check, &silent);

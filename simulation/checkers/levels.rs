@@ -1,6 +1,5 @@
-//! The cluster's feature level never goes back, and never is above what a voter understands; and
-//! nothing comes into the log that needs a later one, since members of an older version can't read
-//! it.
+//! The cluster's feature level never falls, and never exceeds a voter's. No entry needs a higher
+//! level, since older members couldn't read it.
 
 use super::Findings;
 use super::facts::Facts;
@@ -33,8 +32,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// The cluster's level was above what a server understood then. One that is added while the level
-/// is raised stops, and says what to install.
+/// Returns true if the cluster's level exceeded the server's at that time. A server that joins
+/// while the level rises stops, and names the version to install.
 pub(super) fn is_too_old(facts: &Facts<'_>, server: Server, at: Time) -> bool {
     let raised = facts.history.entries.iter().filter(|(index, _)| facts.shown_at(**index) <= at);
     let level = raised.filter_map(|(_, entry)| entry.level).max();
@@ -47,7 +46,7 @@ fn voters(history: &History, index: u64) -> impl Iterator<Item = Server> + '_ {
     last.into_iter().flat_map(|last| history.voters[last].groups.iter().flatten().copied())
 }
 
-/// What a server understood at this moment: by its last start before it.
+/// Returns the level that a server supported at its last start before this time.
 fn understood(history: &History, server: Server, at: Time) -> Option<u32> {
     history.levels.iter().rev().find(|level| level.server == server && level.at <= at).map(|level| level.level)
 }
@@ -73,13 +72,13 @@ mod tests {
     #[test]
     fn a_level_that_a_voter_does_not_understand_is_rejected() {
         rejects(check, &history(&[(1, 1, 1), (2, 2, 1), (3, 3, 0)], &[(10, 1)]), "voter 3 understands 0");
-        // It learns too late.
+        // The server is upgraded too late.
         rejects(check, &history(&[(1, 1, 1), (2, 2, 1), (3, 3, 0), (11, 3, 1)], &[(10, 1)]), "voter 3 understands 0");
         accepts(check, &history(&[(1, 1, 1), (2, 2, 1), (3, 3, 0), (9, 3, 1)], &[(10, 1)]));
     }
 
     #[test]
-    fn what_older_members_cannot_read_is_rejected() {
+    fn an_entry_that_older_members_cannot_read_is_rejected() {
         let mut history = history(&ALL, &[(10, 1), (11, 2)]);
         history.entries.get_mut(&1).expect("the first entry").needed = Some(2);
         rejects(check, &history, "needs feature level 2");
@@ -94,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_vote_does_not_count() {
+    fn a_learners_level_does_not_count() {
         accepts(check, &history(&[(1, 1, 1), (2, 2, 1), (3, 3, 1), (4, 4, 0)], &[(10, 1)]));
     }
 }

@@ -1,9 +1,8 @@
-//! To its users each key is a register: there is an order of all calls about it, in accord with
-//! real time, in which each answer is right.
+//! Each key is linearizable: some order of its calls respects real time and explains every answer.
 //!
-//! Revisions play no part in it. A transaction over several keys is taken apart by key. A call
-//! without an answer may take effect at any time after its start, or never; if somebody saw its
-//! value, it did, before that call ended. Stale reads say nothing here.
+//! The checker ignores revisions and stale reads, and splits a transaction by key. An unanswered
+//! call may take effect at any time after its start, or never. If another call saw its value, it
+//! took effect before that call ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +12,10 @@ use super::search::{Model, Order, Timed, search};
 use crate::history::{Action, Answer, Call, Ended, Read, Seen, Time};
 use crate::report::words;
 
-/// For one key.
+/// Maximum search steps for one key.
 const STEPS_MAX: u64 = 1_000_000;
 
-/// A value: 0 is none, 1 any that nobody speaks of.
+/// A value's number: 0 is absent, and 1 is any value that no call mentions.
 type Value = u32;
 const NONE: Value = 0;
 const OTHER: Value = 1;
@@ -24,15 +23,15 @@ const OTHER: Value = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Op {
     Write(Value),
-    /// Writes if the first is there.
+    /// Writes the second value if the key has the first.
     Swap(Value, Value),
-    /// There is another one.
+    /// The key has a value other than this one.
     IsNot(Value),
     Is(Value),
     Delete,
 }
 
-/// What calls without an answer may do: the effect, and when such calls began, in order.
+/// A possible effect of unanswered calls, with the start times of those calls in order.
 struct Loose {
     effect: Op,
     starts: Vec<Time>,
@@ -89,7 +88,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let spoken: BTreeSet<&str> = calls.iter().filter_map(expected).collect();
     let mut values: BTreeMap<&str, Value> = BTreeMap::new();
     let mut number = |value: &'_ str| -> Value {
-        // Only what somebody saw or expected needs a number of its own.
+        // Only values that a call saw or expected need their own number.
         let Some((known, _)) = seen.get_key_value(value) else {
             let Some(known) = spoken.get(value) else { return OTHER };
             let next = u32::try_from(values.len()).unwrap_or(u32::MAX - 2) + 2;
@@ -157,7 +156,7 @@ impl<'a> Gathered<'a> {
     }
 }
 
-/// The value that a comparison spoke of.
+/// Returns the value that a call's comparison expected.
 fn expected(call: &Call) -> Option<&str> {
     match &call.action {
         Action::Swap { expected, .. } => expected.as_deref(),
@@ -165,7 +164,7 @@ fn expected(call: &Call) -> Option<&str> {
     }
 }
 
-/// Which values somebody saw, and when that was certain first.
+/// Returns the values that calls saw, each with the earliest end of such a call.
 fn seen_by(calls: &[Call]) -> BTreeMap<&str, Time> {
     let mut seen: BTreeMap<&str, Time> = BTreeMap::new();
     let mut note = |value, end: Time| {
@@ -213,7 +212,7 @@ fn gather<'a>(
         match (changed, surely) {
             (Some(true), _) => gathered.must(call, call.end, op),
             (Some(false), _) => refuted.into_iter().for_each(|op| gathered.must(call, call.end, op)),
-            // Somebody saw it: so it was done, before that was over.
+            // Another call saw the value, so the write happened before that call ended.
             (None, Some(end)) => gathered.must(call, end, op),
             (None, None) => gathered.may(call.start, op),
         }
@@ -295,7 +294,7 @@ mod tests {
         accepts(check, &later(&[], &x()));
         accepts(check, &later(&x(), &x()));
         rejects(check, &later(&x(), &[]), "no order");
-        // One that nobody ever saw may still be what made others fail.
+        // A write that no call saw may still explain a failed comparison.
         let hidden =
             vec![lost(), call(2, 30, 40, swap("k", None, "y"), unchanged(0)), call(2, 50, 60, delete("k"), wrote(0))];
         accepts(check, &calls(hidden));
@@ -361,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn who_sees_a_part_of_a_transaction_saw_it_done() {
+    fn a_read_of_one_key_proves_the_whole_transaction() {
         let both = Action::PutAll { pairs: vec![("k".into(), "x".into()), ("l".into(), "v".into())] };
         let seen_then = |found: &[Seen]| {
             calls(vec![

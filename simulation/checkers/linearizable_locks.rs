@@ -1,13 +1,11 @@
-//! To its users each lock is a set of owners that can share it: there is an order of all calls
-//! about it, in accord with real time, in which each answer is right.
+//! Each lock is linearizable: some order of its calls respects real time and explains every answer.
 //!
-//! Neither revisions nor the order of tokens play a part in it: a token is only a claim's name. A
-//! claim becomes an owner once, and leaves by a release, with its session's closing, or with its
-//! session's end, which may come at any time after the lease could be over: its TTL after the last
-//! acknowledged renewal was sent.
+//! The checker ignores revisions, and uses a token only as a claim's name. A claim becomes an owner
+//! once. It leaves by a release, by the closing of its session, or by expiry. A session may expire
+//! one TTL after its last acknowledged renewal was sent, or at any later time.
 //!
 //! Many waiters and shared owners allow too many orders to try. So the search first tries the order
-//! of the log, and looks at all others only if that one doesn't explain the answers.
+//! of the log, and tries the others only if that one doesn't explain the answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,19 +15,19 @@ use super::leases::lease_ends;
 use super::search::{Model, Order, Timed, search};
 use crate::history::{Action, Answer, Call, Ended, Mode, Time};
 
-/// For one lock.
+/// Maximum search steps for one lock.
 const STEPS_MAX: u64 = 1_000_000;
 
 #[derive(Clone, Debug)]
 enum Op {
-    /// It becomes an owner; the mode, if a call says it.
+    /// The token becomes an owner, with its mode if a call states it.
     Grant(u64, Option<Mode>),
-    /// All of these leave that are there.
+    /// Removes those of these tokens that are owners.
     Leave(BTreeSet<u64>),
     Owners(Vec<u64>),
     Owner(u64),
     NotOwner(u64),
-    /// So many permits count from here on; `None`: those that claims name.
+    /// Sets the permits. With `None`, the claims determine them.
     Permits(Option<u32>),
 }
 
@@ -46,20 +44,20 @@ impl Op {
     }
 }
 
-/// The owners, and how they share.
+/// The owners' tokens and modes.
 type Owners = BTreeMap<u64, Option<Mode>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct State {
     owners: Owners,
-    /// That were set, if any.
+    /// The permits that a call has set, if any.
     permits: Option<u32>,
 }
 
 struct Lock {
-    /// From when on a claim may go by itself.
+    /// The earliest time at which each claim may end without a call.
     goes: BTreeMap<u64, Time>,
-    /// Permits that somebody may have set, from when on.
+    /// Permits that unanswered calls may have set, each with its call's start.
     permits: Vec<(Time, Option<u32>)>,
 }
 
@@ -116,7 +114,7 @@ fn fits(State { owners, permits: set }: &State, mode: Option<Mode>) -> bool {
     }
 }
 
-/// One claim, as the calls tell of it.
+/// One claim, as the calls describe it.
 struct Claim {
     mode: Option<Mode>,
     session: Option<u64>,
@@ -178,11 +176,10 @@ fn check_lock(
     for (token, claim) in &mut claims {
         match claim.session.map(|session| ends.get(&session)) {
             Some(Some(end)) => claim.may_go(*end),
-            // Nothing is known of its session: it may go at any time.
+            // Its session is unknown, so it may end at any time.
             Some(None) | None => claim.may_go(0),
         }
-        // A latch gives up by itself, and no call of its user's says so; then the log alone knows
-        // since when.
+        // A latch resigns without a recorded call, so only the log shows when.
         if let Some(ended) = facts.claims.get(token).and_then(|claim| claim.ended) {
             claim.may_go(facts.gone_at(ended));
         }
@@ -212,8 +209,8 @@ fn check_lock(
     }
 }
 
-/// Whether an order is legal in which claims become owners and leave when the log says so. This
-/// only narrows the choices that `model` and `ops` allow, so such an order is legal for them too.
+/// Returns true if some legal order has claims granted and ended when the log says so. This only
+/// narrows the choices that `model` and `ops` allow, so such an order is legal for them too.
 fn is_legal_as_logged(facts: &Facts<'_>, model: &Lock, ops: &[Timed<Op>]) -> bool {
     let mut narrowed = Vec::new();
     for timed in ops {
@@ -241,7 +238,7 @@ impl Claim {
     }
 }
 
-/// All claims that calls saw as owners, and when they must have become that.
+/// Returns all claims that calls saw as owners, with the interval of each grant.
 fn claims(calls: &[&Call]) -> BTreeMap<u64, Claim> {
     let mut claims: BTreeMap<u64, Claim> = BTreeMap::new();
     for call in calls {
@@ -255,8 +252,7 @@ fn claims(calls: &[&Call]) -> BTreeMap<u64, Claim> {
             }
             (Action::Describe { .. }, Ended::Ok(Answer::Queue { owners, .. })) => {
                 for token in owners {
-                    // Perhaps a claim whose acquisition had no answer: nobody knows when it was
-                    // made.
+                    // The claim's own call may be unanswered, so its start is unknown.
                     let new = Claim { mode: None, session: None, start: 0, end: call.end, goes: None };
                     let claim = claims.entry(*token).or_insert(new);
                     claim.end = claim.end.min(call.end);
@@ -265,8 +261,8 @@ fn claims(calls: &[&Call]) -> BTreeMap<u64, Claim> {
             _ => {}
         }
     }
-    // One that somebody saw before its own call ended was still made by that call or an earlier one
-    // without an answer.
+    // A claim that was seen before its call ended was still made by that call, or by an earlier
+    // unanswered one.
     for call in calls.iter().filter(|call| call.ended == Ended::Unknown) {
         if let Action::Acquire { session, .. } = &call.action {
             let same = claims.values_mut().filter(|claim| claim.session == Some(*session));
@@ -284,7 +280,7 @@ fn claims(calls: &[&Call]) -> BTreeMap<u64, Claim> {
     claims
 }
 
-/// Permits that were set by calls without an answer, if at all.
+/// Returns the permits that unanswered calls may have set.
 fn perhaps_set(calls: &[&Call]) -> Vec<(Time, Option<u32>)> {
     let perhaps = calls.iter().filter(|call| call.ended == Ended::Unknown).filter_map(|call| match &call.action {
         Action::SetPermits { permits, .. } => Some((call.start, in_force(*permits))),
@@ -339,8 +335,8 @@ mod tests {
     const X: Mode = Mode::Exclusive;
     const SECOND: u64 = 1_000_000_000;
 
-    /// With sessions 1 to 4, which were opened at 0 and live 10 s, in nanoseconds that are seconds
-    /// here.
+    /// Scales the calls' times to seconds, and adds sessions 1 to 4, opened at 0 with a TTL of 10
+    /// s.
     fn locks(list: Vec<Call>) -> History {
         let scale = |call: Call| Call { start: call.start * SECOND, end: call.end * SECOND, ..call };
         let mut history = calls(list.into_iter().map(scale).collect());
@@ -405,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_unknown_may_have_been_done() {
+    fn a_call_with_an_unknown_outcome_may_take_effect() {
         let first = || call(1, 1, 2, acquire("l", X, 1), token(5));
         let next = || call(2, 5, 6, acquire("l", X, 2), token(6));
         accepts(check, &locks(vec![first(), call(1, 3, 4, release("l", 1, 5), Ended::Unknown), next()]));
@@ -415,7 +411,7 @@ mod tests {
         );
         accepts(check, &locks(vec![first(), call(1, 3, 4, Action::CloseSession { session: 1 }, done()), next()]));
         rejects(check, &locks(vec![first(), call(1, 3, 4, release("l", 1, 5), refused()), next()]), "no order");
-        // Seen by another, though its own client never heard of it.
+        // Another client sees the claim, although its own client got no answer.
         accepts(
             check,
             &locks(vec![
@@ -469,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn many_that_wait_long_are_decided() {
+    fn a_history_with_many_long_waits_is_decided() {
         let mut list = Vec::new();
         for n in 1..1500u64 {
             let client = (n % 32) as u32;

@@ -15,7 +15,7 @@ use crate::history::{
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     if !facts.history.known.is_empty() {
-        // The log was read from outside, and whoever reads it looks himself.
+        // Torture reads the log from outside, and has its own check for this.
         return;
     }
     let mut shown: BTreeMap<u64, Vec<Shown<'_>>> = BTreeMap::new();
@@ -29,7 +29,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for (&index, entry) in &facts.history.entries {
         let revision = there.revision_after(entry);
         if revision > there.revision {
-            // Nothing more happens at the one before.
+            // The previous revision is complete.
             report(shown.remove(&there.revision), &there, findings);
         }
         let changed = there.follow(facts, index, entry);
@@ -47,7 +47,7 @@ fn report(left: Option<Vec<Shown<'_>>>, there: &There<'_>, findings: &mut Findin
     }
 }
 
-/// What somebody was shown.
+/// The answer to a read.
 struct Shown<'a> {
     call: &'a Call,
     lines: Vec<String>,
@@ -70,12 +70,12 @@ fn queue(owners: &[u64], waiters: &[u64]) -> Vec<String> {
     vec![format!("owners {owners:?}"), format!("waiters {waiters:?}")]
 }
 
-/// Locks, sessions and their keys, as the log makes them.
+/// The locks, sessions and keys that result from the log.
 #[derive(Default)]
 struct There<'a> {
     revision: u64,
     queues: Queues<'a>,
-    /// With their TTLs in milliseconds.
+    /// The TTL of each session, in milliseconds.
     sessions: BTreeMap<u64, u64>,
     /// Keys that belong to sessions.
     keys: BTreeMap<&'a str, u64>,
@@ -87,7 +87,7 @@ impl<'a> There<'a> {
         made.max().unwrap_or_default().max(self.revision)
     }
 
-    /// Does to them what an entry did. False if nothing is as it wasn't before.
+    /// Applies an entry. Returns false if nothing changed.
     fn follow(&mut self, facts: &Facts<'_>, index: u64, entry: &'a Entry) -> bool {
         let revision = self.revision_after(entry);
         let mut changed = revision > self.revision || index == 1;
@@ -143,7 +143,7 @@ impl<'a> There<'a> {
         }
     }
 
-    /// Tokens, and whether they own it.
+    /// Returns a lock's tokens, each with true if it is an owner.
     fn queue(&self, lock: &str) -> impl Iterator<Item = (u64, bool)> + '_ {
         self.queues.0.get(lock).into_iter().flatten().map(|(token, (_, owns))| (*token, *owns))
     }

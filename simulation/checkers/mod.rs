@@ -14,6 +14,7 @@ mod durability;
 mod elections;
 mod facts;
 mod fenced_register;
+mod findings;
 mod leases;
 mod levels;
 mod linearizable_keys;
@@ -48,65 +49,21 @@ mod hand;
 mod properties;
 
 use facts::Facts;
+use findings::Findings;
+pub use findings::{Broken, NO_PANIC, SCENARIO};
 
-use crate::history::{History, Time};
+use crate::history::History;
 
 /// Maximum number of violations that a checker reports for one history. The first matters most.
 const BROKEN_MAX: usize = 10;
-
-/// A promise that was broken.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
-    /// Name of the checker.
-    pub checker: &'static str,
-    /// The first moment at which it shows.
-    pub at: Time,
-    /// A description of the violation, with the events that show it.
-    pub what: String,
-}
-
-/// The name under which a panic is reported, as if a checker had found it.
-pub const NO_PANIC: &str = "no panic";
-
-impl Broken {
-    /// Its place in a report: by time, but a panic comes first. A panic cuts the history short, so
-    /// checkers find violations that aren't any.
-    #[must_use]
-    pub fn rank(&self) -> (bool, Time) {
-        (self.checker != NO_PANIC, self.at)
-    }
-}
 
 /// The results of all checkers for one history.
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
     /// The violations, earliest first.
     pub broken: Vec<Broken>,
-    /// Checkers that gave up on a part, with the reason; apart from those that passed.
+    /// The checkers that couldn't decide a part, each with the reason.
     pub unknown: Vec<(&'static str, String)>,
-}
-
-/// The findings of one checker.
-struct Findings {
-    checker: &'static str,
-    broken: Vec<Broken>,
-    unknown: Vec<String>,
-}
-
-impl Findings {
-    fn of(checker: &'static str) -> Self {
-        Self { checker, broken: Vec::new(), unknown: Vec::new() }
-    }
-
-    /// Notes that the promise was broken.
-    fn broken(&mut self, at: Time, what: impl Into<String>) {
-        self.broken.push(Broken { checker: self.checker, at, what: what.into() });
-    }
-
-    /// Notes a part that wasn't decided.
-    fn unknown(&mut self, why: impl Into<String>) {
-        self.unknown.push(why.into());
-    }
 }
 
 type Checker = fn(&Facts<'_>, &mut Findings);
@@ -208,9 +165,9 @@ pub fn check(history: &History) -> Verdict {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_manual_has_all_of_them() {
-        let manual = include_str!("../../docs/testing.md");
+    fn the_manual_lists_each_one() {
+        let manual = include_str!("../../docs/simulation.md");
         let missing: Vec<&str> = super::names().filter(|name| !manual.contains(&format!("| `{name}` | "))).collect();
-        assert_eq!(missing, [""; 0], "docs/testing.md says what each promises");
+        assert_eq!(missing, [""; 0], "docs/simulation.md must state each promise");
     }
 }

@@ -1,5 +1,5 @@
-//! Names that the state ends with a number only grow, whatever they begin with and through
-//! snapshots and restarts; each is given once, and whoever asked is told it.
+//! The numbers of sequential names only grow, across all prefixes, snapshots and restarts. The
+//! state issues each number once, and the caller learns it.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// The number at the end of such a name: the workload's stand below `q/`.
+/// Parses the number of a sequential name. The workload creates those below `q/`.
 fn number(key: &str) -> Option<u64> {
     let name = key.strip_prefix("q/")?;
     name.get(name.len().checked_sub(DIGITS)?..)?.parse().ok()

@@ -1,5 +1,5 @@
-//! Each acknowledged write is there exactly once, one that was refused isn't, and one without an
-//! answer at most once.
+//! An acknowledged write takes effect exactly once, a refused one never, and an unanswered one at
+//! most once.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for call in &facts.history.calls {
         let writes = call.action.puts();
         if let Some(what) = wrong(call, &writes, &by_value) {
-            // Once it was done, or done again; the answer may come much later.
+            // Report the time of the last effect, since the answer may come much later.
             let made =
                 writes.iter().flat_map(|(_, value)| by_value.get(value)).flatten().map(|version| version.revision);
             let index = made.max().and_then(|revision| facts.made_in.get(&revision));
@@ -44,7 +44,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     deletions(facts, findings);
 }
 
-/// Keys and values that a call may write, of which other checkers say whether it should have.
+/// Returns the keys and values that a call may write. Other checkers judge whether it should.
 fn perhaps(call: &Call) -> Vec<(&str, &str)> {
     match &call.action {
         Action::PutNext { prefix, value } => vec![(prefix, value)],
@@ -82,7 +82,7 @@ fn wrong(call: &Call, writes: &[(&str, &str)], by_value: &ByValue<'_>) -> Option
     }
 }
 
-/// Only calls write to the keys that calls write to.
+/// Checks that every value of the workload's keys comes from a call.
 fn from_nowhere(facts: &Facts<'_>, asked: &BTreeMap<&str, &str>, findings: &mut Findings) {
     let keys: std::collections::BTreeSet<&str> = asked.values().copied().collect();
     for (index, version) in &facts.versions {
@@ -95,7 +95,7 @@ fn from_nowhere(facts: &Facts<'_>, asked: &BTreeMap<&str, &str>, findings: &mut 
     }
 }
 
-/// Each deletion was somebody's, and no two calls share one.
+/// Checks that each deletion belongs to exactly one call.
 fn deletions(facts: &Facts<'_>, findings: &mut Findings) {
     let mut asked: BTreeMap<&str, (Vec<u64>, usize)> = BTreeMap::new();
     for call in &facts.history.calls {
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_and_strangers_are_rejected() {
+    fn partial_and_unrequested_writes_are_rejected() {
         rejects(check, &one(both(), Ended::Unknown, &[version(1, "a", Some("x"))]), "in parts");
         let two = [version(1, "a", Some("x")), version(2, "b", Some("y"))];
         rejects(check, &one(both(), wrote(1), &two), "in parts");

@@ -1,7 +1,7 @@
-//! A lock's owners can always share it, by the log; and no client believes in its lock while
-//! another, that can't share with it, was granted it.
+//! The log never shows conflicting owners of a lock. No client believes that it owns a lock after a
+//! conflicting claim was granted.
 //!
-//! What clients believe counts only as long as clocks' rates differ by less than the allowance.
+//! The second promise needs clocks that drift by less than the allowance.
 
 use std::collections::BTreeMap;
 
@@ -14,15 +14,15 @@ use crate::history::{Action, Belief, Call, Mode, Time};
 
 type Owners = BTreeMap<u64, Option<Mode>>;
 
-/// One lock, as the log has told of it so far.
+/// The state of one lock after the entries so far.
 #[derive(Default)]
 struct Lock {
     owners: Owners,
-    /// The last entries that granted it to anybody, and to anybody but a reader, with the token.
+    /// The entry and token of the last grant, and of the last grant that wasn't shared.
     granted: Option<(u64, u64)>,
     granted_alone: Option<(u64, u64)>,
     permits: Permits,
-    /// The most that were ever set.
+    /// The highest number of permits ever set.
     permits_max: u32,
 }
 
@@ -30,13 +30,13 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut locks: BTreeMap<&str, Lock> = BTreeMap::new();
     let mut beliefs: Vec<&Belief> = facts.history.beliefs.iter().collect();
     beliefs.sort_by_key(|belief| belief.at);
-    // Whose claim is taken away hears of it later, and only if it listens.
+    // An owner learns of a forced release later, and only if it listens.
     let taken: BTreeMap<u64, Time> = taken_away(facts.history.calls.iter().rev()).collect();
     beliefs.retain(|belief| taken.get(&belief.token).is_none_or(|from| belief.at < *from));
     let mut beliefs = beliefs.into_iter().filter(|_| facts.history.clocks_within_allowance).peekable();
     let mut now = 0;
     for (&index, entry) in &facts.history.entries {
-        // Where an entry's moment isn't known, it is that of the one before.
+        // An entry without a known time gets that of the entry before.
         now = facts.applied_at(index).unwrap_or(now).max(now);
         while let Some(belief) = beliefs.next_if(|belief| belief.at < now) {
             believes(facts, &locks, belief, findings);
@@ -79,7 +79,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Whether they can own it together.
+/// Returns true if these owners may hold the lock together.
 fn share(owners: &Owners, permits: &Permits) -> bool {
     let mut known = owners.values().flatten();
     match known.next() {
@@ -92,7 +92,7 @@ fn share(owners: &Owners, permits: &Permits) -> bool {
     }
 }
 
-/// Tokens that somebody took away by force, or may have, and since when.
+/// Returns the tokens of forced releases, each with its call's start.
 fn taken_away<'a>(calls: impl Iterator<Item = &'a Call>) -> impl Iterator<Item = (u64, Time)> {
     calls.filter_map(|call| match call.action {
         Action::ForceRelease { token, .. } => Some((token, call.start)),
@@ -128,7 +128,7 @@ fn believes(facts: &Facts<'_>, locks: &BTreeMap<&str, Lock>, belief: &Belief, fi
     }
 }
 
-/// How a claim came to its end.
+/// Describes how a claim ended.
 fn how_it_ended(facts: &Facts<'_>, name: &str, token: u64, session: u64, ended: u64) -> String {
     let at = facts.shown_at(ended);
     let expired = facts.history.entries.get(&ended).is_some_and(|entry| entry.expired.contains(&session));
@@ -231,10 +231,10 @@ mod tests {
         accepts(check, &believed(19, 1));
         accepts(check, &believed(20, 2));
         accepts(check, &believed(99, 2));
-        // Nobody promises it to clocks that run wild.
+        // The promise doesn't hold for clocks beyond the allowance.
         let wild = History { clocks_within_allowance: false, ..believed(30, 1) };
         accepts(check, &wild);
-        // Over, and nobody else has it yet.
+        // The claim has ended, but no other one is granted yet.
         let mut free = believed(30, 1);
         free.entries.get_mut(&3).unwrap().granted.clear();
         accepts(check, &free);

@@ -1,18 +1,16 @@
-//! The permits of a semaphore, where somebody sets them: `None` where each claim's own number
+//! Tracks the permits that calls have set for a semaphore. With `None`, each claim's own number
 //! counts.
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Permits {
-    /// In force after the last entry.
+    /// The permits after the last entry.
     pub now: Option<u32>,
-    /// In force before it, or within it for a while: nobody knows which of its claims came before
-    /// which change.
+    /// The permits before and during that entry. The order of its claims and changes is unknown.
     meanwhile: Vec<Option<u32>>,
 }
 
 impl Permits {
-    /// What was set in one entry, in its order.
+    /// Applies the changes of one entry, in order.
     pub fn entry(&mut self, set: impl IntoIterator<Item = u32>) {
         self.meanwhile = vec![self.now];
         for permits in set {
@@ -21,7 +19,8 @@ impl Permits {
         }
     }
 
-    /// The most that the last entry can have granted, to claims that name so many.
+    /// Returns the most owners that the last entry may have admitted, for claims that state `named`
+    /// permits.
     pub fn most(&self, named: u32) -> u32 {
         let all = self.meanwhile.iter().chain([&self.now]);
         all.map(|set| set.unwrap_or(named)).max().unwrap_or(named)
@@ -33,7 +32,7 @@ mod tests {
     use super::Permits;
 
     #[test]
-    fn within_an_entry_whatever_was_in_force_counts() {
+    fn any_permits_in_force_during_an_entry_count() {
         let mut permits = Permits::default();
         assert_eq!(permits.most(3), 3);
         permits.entry([1]);

@@ -1,5 +1,5 @@
-//! Liveness: no server ends by itself unless its disk fails it; and once the faults are over, all
-//! but those that leave a majority, one of every operation is done within its bound.
+//! No server exits unless its disk fails. Once a majority is repaired, each kind of operation
+//! succeeds within its bound.
 
 use super::{
     Findings,
@@ -9,7 +9,7 @@ use super::{
 use crate::history::Failure;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
-    // Whether a server may be too old, `levels` says.
+    // The checker `levels` judges whether a server may be too old.
     let expected = |failure: &&Failure| failure.excused || is_too_old(facts, failure.server, failure.at);
     for failure in facts.history.failures.iter().filter(|failure| !expected(failure)) {
         findings.broken(failure.at, format!("server {} ended by itself: {}", failure.server, failure.why));
@@ -30,7 +30,7 @@ mod tests {
     use crate::history::{Entry, Failure, History, Level, Liveness};
 
     #[test]
-    fn what_is_not_done_in_time_is_rejected() {
+    fn an_operation_that_misses_its_bound_is_rejected() {
         let tried = |done| {
             let liveness = vec![Liveness { what: "a put".into(), from: 5, done, last: "no leader".into() }];
             History { liveness, ..History::default() }

@@ -1,8 +1,8 @@
-//! Histories of a cluster that makes no mistake pass all checkers, and those with one mistake
-//! don't.
+//! Property tests: all checkers accept the histories of a correct cluster, and some checker rejects
+//! a history with one mistake.
 //!
-//! The cluster here is a map and some queues; each call takes effect at one moment between its
-//! start and its end, and many are under way at once.
+//! The cluster here is a map and some queues. Many calls overlap, and each takes effect at one
+//! moment between its start and its end.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const KEYS: u64 = 8;
 const LOCKS: u64 = 4;
 const MS: Time = 1_000_000;
 
-/// A lock's queue: token, session, who asked, and since when.
+/// A lock's queue: each claim's token, session and start time.
 type Queue = Vec<(u64, u64, Time)>;
 
 struct Cluster {
@@ -31,7 +31,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// A history of so many steps.
+    /// Generates a history with this many steps.
     fn history(seed: u64, steps: u64) -> History {
         let mut cluster = Cluster {
             random: SmallRng::seed_from_u64(seed),
@@ -75,8 +75,7 @@ impl Cluster {
         self.revision
     }
 
-    /// A call that takes effect now, or just did, with what it is answered; sometimes the answer is
-    /// lost.
+    /// Records a call that takes effect about now. Sometimes its answer is lost.
     fn call(&mut self, action: Action, answer: Answer) {
         let start = self.now - self.below(4 * MS);
         let end = self.now + 1 + self.below(4 * MS);
@@ -130,7 +129,7 @@ impl Cluster {
         under.map(|(key, (value, at))| Seen { key: key.clone(), value: value.clone(), mod_revision: *at }).collect()
     }
 
-    /// Somebody comes to a lock, or its owner writes under it, or gives it back.
+    /// Makes a session join a lock's queue, write as its owner, or release it.
     fn lock(&mut self, session: u64) {
         let name = format!("l/{}", self.below(LOCKS));
         let mut queue = self.queues.remove(&name).unwrap_or_default();
@@ -190,7 +189,7 @@ impl Cluster {
             only_if_free: false,
         };
         let ended = Ended::Ok(Answer::Token { token });
-        // The owner does nothing before it knows.
+        // The owner acts only after it has learned of its grant.
         self.history.calls.push(Call { client: 1, start: since - 1, end: self.now + 1, action, ended });
         self.now += 2;
     }
@@ -244,10 +243,10 @@ fn a_long_history_passes_and_the_verdict_repeats() {
     assert_eq!(broken(&damaged), broken(&damaged));
 }
 
-/// Makes one mistake somewhere; false if there was no place for it.
+/// Plants one mistake in a history. Returns false if the history has no place for it.
 type Mistake = fn(&mut History, &mut SmallRng) -> bool;
 
-/// A call that this fits, at random.
+/// Picks a random call that matches.
 fn some_call<'a>(history: &'a mut History, random: &mut SmallRng, fits: fn(&Call) -> bool) -> Option<&'a mut Call> {
     let fitting = history.calls.iter().filter(|call| fits(call)).count();
     let which = random.random_range(0..fitting.max(1));

@@ -1,5 +1,5 @@
-//! A lock's owners are always the longest prefix of its queue that can share: nobody overtakes, no
-//! waiter is forgotten, and who gave up waiting is gone.
+//! A lock's owners are always the longest prefix of its queue that can share it. No claim overtakes
+//! another, no waiter is forgotten, and a waiter that gives up leaves the queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +12,8 @@ use super::{
 };
 use crate::history::{Action, Ended, Mode, Time};
 
-/// So long after a wait was given up its claim is withdrawn: the server does it at once, and so
-/// does the client; what is lost on the way is repeated.
+/// Maximum time from giving up a wait to the claim's withdrawal. Server and client both withdraw at
+/// once, but lost requests must be repeated.
 const WITHDRAWN_AFTER: Time = 25_000_000_000;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
@@ -40,8 +40,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     given_up(facts, findings);
 }
 
-/// `granted`: the tokens that have just become owners. Others may be more than there are permits by
-/// now.
+/// Describes a violation in a queue. `granted` holds the new owners; older ones may exceed the
+/// permits if those were lowered.
 fn wrong(queue: &Queue, set: &Permits, granted: &BTreeSet<u64>) -> Option<String> {
     let mut owners = 0;
     let first = queue.values().next().and_then(|(mode, _)| *mode)?;
@@ -75,7 +75,7 @@ fn say(queue: &Queue) -> String {
     claims.collect::<Vec<_>>().join(", ")
 }
 
-/// A claim is there only while somebody holds it or waits for it, or gave it up a moment ago.
+/// Checks that a claim exists only while its caller holds it, waits for it, or has just given up.
 fn given_up(facts: &Facts<'_>, findings: &mut Findings) {
     let history = facts.history;
     let held: BTreeSet<u64> = acquired(history).map(|(_, token)| token).collect();
@@ -107,11 +107,11 @@ fn given_up(facts: &Facts<'_>, findings: &mut Findings) {
                 findings.broken(history.end, format!("{name}: token {token} was released and is still there"));
             }
         } else if let Some(from) = first.get(token).filter(|_| !held.contains(token)) {
-            // It was made by one of the calls that had begun by then; those whose link broke may
+            // One of the calls that had begun by then made the claim. A call whose link broke may
             // have made several.
             let calls = asked.get(&(name, claim.session)).into_iter().flatten();
             let last = calls.filter(|(start, _)| start <= from).map(|(_, end)| *end).max();
-            // Nothing goes while nothing is applied.
+            // Time in which no entry is applied doesn't count.
             let latest = |last: Time| last.saturating_add(WITHDRAWN_AFTER + weather.idle(last, until));
             if let Some(last) = last.filter(|last| latest(*last) < until) {
                 let what = format!(
@@ -119,7 +119,7 @@ fn given_up(facts: &Facts<'_>, findings: &mut Findings) {
                     time(until),
                     time(last)
                 );
-                // That was when it should have gone; it shows much later.
+                // Report the time at which the claim should have ended.
                 findings.broken(last, what);
             }
         }
@@ -146,7 +146,7 @@ mod tests {
         history
     }
 
-    /// All the while something is applied.
+    /// Adds an applied entry every half second.
     fn busy(mut history: History) -> History {
         let applied = |half| Applied {
             server: 1,
@@ -168,14 +168,14 @@ mod tests {
         accepts(check, &queue(&[(P, true), (P, true), (P, false)]));
         let mut handed = queue(&[(X, true), (S, false), (S, false), (X, false)]);
         handed.entries.insert(5, leaves("l", 1, 1, 5, &[("l", 2, 2), ("l", 3, 3)]));
-        // The one in the middle goes; the first asks once more, and keeps its place.
+        // The middle claim leaves. The first asks again, and keeps its place.
         handed.entries.insert(6, leaves("l", 3, 3, 6, &[]));
         handed.entries.insert(7, Entry { claimed: vec![("l".into(), 2, 2, S)], ..Entry::default() });
         accepts(check, &handed);
     }
 
     #[test]
-    fn who_overtakes_is_rejected() {
+    fn a_claim_that_overtakes_is_rejected() {
         rejects(check, &queue(&[(S, true), (X, false), (S, true)]), "its turn");
         rejects(check, &queue(&[(X, true), (X, true)]), "its turn");
         rejects(check, &queue(&[(P, true), (P, true), (P, true)]), "its turn");
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn who_gave_up_must_be_gone_at_the_end() {
+    fn a_cancelled_claim_must_be_gone_at_the_end() {
         let mut history = busy(queue(&[(X, true), (X, false)]));
         history.calls =
             vec![call(1, 1, 2, acquire("l", X, 1), token(1)), call(2, 2, 100, acquire("l", X, 2), refused())];
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn who_gave_up_must_be_gone_soon() {
+    fn a_cancelled_claim_must_be_gone_soon() {
         let mut history = queue(&[(X, true), (X, false)]);
         history.entries.insert(3, leaves("l", 2, 2, 3, &[]));
         history.calls =
@@ -240,7 +240,7 @@ mod tests {
         };
         accepts(check, &busy(left_at(20_000_000_000)));
         rejects(check, &busy(left_at(40_000_000_000)), "nobody waited");
-        // Another call made it, whose link broke, and was granted a second claim.
+        // Another call made the claim. Its link broke, and it was granted a second claim.
         let mut again = busy(left_at(40_000_000_000));
         again.calls.push(call(2, 2, 39_000_000_000, acquire("l", X, 2), token(9)));
         accepts(check, &again);

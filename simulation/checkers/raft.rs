@@ -1,10 +1,12 @@
-//! The log is one: a term has one leader, a vote that was given is never forgotten, quorums before
-//! and after a change of members meet, logs that agree on an entry agree on all before it, what was
-//! committed never changes and is on a quorum of disks, and a leader has all that was committed
-//! before it led.
+//! Raft's safety properties hold:
 //!
-//! What the logs on disk show of that: they are read at moments, those of one moment together. A
-//! term is one leadership, see [`crate::history::term`].
+//! - A term has one leader, and a server never forgets a vote.
+//! - Quorums before and after a change of members overlap.
+//! - Logs that agree on an entry agree on all earlier ones.
+//! - A committed entry never changes, is on a quorum of disks, and is in every later leader's log.
+//!
+//! The checker compares samples of the logs on disk, taken from all servers at the same moments.
+//! For the meaning of a term, see [`crate::history::term`].
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -36,12 +38,11 @@ fn one_leader(leaders: &[Led], findings: &mut Findings) {
     }
 }
 
-/// What is on a server's disk is never behind a vote that it has answered: it could vote again in
-/// that term, for another.
+/// Checks that each vote that a server has sent is on its disk. Otherwise it could vote for another
+/// candidate in that term.
 fn votes_kept(history: &History, findings: &mut Findings) {
     for log in &history.logs {
-        // What it answered before it lost its disk is forgotten: the leader sees to it that this
-        // does no harm.
+        // A lost disk excuses earlier votes. The leader makes sure that this does no harm.
         let since = lost_disk(history, log.server, log.at).unwrap_or_default();
         let given =
             history.votes.iter().filter(|voted| voted.server == log.server && (since..=log.at).contains(&voted.at));
@@ -58,19 +59,19 @@ fn votes_kept(history: &History, findings: &mut Findings) {
     }
 }
 
-/// When a server lost its disk last, before this moment.
+/// Returns when a server last lost its disk before this time.
 fn lost_disk(history: &History, server: u64, before: Time) -> Option<Time> {
     let lost = history.lost_disks.iter().filter(|(lost, at)| *lost == server && *at <= before);
     lost.map(|(_, at)| *at).next_back()
 }
 
-/// For whom a vote is.
+/// Names the candidate of a vote.
 fn candidate(term: u64) -> String {
     format!("server {} in term {}", term & 0xff, term >> 8)
 }
 
-/// Any majority before a change of voters and any majority after it share a voter: else both could
-/// decide, each for itself.
+/// Checks that majorities before and after a change of voters share a voter. Otherwise both could
+/// decide independently.
 fn overlapping(facts: &Facts<'_>, findings: &mut Findings) {
     for pair in facts.history.voters.windows(2) {
         let (before, after) = (&pair[0], &pair[1]);
@@ -86,15 +87,15 @@ fn overlapping(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// No majority of the one group can do without all of a majority of the other.
+/// Returns true if every majority of one group overlaps every majority of the other.
 fn majorities_meet(one: &[u64], other: &[u64]) -> bool {
     let common = one.iter().filter(|voter| other.contains(voter)).count();
-    // As few as possible of those who are in both.
+    // Each majority takes as few common voters as possible.
     let needs = |group: &[u64]| (group.len() / 2 + 1).saturating_sub(group.len() - common);
     needs(one) + needs(other) > common
 }
 
-/// An entry of a term is the same everywhere, and so is the one before it: so all before are.
+/// Checks that entries with the same index and term are equal, and so are their predecessors.
 fn matching(logs: &[Log], findings: &mut Findings) {
     let mut known: HashMap<(u64, u64), (u64, Option<u64>)> = HashMap::new();
     for log in logs {
@@ -131,7 +132,7 @@ fn matching(logs: &[Log], findings: &mut Findings) {
 }
 
 fn committed(facts: &Facts<'_>, findings: &mut Findings) {
-    // By index: what was committed, and when that was seen first.
+    // The committed entries by index, each with the time at which it was first seen.
     let mut known: BTreeMap<u64, (Entry, Time)> = BTreeMap::new();
     for together in facts.history.logs.chunk_by(|one, other| one.at == other.at) {
         for log in together {
@@ -166,19 +167,19 @@ fn committed(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// A snapshot covers this entry there: the log before it goes only later.
+/// Returns true if a snapshot on that server covers this entry. The log is purged only later.
 fn installed(facts: &Facts<'_>, log: &Log, index: u64) -> bool {
     let mut applied = facts.history.applied.iter().take_while(|applied| applied.at <= log.at);
     applied.any(|applied| applied.server == log.server && applied.installed && applied.index >= index)
 }
 
-/// The server has got a snapshot after this moment.
+/// Returns true if the server installed a snapshot after this time.
 fn installed_since(facts: &Facts<'_>, log: &Log, since: Time) -> bool {
     let mut applied = facts.history.applied.iter().take_while(|applied| applied.at <= log.at);
     applied.any(|applied| applied.server == log.server && applied.installed && applied.at >= since)
 }
 
-/// The newest entry that anybody counts as committed is on the disks of a quorum.
+/// Checks that the newest committed entry is on the disks of a quorum.
 fn quorum(facts: &Facts<'_>, together: &[Log], findings: &mut Findings) {
     let voters = &facts.history.voters;
     let Some(newest) =
@@ -193,8 +194,8 @@ fn quorum(facts: &Facts<'_>, together: &[Log], findings: &mut Findings) {
     }
     let has = |server: &u64| {
         let log = together.iter().find(|log| log.server == *server);
-        // A disk that nobody read may have it, and one that was lost may have had it. What was
-        // purged was there, and so was what a snapshot covers.
+        // An unsampled or lost disk may have had the entry. So had one that purged it, or whose
+        // snapshot covers it.
         log.is_none_or(|log| {
             lost_disk(facts.history, *server, log.at).is_some_and(|lost| !installed_since(facts, log, lost))
                 || log.entries.get(&index) == Some(&entry)
@@ -222,7 +223,7 @@ fn quorum(facts: &Facts<'_>, together: &[Log], findings: &mut Findings) {
     }
 }
 
-/// A leader's log has all that was committed before its term began.
+/// Checks that a leader's log has every entry that was committed before its term.
 fn complete(facts: &Facts<'_>, log: &Log, known: &BTreeMap<u64, (Entry, Time)>, findings: &mut Findings) {
     let leads = |led: &&Led| led.server == log.server && led.from <= log.at && log.at <= led.until;
     let Some(led) = facts.history.leaders.iter().filter(leads).max_by_key(|led| led.term) else { return };
@@ -247,7 +248,7 @@ mod tests {
     use super::check;
     use crate::history::*;
 
-    /// Terms from index 1 on; the content of an entry is its term, unless `other`.
+    /// A log with these terms from index 1 on. An entry's content is its term.
     fn log(server: u64, at: Time, terms: &[u64], committed: u64) -> Log {
         Log { server, at, entries: (1..).zip(terms.iter().map(|term| (*term, *term))).collect(), committed, vote: 0 }
     }
@@ -292,7 +293,7 @@ mod tests {
             History { voters: voters.collect(), ..history(&[], vec![]) }
         };
         accepts(check, &of(&[&[&[1, 2, 3]], &[&[1, 2, 3], &[1, 2, 4]], &[&[1, 2, 4]]]));
-        // One more, or one less, needs no joint configuration.
+        // Adding or removing one voter needs no joint configuration.
         accepts(check, &of(&[&[&[1, 2, 3]], &[&[1, 2, 3, 4]], &[&[1, 2, 4]], &[&[1, 2]], &[&[1]]]));
         rejects(check, &of(&[&[&[1, 2, 3]], &[&[1, 2, 4]]]), "nobody in common");
         rejects(check, &of(&[&[&[1]], &[&[2]]]), "nobody in common");
@@ -307,11 +308,11 @@ mod tests {
         accepts(check, &told(voted(3), vec![of(1, 3), of(2, 2)]));
         // It was asked again, later.
         accepts(check, &told(voted(3), vec![of(1, 4)]));
-        // Given after the power was cut.
+        // The server votes after the power cut.
         let before = Log { at: 4, ..of(1, 2) };
         accepts(check, &told(voted(3), vec![before]));
         rejects(check, &told(voted(3), vec![of(1, 2)]), "voted for");
-        // With its disk it lost the vote; not a vote that it gave afterwards.
+        // A lost disk excuses an earlier vote, but not a later one.
         let lost = |at| History { lost_disks: vec![(1, at)], ..told(voted(3), vec![of(1, 2)]) };
         accepts(check, &lost(7));
         rejects(check, &lost(4), "voted for");
@@ -357,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_without_what_was_committed_is_rejected() {
+    fn a_leader_without_a_committed_entry_is_rejected() {
         let logs = vec![log(1, 10, &[1, 1], 2), log(2, 10, &[1, 1], 2), log(3, 10, &[1], 1), log(3, 20, &[1, 2], 1)];
         rejects(check, &history(&[led(1, 1, 0, 10), led(3, 2, 15, 30)], logs), "without entry 2");
     }

@@ -40,7 +40,7 @@ pub(super) fn state(facts: &Facts<'_>, prefix: &str, revision: u64) -> Vec<Seen>
     state_of(facts.keys_under(prefix), facts, revision)
 }
 
-/// The same keys, in whatever order.
+/// Compares two lists of keys, ignoring their order.
 pub(super) fn same(found: &[Seen], expected: &[Seen]) -> bool {
     let mut sorted: Vec<&Seen> = found.iter().collect();
     sorted.sort_unstable();

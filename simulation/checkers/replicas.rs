@@ -1,5 +1,5 @@
-//! All replicas, in all their lives, have the same state after the same entry, and none an older
-//! one after a later entry; and each applies the entries one after the other, each once.
+//! All replicas have the same state after the same entry, also across restarts. Each applies the
+//! entries in order, once, and its revision never falls.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         if let Some(before) = lives.insert((*server, *life), applied) {
             let after = before.index;
             match installed {
-                // A snapshot that is no newer is none of this replica's concern, but does no harm.
+                // A snapshot that isn't newer than the replica does no harm.
                 true if *index < after => {
                     findings
                         .broken(*at, format!("server {server} went back from entry {after} to a snapshot of {index}"));
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn replicas_that_agree_are_accepted() {
         accepts(check, &replicas(&[(1, 1, 1, 7, false), (2, 1, 1, 7, false), (1, 1, 2, 8, false)]));
-        // A new life begins anew, and a snapshot jumps ahead.
+        // A restart begins from scratch, and a snapshot jumps ahead.
         accepts(
             check,
             &replicas(&[(1, 1, 1, 7, false), (1, 1, 2, 8, false), (1, 2, 1, 7, false), (1, 2, 2, 8, false)]),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_says_another_state_than_it_has_is_rejected() {
+    fn a_server_that_misreports_its_state_is_rejected() {
         let saying = |hash, revision| History {
             accounts: vec![Account { at: 5, server: 2, index: 4, hash, revision }],
             ..replicas(&[(1, 1, 4, 7, false), (2, 1, 4, 7, false)])
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_is_told_also_where_the_hashes_are_the_same() {
+    fn differences_are_reported_despite_equal_hashes() {
         let what = vec!["session 7: missing on server 2".to_owned()];
         let told = |history| History {
             differences: vec![Difference { at: 2, index: 4, server: 2, other: 1, what: what.clone() }],

@@ -121,7 +121,7 @@ mod tests {
             &calls(vec![
                 call(1, 10, 20, put("a", "x"), wrote(1)),
                 call(1, 30, 40, get("a"), read(&[seen("a", "x", 1)], 1)),
-                // Together, in either order.
+                // Concurrent calls may take either order.
                 call(1, 50, 70, put("a", "y"), wrote(3)),
                 call(2, 55, 65, put("b", "z"), wrote(2)),
                 call(3, 60, 68, get("c"), read(&[], 1)),
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_reader_saw_is_known() {
+    fn a_read_must_not_be_older_than_an_earlier_one() {
         let history = calls(vec![
             call(1, 10, 90, put("a", "x"), wrote(5)),
             call(2, 20, 30, stale("a", 0), read(&[seen("a", "x", 5)], 5)),
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn the_future_is_rejected() {
+    fn a_read_of_a_future_revision_is_rejected() {
         let mut history = calls(vec![call(1, 10, 20, stale("a", 0), read(&[], 1))]);
         log(&mut history, vec![(30, changes(&[version(1, "a", Some("x"))]))]);
         rejects(check, &history, "yet");

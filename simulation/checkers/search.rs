@@ -1,15 +1,16 @@
-//! The search for a legal order of calls: Wing & Gong's, with Lowe's memory of what was tried
-//! ("Testing and verifying concurrent objects", 1993; "Testing for linearizability", 2017).
+//! Searches for a legal order of calls, with Wing & Gong's algorithm ("Testing and verifying
+//! concurrent objects", 1993) and Lowe's cache ("Testing for linearizability", 2017).
 //!
-//! Calls are taken one by one, each while all calls that ended before its start were taken, until
-//! all are or nothing fits; then the last choice is taken back. A pair of *which calls were taken*
-//! and *which state that led to* is tried once. Three things keep it short: a call that changes
-//! nothing and fits now is taken at once, since it can't fit better later; among the others the one
-//! that ended first is tried first; and effects that nobody waited for (of calls without an answer,
-//! of expiry) are part of the model, not of the calls.
+//! The search places one call at a time, after all calls that ended before its start. It backtracks
+//! when no call fits. It visits each pair of placed calls and state once. Three rules keep it
+//! short:
 //!
-//! Of the crates for this, `todc-utils` knows no calls without an answer; `stateright` has one, as
-//! a part of a model checker that comes with it, for histories that fit its actors.
+//! - A read that fits is placed at once, since it can't fit better later.
+//! - Among the other calls, the one that ended first is tried first.
+//! - Expiry and unanswered calls are part of the model, not of the calls.
+//!
+//! The crate `todc-utils` doesn't support unanswered calls, and `stateright` needs histories that
+//! fit its actors.
 
 use std::collections::HashSet;
 use std::hash::Hash;
@@ -24,34 +25,35 @@ pub(super) struct Timed<O> {
     pub op: O,
 }
 
-/// What calls do to an object.
+/// The sequential specification of an object.
 pub(super) trait Model {
     type State: Clone + Eq + Hash;
     type Op;
 
-    /// The state after the call, if it can be answered so in this state.
+    /// Returns the state after the call, or `None` if the call's answer is impossible in this
+    /// state.
     fn step(&self, state: &Self::State, op: &Self::Op) -> Option<Self::State>;
 
-    /// The call never changes anything.
+    /// Returns true if the call never changes the state.
     fn reads_only(&self, op: &Self::Op) -> bool;
 
-    /// States to which it may go by itself, by things that began by this moment.
+    /// Returns the states that can follow without a call, from causes that began by `until`.
     fn by_itself(&self, state: &Self::State, until: Time) -> Vec<Self::State>;
 }
 
-/// What came out.
+/// The result of a search.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Order<S> {
     /// There is a legal order.
     Legal,
-    /// There is none. The call that could not be placed in the attempt that came farthest, and the
-    /// state there.
+    /// No order is legal. Holds the call that didn't fit in the longest attempt, and the state
+    /// there.
     None { stuck: usize, state: S },
-    /// Given up.
+    /// The search ran out of steps.
     TooLong,
 }
 
-/// Calls in order of their starts, with those that were taken unlinked.
+/// A linked list of the calls that aren't placed yet, in order of their starts.
 struct Left {
     next: Vec<usize>,
     before: Vec<usize>,
@@ -60,7 +62,7 @@ struct Left {
 }
 
 impl Left {
-    /// Calls stand at their number plus one, the head at 0; past the last is the head again.
+    /// Call `n` is at position `n + 1`. The list is circular, with its head at 0.
     fn all(count: usize) -> Self {
         let next = (0..=count).map(|at| if at == count { 0 } else { at + 1 }).collect();
         let before = (0..=count).map(|at| if at == 0 { count } else { at - 1 }).collect();
@@ -85,15 +87,15 @@ impl Left {
     }
 }
 
-/// A place in the search.
+/// A node of the search tree.
 struct Place<S> {
-    /// Calls taken on the way here from the place before.
+    /// The calls placed since the parent node.
     taken: Vec<usize>,
-    /// What is to be tried from here, the best last.
+    /// The remaining choices, with the best one last.
     choices: Vec<(Option<usize>, S)>,
 }
 
-/// Searches, in at most so many steps. `calls` must be in order of their starts.
+/// Searches for at most `steps_max` steps. `calls` must be in order of their starts.
 pub(super) fn search<M: Model>(
     model: &M,
     calls: &[Timed<M::Op>],
@@ -110,7 +112,7 @@ struct Search<'a, M: Model> {
     calls: &'a [Timed<M::Op>],
     left: Left,
     seen: HashSet<(usize, Box<[u64]>, M::State)>,
-    /// How many calls were left, the first of them that ended, and the state.
+    /// The longest attempt: the number of calls left, the first of them to end, and the state.
     farthest: Option<(usize, usize, M::State)>,
     steps: u64,
 }
@@ -140,7 +142,7 @@ impl<M: Model> Search<'_, M> {
         Order::Legal
     }
 
-    /// Goes one step on, and looks what can be done from there; `None` if that was tried before.
+    /// Places a call, and returns the new node, or `None` if the search has been there before.
     fn enter(&mut self, call: Option<usize>, state: M::State) -> Option<Place<M::State>> {
         let mut taken = Vec::new();
         if let Some(call) = call {
@@ -170,8 +172,8 @@ impl<M: Model> Search<'_, M> {
         Some(Place { taken, choices })
     }
 
-    /// Everything taken next must have begun by the end of the first call that ended; and which
-    /// that is.
+    /// Returns the earliest end of a remaining call, and that call. The next call must begin by
+    /// then.
     fn until(&self) -> (Time, usize) {
         let (mut until, mut first, mut at) = (Time::MAX, 0, self.left.next[0]);
         while at != 0 && self.calls[at - 1].start <= until {
@@ -193,7 +195,7 @@ impl<M: Model> Search<'_, M> {
         open
     }
 
-    /// Calls from here on began too late to have been taken.
+    /// Returns the index of the first call that began after `until`.
     fn reach(&self, until: Time) -> usize {
         self.calls.partition_point(|call| call.start <= until)
     }

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::history::{Action, Answer, Call, Ended, FORBIDDEN, Terms};
 
-/// A write, by the revision that it made.
+/// Writes, by the revision that each made.
 type Done<'a> = BTreeMap<u64, (&'a Call, Terms)>;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
@@ -31,12 +31,12 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     order(facts, facts.history.entries.values().flat_map(|entry| &entry.attached), &done, findings);
 }
 
-/// Rules that were in force.
+/// One version of the access rules.
 struct Rules {
     revision: u64,
-    /// They allow such writes, if that is known.
+    /// True if they allow the workload's writes; `None` if that is unknown.
     allow: Option<bool>,
-    /// The keyspace's revision when they came into force, and when that was.
+    /// The keyspace's revision and the time at which they came into force.
     after: u64,
     from: u64,
 }
@@ -51,7 +51,7 @@ fn rules(facts: &Facts<'_>, done: &Done<'_>, findings: &mut Findings) {
     let mut all = vec![Rules { revision: 0, allow, after: 0, from: 0 }];
     for (index, entry) in &facts.history.entries {
         for (revision, after) in &entry.rules {
-            // Of a change that wasn't answered nobody knows which it was.
+            // The content of an unanswered change is unknown.
             allow = changes.get(revision).and_then(|change| change.or(allow));
             all.push(Rules { revision: *revision, allow, after: *after, from: facts.shown_at(*index) });
         }
@@ -118,7 +118,7 @@ mod tests {
         call(1, 1, 90, action, Ended::Unknown)
     }
 
-    /// Writes in this order; what each entry did beside stands before its write.
+    /// A log with these writes in order. Each entry's other effects come before its write.
     fn history(writes: &[(Terms, Entry)]) -> History {
         let values: Vec<String> = (1..=writes.len()).map(|number| format!("v{number}")).collect();
         let mut history = calls(values.iter().zip(writes).map(|(value, (terms, _))| write(*terms, value)).collect());
@@ -146,7 +146,7 @@ mod tests {
         accepts(check, &ruled(written(1), &[(1, Some(true)), (2, Some(true))]));
         rejects(check, &ruled(written(1), &[(1, Some(true)), (2, Some(false))]), "rules 2 forbid it");
         rejects(check, &ruled(written(1), &[(1, Some(false)), (2, None)]), "rules 2 forbid it");
-        // They changed after it, in the same entry; or nobody knows what they say.
+        // The rules changed later in the same entry, or their content is unknown.
         accepts(check, &ruled(written(2), &[(1, Some(true)), (2, Some(false))]));
         accepts(check, &ruled(written(1), &[(1, Some(true))]));
     }

@@ -1,5 +1,5 @@
-//! Tokens strictly grow: each claim's is greater than that of every claim made before it, under any
-//! name, through snapshots, restarts and changes of leader; and no two claims share one.
+//! Tokens strictly grow, across all names, snapshots, restarts and changes of leader. No two claims
+//! share a token.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     clients(facts, findings);
 }
 
-/// What the log granted.
+/// Checks the grants in the log.
 fn log(facts: &Facts<'_>, findings: &mut Findings) {
     let mut claims: BTreeMap<u64, (&str, u64)> = BTreeMap::new();
     let mut latest: BTreeMap<&str, u64> = BTreeMap::new();
@@ -46,7 +46,7 @@ fn log(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// What clients were told.
+/// Checks the tokens that clients received.
 fn clients(facts: &Facts<'_>, findings: &mut Findings) {
     let mut ended = acquired(facts.history).map(|(call, token)| (call.end, token, call)).collect::<Vec<_>>();
     let mut begun = ended.clone();
@@ -64,7 +64,7 @@ fn clients(facts: &Facts<'_>, findings: &mut Findings) {
             }
         }
         if let Some((other, ..)) = owners.insert(token, (call, lock, *session)).filter(|(other, name, owner)| {
-            // A session is one client's alone.
+            // A session belongs to one client.
             (*name, *owner, other.client) != (lock, *session, call.client)
         }) {
             findings.broken(call.end, format!("token {token} for two: {}; {}", say(other), say(call)));
@@ -78,8 +78,8 @@ fn clients(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Claims may be older than the call that was told of them if another call of the same session
-/// asked for the lock before and heard nothing, or heard of the same claim.
+/// Returns the start of each session's first call for a lock that got no token, or a repeated one.
+/// A later call may receive that call's older claim.
 fn earlier(calls: &[Call]) -> BTreeMap<(&str, u64), Time> {
     let mut earlier = BTreeMap::new();
     let mut told = BTreeMap::new();
@@ -122,7 +122,7 @@ mod tests {
                 call(1, 10, 20, acquire("a", X, 1), token(5)),
                 call(1, 30, 40, acquire("b", X, 1), token(7)),
                 call(2, 35, 60, acquire("c", X, 2), token(6)),
-                // The claim was made by a call that heard nothing.
+                // An unanswered call made the claim.
                 call(3, 1, 2, acquire("d", X, 3), Ended::Unknown),
                 call(3, 70, 80, acquire("d", X, 3), token(2)),
             ]),
@@ -163,7 +163,7 @@ mod tests {
         };
         rejects(check, &two(claims("l", 1, 5, X, true), claims("l", 2, 3, X, true)), "after token 5");
         rejects(check, &two(claims("l", 1, 5, X, true), claims("m", 2, 5, X, true)), "for l before");
-        // Neither of them need ever own anything.
+        // Waiters can't share a token either.
         rejects(check, &two(claims("l", 1, 5, X, false), claims("m", 2, 5, X, false)), "for l before");
         rejects(check, &two(claims("l", 1, 5, X, true), moves(&[("m", 2, 9)], &[])), "no revision");
     }

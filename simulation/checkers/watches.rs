@@ -37,7 +37,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// One watch, and how far it has come.
+/// One watch and its progress.
 struct Following<'a> {
     facts: &'a Facts<'a>,
     watch: &'a Watch,
@@ -225,10 +225,10 @@ mod tests {
         accepts(check, &from_one(vec![one(), progress(2), three(), progress(4), five(), progress(5), progress(5)]));
         let together = vec![v(1, "a/1", "x"), v(3, "a/2", "w"), v(3, "a/1", "z"), version(5, "a/1", None)];
         accepts(check, &from_one(vec![Told::Events(together)]));
-        // From now on, whenever that was.
+        // The watch starts at an unknown revision.
         accepts(check, &watched(0, false, vec![(35, three()), (55, five())], true));
         accepts(check, &watched(0, false, vec![(35, progress(3)), (55, five())], true));
-        // Not to the end.
+        // The watch didn't stay to the end.
         accepts(check, &watched(1, false, vec![(35, one())], false));
         let found = vec![seen("a/1", "z", 3), seen("a/2", "w", 3)];
         let snapshot = Told::Snapshot { revision: 4, found };
@@ -258,7 +258,7 @@ mod tests {
     /// Regression from a torture run: after the final read of the keyspace, which the remaining
     /// watches had caught up with, a server still applied a write whose caller had long given up.
     #[test]
-    fn what_came_after_the_last_read_was_not_waited_for() {
+    fn a_watch_may_miss_changes_after_the_final_read() {
         let mut history = from_one(vec![one(), three()]);
         history.last_revision = 4;
         accepts(check, &history);
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_watch_leaves_out_is_not_told() {
+    fn a_watch_receives_no_filtered_changes() {
         let wanting = |wants, told| {
             let mut history = from_one(told);
             history.watches[0].wants = wants;
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_committed_or_not_yet_is_rejected() {
+    fn uncommitted_and_early_events_are_rejected() {
         rejects(check, &from_one(vec![one(), Told::Events(vec![v(2, "a/1", "?")])]), "ever committed");
         rejects(check, &from_one(vec![Told::Events(vec![v(1, "a/1", "?")])]), "ever committed");
         rejects(check, &watched(1, false, vec![(9, one())], false), "nowhere applied");

@@ -1,26 +1,25 @@
-//! When entries came through slowly, or not at all: what is bounded in time is bounded beyond that.
+//! The periods in which entries were applied slowly or not at all. Checkers extend their time
+//! bounds by these.
 
 use super::facts::Facts;
 use crate::history::{History, Time};
 
 const SECOND: Time = 1_000_000_000;
-/// A leader that has sessions is silent for no longer: between two of its stamps.
+/// Maximum time between two entries of a leader while sessions exist.
 pub(super) const STAMPS: Time = SECOND;
-/// So long a member may still wait for an answer that was lost.
+/// Maximum time for which a member waits for a lost answer.
 const LOSS_LASTS: Time = 2 * SECOND;
 
-/// See the module.
 pub(super) struct Weather {
-    /// Times in which nothing was applied for longer than a leader is silent.
+    /// Periods longer than `STAMPS` without an applied entry.
     idle: Vec<(Time, Time)>,
-    /// How late a message came at most, between two moments.
+    /// Periods with delayed messages, each with the longest delay.
     late: Vec<(Time, Time, Time)>,
-    /// Times in which messages between servers got lost.
+    /// Periods in which messages between servers got lost.
     lossy: Vec<(Time, Time)>,
 }
 
 impl Weather {
-    /// Of a whole history.
     pub(super) fn of(facts: &Facts<'_>) -> Self {
         let mut moments: Vec<Time> = facts.applications().map(|(_, at)| at).collect();
         moments.sort_unstable();
@@ -33,26 +32,26 @@ impl Weather {
         Self { idle, late, lossy: joined(lossy) }
     }
 
-    /// Time within these two moments in which nothing was applied.
+    /// Returns the time in this interval in which no entry was applied.
     pub(super) fn idle(&self, from: Time, to: Time) -> Time {
         common(&self.idle, from, to)
     }
 
-    /// By how much an entry and the one before it may have been late within these two moments,
-    /// there and back, and how long messages got lost.
+    /// Returns the delay that faults may have added in this interval: two messages' worth, plus the
+    /// time in which messages got lost.
     pub(super) fn delay(&self, from: Time, to: Time) -> Time {
         let late = self.late.iter().filter(|(begin, end, _)| *begin < to && *end > from);
         2 * late.map(|(.., late)| *late).max().unwrap_or_default() + common(&self.lossy, from, to)
     }
 }
 
-/// From when to when, how late, and whether anything got lost.
+/// Returns each period's start, end and delay, and true if messages got lost.
 fn spans(history: &History) -> Vec<(Time, Time, Time, bool)> {
     let ends = history.weather.iter().skip(1).map(|next| next.at).chain([history.end]);
     history.weather.iter().zip(ends).map(|(now, end)| (now.at, end, now.late, now.lossy)).collect()
 }
 
-/// Spans in the order of their begins, those that overlap made one.
+/// Merges overlapping spans, which must be in order of their starts.
 fn joined(spans: impl Iterator<Item = (Time, Time)>) -> Vec<(Time, Time)> {
     let mut joined: Vec<(Time, Time)> = Vec::new();
     for (begin, end) in spans {

@@ -3,41 +3,36 @@
 
 use super::{ClientId, Server, Time};
 
-/// A machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Machine {
-    /// A server's.
     Server(Server),
-    /// A client's.
     Client(ClientId),
 }
 
 /// The condition of a machine or a link from some moment on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// It runs: after a start, or after a pause.
+    /// The machine runs, after a start or a pause.
     Up(Machine),
-    /// It is off, or its process has ended.
+    /// The machine is off, or its process has ended.
     Down(Machine),
-    /// It stands still.
+    /// The machine is paused.
     Paused(Machine),
-    /// Nothing gets from the one to the other.
+    /// No message gets from the first machine to the second.
     Cut(Machine, Machine),
-    /// Messages get from the one to the other again.
+    /// Messages get from the first machine to the second again.
     Mended(Machine, Machine),
 }
 
 /// A change of a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Changed {
-    /// When.
     pub at: Time,
-    /// The new condition.
     pub now: Condition,
 }
 
 impl Condition {
-    /// The ends of the link that it concerns, or its machine twice, and whether that is broken now.
+    /// Returns the ends of the affected link, or the machine twice, and true if that is broken now.
     #[must_use]
     pub fn subject(self) -> ([Machine; 2], bool) {
         match self {

@@ -1,55 +1,47 @@
-//! What somebody looks at whom it doesn't concern: operators, pages, monitors. The answer is told
-//! in lines, so that what was there can be told in the same.
+//! Queries about locks and sessions, as operators and monitors make them. Answers are lines of
+//! text, so that a checker can compute the expected ones in the same form.
 
-/// What is looked at.
+/// The subject of a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Look {
-    /// Whether a token owns a lock.
-    Owner {
-        /// The lock.
-        lock: String,
-        /// The token.
-        token: u64,
-    },
-    /// Names that somebody claims.
+    /// Asks whether a token owns a lock.
+    Owner { lock: String, token: u64 },
+    /// Lists the locks that have claims.
     Locks {
-        /// What they begin with.
+        /// The prefix of their names.
         prefix: String,
-        /// Only names above this one.
+        /// Only names after this one.
         after: String,
-        /// At most so many.
+        /// Maximum number of results.
         limit: usize,
     },
-    /// Sessions.
+    /// Lists sessions.
     Sessions {
         /// Only those with greater ids.
         after: u64,
-        /// At most so many.
+        /// Maximum number of results.
         limit: usize,
     },
-    /// The keys of a session.
-    Keys {
-        /// Its id.
-        session: u64,
-    },
+    /// Lists the keys of a session.
+    Keys { session: u64 },
 }
 
-/// Says last of a list that goes on.
+/// The last line of a page that has more results.
 pub const MORE: &str = "and more";
 
-/// Whether a token owns a lock, and the newest that does (0: none).
+/// Formats the answer to [`Look::Owner`]. `newest` is the newest owner's token, or 0.
 #[must_use]
 pub fn owner(owns: bool, newest: u64) -> String {
     format!("owns it: {owns}, the newest owner: {newest}")
 }
 
-/// A lock, by its oldest owner.
+/// Formats a lock with its oldest owner.
 #[must_use]
 pub fn lock(name: &str, owner: u64, owners: u64, waiting: u64) -> String {
     format!("{name} of {owner}: {owners} own it, {waiting} wait")
 }
 
-/// A session, with how many keys it has.
+/// Formats a session with its number of keys.
 #[must_use]
 pub fn session(id: u64, ttl_ms: u64, keys: u64) -> String {
     format!("{id} of {ttl_ms} ms: {keys} keys")

@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 mod clients;
 mod conditions;
 mod health;
+mod ids;
 pub mod looks;
+mod open_waits;
 pub mod patterns;
 pub mod recorder;
 mod restores;
@@ -21,44 +23,24 @@ pub mod zookeeper;
 pub use clients::*;
 pub use conditions::{Changed, Condition, Machine};
 pub use health::Health;
+pub use ids::{ClientId, Server, Time, say_term, term};
 pub use looks::Look;
+pub use open_waits::OpenWait;
 pub use recorder::{OpenCall, OpenWatch, Recorder};
 pub use restores::{Restore, Tokens};
 pub use servers::*;
-pub use waits::{Awaited, LostAnswer, OpenWait, Wait};
+pub use waits::{Awaited, LostAnswer, Wait};
 pub use watches::{Observed, Told, Version, Wants, Watch};
 
-/// Nanoseconds of true time since the world began.
-pub type Time = u64;
-/// A server's id.
-pub type Server = u64;
-/// Encodes a leadership as one increasing number: the Raft term and the elected node. openraft
-/// orders votes by both, so a term may elect a second, greater node. Raft's guarantees for a term
-/// apply to this number.
-#[must_use]
-pub fn term(raft: u64, elected: Server) -> u64 {
-    raft << 8 | elected & 0xff
-}
-
-/// A leadership in words.
-#[must_use]
-pub fn say_term(term: u64) -> String {
-    format!("{}-{}", term >> 8, term & 0xff)
-}
-
-/// A client's number, from 1.
-pub type ClientId = u32;
-
-/// A fault that was done.
+/// An injected fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// When.
     pub at: Time,
     /// Its kind, such as `kill`.
     pub kind: &'static str,
-    /// In words.
+    /// Its description.
     pub what: String,
-    /// It changed something: a kill of a dead server doesn't.
+    /// False if it changed nothing, such as a kill of a dead server.
     pub effective: bool,
 }
 
@@ -67,15 +49,15 @@ pub struct Fault {
 pub struct Liveness {
     /// The operation attempted.
     pub what: String,
-    /// When it could work: all faults healed but those that leave a majority core.
+    /// The time from which it had to work, because a majority was repaired.
     pub from: Time,
-    /// When it was done, if it was within the bound.
+    /// The time of its success, if that was within the bound.
     pub done: Option<Time>,
     /// The last error.
     pub last: String,
 }
 
-/// All that happened in a world.
+/// The record of one world.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     /// In order of their ends.
@@ -94,7 +76,7 @@ pub struct History {
     pub lost_answers: Vec<LostAnswer>,
     /// In order of time.
     pub restores: Vec<Restore>,
-    /// Whether clients' messages or connections suffer faults, from each of these moments on.
+    /// The times at which faults of clients' messages or connections began (true) and ended.
     pub client_trouble: Vec<(Time, bool)>,
     /// The observations of processes that use the patterns, in order of time.
     pub patterns: Vec<patterns::Noted>,
@@ -120,7 +102,7 @@ pub struct History {
     pub is_beyond_assumptions: bool,
     /// The servers' warnings.
     pub complaints: Vec<Complaint>,
-    /// In order of their begin.
+    /// In order of their starts.
     pub leaders: Vec<Led>,
     /// In order of time.
     pub logs: Vec<Log>,
@@ -130,20 +112,20 @@ pub struct History {
     pub lost_disks: Vec<(Server, Time)>,
     /// The feature level that each server supports from each start on, in order of time.
     pub levels: Vec<Level>,
-    /// In order of their indexes. Empty: the voters aren't known, and nobody counts quorums.
+    /// In order of their indexes. If it is empty, the checkers don't count quorums.
     pub voters: Vec<Voters>,
     /// In order of time.
     pub faults: Vec<Fault>,
     /// The conditions of machines and links, in order of time. A server counts as down until it is
     /// recorded as up.
     pub conditions: Vec<Changed>,
-    /// How messages come through between servers, in order of time. Before the first: well.
+    /// The delays and losses between servers, in order of time. There are none before the first.
     pub weather: Vec<Weather>,
     /// The operations that had to succeed at the end.
     pub liveness: Vec<Liveness>,
     /// The keyspace at the end, claims included, read linearizably.
     pub last: Vec<Seen>,
-    /// The revision at which that was read; 0: after everything.
+    /// The revision of that read; 0 stands for the end of the log.
     pub last_revision: u64,
     /// Clocks' rates were all within the drift allowance.
     pub clocks_within_allowance: bool,
@@ -152,6 +134,6 @@ pub struct History {
     /// Parts of the public API that clients used, as [`Api`](crate::report::api::Api) numbers them.
     /// Empty if the run doesn't track them.
     pub used: BTreeSet<u16>,
-    /// When the world ended.
+    /// The time at which the world ended.
     pub end: Time,
 }

@@ -11,31 +11,25 @@ pub const VIEWED: &str = "viewed/";
 /// The number of steps in each version of the saga.
 pub const STEPS: usize = 3;
 
-/// One observation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Noted {
-    /// When it was made.
     pub at: Time,
     /// The machine of the process.
     pub client: ClientId,
     /// The number of the process. Each start takes a new one.
     pub process: u64,
-    /// The observation.
     pub note: Note,
 }
 
 /// A call from a saga's worker to a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StepCall {
-    /// The id of the run.
     pub run: String,
     /// The version of the worker's definition.
     pub version: u32,
-    /// The index of the step.
     pub step: usize,
-    /// Whether the call undoes the step.
+    /// True if the call undoes the step.
     pub is_undo: bool,
-    /// The idempotency key.
     pub key: String,
 }
 
@@ -66,6 +60,6 @@ pub enum Note {
     FinalRate { passed: u64 },
     /// A caller of `once` learned that the run has succeeded: by its own work, or before.
     OnceDone { run: String, is_own: bool },
-    /// Whether the run that began after the faults has succeeded.
+    /// Reports whether the run that began after the faults has succeeded.
     FinalOnce { is_done: bool },
 }

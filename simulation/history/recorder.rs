@@ -1,4 +1,4 @@
-//! Writes a history while it happens. Everybody in a world has the same recorder.
+//! Records a history as it happens. All parts of a world share one recorder.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,13 +9,13 @@ use std::{
 
 use super::{
     Account, Action, Answer, Applied, Belief, Call, Changed, ClientId, Condition, Difference, Ended, Entry, Failure,
-    Fault, History, Led, Level, Liveness, Log, Mode, Observed, Renewed, Seen, Server, Time, Told, Voted, Voters, Wants,
-    Watch, Weather,
+    Fault, Health, History, Led, Level, Liveness, Log, Mode, Observed, Renewed, Restore, Seen, Server, Time, Told,
+    Voted, Voters, Wants, Watch, Weather,
     patterns::{Note, Noted},
     zookeeper,
 };
 
-/// A history in the making; a clone is the same one.
+/// A handle to a growing history. Clones share it.
 #[derive(Clone)]
 pub struct Recorder {
     inner: Arc<Inner>,
@@ -28,7 +28,8 @@ struct Inner {
 
 struct Book {
     history: History,
-    /// Sessions whose opening is told in an entry already: a retry is answered as the first was.
+    /// Sessions whose opening is already recorded. A retry gets the same reply, and mustn't count
+    /// twice.
     opened: BTreeSet<u64>,
     closed: bool,
 }
@@ -40,13 +41,13 @@ impl fmt::Debug for Recorder {
 }
 
 impl Recorder {
-    /// An empty history, by a clock that tells true time.
+    /// Creates an empty history. `clock` returns true time.
     #[must_use]
     pub fn new(clock: impl Fn() -> Time + Send + Sync + 'static) -> Self {
         Self { inner: Arc::new(Inner { clock: Box::new(clock), book: Mutex::default() }) }
     }
 
-    /// An empty history by the simulated clock.
+    /// Creates an empty history that uses the simulated clock.
     #[cfg(madsim)]
     #[must_use]
     pub fn simulated() -> Self {
@@ -54,13 +55,13 @@ impl Recorder {
         Self::new(move || madsim::time::TimeHandle::try_current().map_or(0, |time| nanoseconds(time.elapsed())))
     }
 
-    /// True time now.
+    /// Returns the true time.
     #[must_use]
     pub fn now(&self) -> Time {
         (self.inner.clock)()
     }
 
-    /// A client is about to call. Dropped without an end, the call's outcome is unknown.
+    /// Records the start of a call. If the result is dropped, the call's outcome is unknown.
     #[must_use]
     pub fn call(&self, client: ClientId, action: Action) -> OpenCall {
         self.call_since(client, self.now(), action)
@@ -86,8 +87,7 @@ impl Recorder {
         owns
     }
 
-    /// A client asks for a watch of all keys with a prefix, from a revision on (0: from the next
-    /// change on).
+    /// Records a watch of a prefix from a revision on. With 0, it starts at the next change.
     #[must_use]
     pub fn watch(&self, client: ClientId, prefix: &str, from: u64, snapshot: bool) -> OpenWatch {
         let (start, prefix) = (self.now(), prefix.to_owned());
@@ -102,7 +102,7 @@ impl Recorder {
         OpenWatch { recorder: self.clone(), place }
     }
 
-    /// An observer of an election was told who leads it.
+    /// Records the leader that an observer of an election saw.
     pub fn observed(&self, observed: Observed) {
         self.write(|book| book.history.observed.push(observed));
     }
@@ -139,25 +139,25 @@ impl Recorder {
         });
     }
 
-    /// A renewal was acknowledged.
+    /// Records an acknowledged renewal.
     pub fn renewed(&self, session: u64, ttl_ms: u64, sent: Time) {
         let renewed = Renewed { session, ttl_ms, sent, acknowledged: self.now() };
         self.write(|book| book.history.renewals.push(renewed));
     }
 
-    /// A fault was done; `effective`: it changed something.
+    /// Records an injected fault. It is `effective` if it changed something.
     pub fn fault(&self, kind: &'static str, what: impl Into<String>, effective: bool) {
         let fault = Fault { at: self.now(), kind, what: what.into(), effective };
         self.write(|book| book.history.faults.push(fault));
     }
 
-    /// From now on, a machine or a link is like this.
+    /// Records the new condition of a machine or a link.
     pub fn condition(&self, now: Condition) {
         let changed = Changed { at: self.now(), now };
         self.write(|book| book.history.conditions.push(changed));
     }
 
-    /// From now on, messages between servers come through like this.
+    /// Records the delay and loss of messages between servers from now on.
     pub fn weather(&self, late: Duration, lossy: bool) {
         let late = Time::try_from(late.as_nanos()).unwrap_or(Time::MAX);
         let now = Weather { at: self.now(), late, lossy };
@@ -169,17 +169,17 @@ impl Recorder {
         });
     }
 
-    /// A server received a request that uses these parts of the public API.
+    /// Records that a request used these parts of the public API.
     pub fn used(&self, parts: BTreeSet<u16>) {
         self.write(|book| book.history.used.extend(parts));
     }
 
-    /// Something that had to work was tried.
+    /// Records the result of an operation that had to succeed.
     pub fn liveness(&self, liveness: Liveness) {
         self.write(|book| book.history.liveness.push(liveness));
     }
 
-    /// The keyspace at the end.
+    /// Records the final keyspace.
     pub fn last(&self, seen: Vec<Seen>, revision: u64) {
         self.write(|book| (book.history.last, book.history.last_revision) = (seen, revision));
     }
@@ -194,7 +194,7 @@ impl Recorder {
         });
     }
 
-    /// A replica applied an entry or installed a snapshot; at the given moment.
+    /// Records that a replica applied an entry or installed a snapshot.
     pub fn applied(&self, applied: Applied) {
         self.write(|book| book.history.applied.push(applied));
     }
@@ -204,25 +204,25 @@ impl Recorder {
         self.write(|book| book.history.accounts.push(account));
     }
 
-    /// A replica has another state than the first one had after the same entry.
+    /// Records that two replicas have different states after the same entry.
     pub fn difference(&self, index: u64, (server, other): (Server, Server), what: Vec<String>) {
         let difference = Difference { at: self.now(), index, server, other, what };
         self.write(|book| book.history.differences.push(difference));
     }
 
-    /// A server has ended by itself. `excused`: its disk was no good.
+    /// Records that a server exited unasked. It is `excused` if its disk had failed.
     pub fn failed(&self, server: Server, why: String, excused: bool) {
         let failure = Failure { at: self.now(), server, why, excused };
         self.write(|book| book.history.failures.push(failure));
     }
 
-    /// Whether no replica has reported this entry's effects yet.
+    /// Returns true if no replica has reported this entry's effects yet.
     #[must_use]
     pub fn is_news(&self, index: u64) -> bool {
         !self.book().history.entries.contains_key(&index)
     }
 
-    /// A server starts that understands this feature level.
+    /// Records the feature level of a starting server.
     pub fn level(&self, server: Server, level: u32) {
         let at = self.now();
         self.write(|book| book.history.levels.push(Level { at, server, level }));
@@ -245,19 +245,19 @@ impl Recorder {
         true
     }
 
-    /// By this moment this entry had been applied somewhere, as is seen from outside.
+    /// Records that an outside observer knows this entry to be applied by this time.
     pub fn known(&self, index: u64, at: Time) {
         self.write(|book| book.history.known.push((index, at)));
     }
 
-    /// A server begins to lead in a term now, perhaps again: it may have lost its majority, and
-    /// found one.
+    /// Records that a server begins to lead. It may lead again in the same term, after it has lost
+    /// and regained its majority.
     pub fn begins_to_lead(&self, server: Server, term: u64) {
         let now = self.now();
         self.write(|book| book.history.leaders.push(Led { server, term, from: now, until: now }));
     }
 
-    /// A server was seen to lead in a term now, whether for the first time or still.
+    /// Records that a server leads now, and extends its current leadership.
     pub fn leads(&self, server: Server, term: u64) {
         let now = self.now();
         self.write(|book| {
@@ -269,24 +269,44 @@ impl Recorder {
         });
     }
 
-    /// A server is about to answer that it votes for a leadership.
+    /// Records a vote that a server is about to send.
     pub fn voted(&self, server: Server, term: u64) {
         let voted = Voted { server, term, at: self.now() };
         self.write(|book| book.history.votes.push(voted));
     }
 
-    /// A server has lost its disk, and comes back with an empty one.
+    /// Records that a server has lost its disk.
     pub fn lost_disk(&self, server: Server) {
         let lost = (server, self.now());
         self.write(|book| book.history.lost_disks.push(lost));
     }
 
-    /// Records the contents of a server's log.
     pub fn log(&self, log: Log) {
         self.write(|book| book.history.logs.push(log));
     }
 
-    /// Reads what is there so far.
+    /// Records a server's condition now, if it has changed.
+    pub fn health(&self, mut health: Health) {
+        let now = self.now();
+        self.add(|history| {
+            let last = history.health.iter().rfind(|last| last.server == health.server);
+            health.at = last.map_or(0, |last| last.at);
+            if last != Some(&health) {
+                history.health.push(Health { at: now, ..health });
+            }
+        });
+    }
+
+    /// Records that a fault has broken the assumptions of the guarantees.
+    pub fn break_assumptions(&self) {
+        self.add(|history| history.is_beyond_assumptions = true);
+    }
+
+    pub fn restore(&self, restore: Restore) {
+        self.add(|history| history.restores.push(restore));
+    }
+
+    /// Reads the history so far.
     pub fn read<T>(&self, read: impl FnOnce(&History) -> T) -> T {
         read(&self.book().history)
     }
@@ -309,7 +329,7 @@ impl Recorder {
     }
 
     /// Adds to the history, unless it is finished.
-    pub(super) fn add(&self, add: impl FnOnce(&mut History)) {
+    pub(crate) fn add(&self, add: impl FnOnce(&mut History)) {
         self.write(|book| add(&mut book.history));
     }
 
@@ -359,12 +379,12 @@ pub struct OpenCall {
 }
 
 impl OpenCall {
-    /// It ended like this, now.
+    /// Records the call's outcome.
     pub fn end(mut self, ended: Ended) {
         self.close(ended);
     }
 
-    /// When it began.
+    /// Returns the call's start time.
     #[must_use]
     pub fn start(&self) -> Time {
         self.call.as_ref().map_or(0, |(_, start, _)| *start)
@@ -384,7 +404,7 @@ impl Drop for OpenCall {
     }
 }
 
-/// A watch that is recorded; a clone is the same one.
+/// A handle to a recorded watch. Clones share it.
 #[derive(Clone, Debug)]
 pub struct OpenWatch {
     recorder: Recorder,
@@ -392,20 +412,20 @@ pub struct OpenWatch {
 }
 
 impl OpenWatch {
-    /// The watcher was told this, now.
+    /// Records a message that the watcher received.
     pub fn told(&self, told: Told) {
         let now = self.recorder.now();
         self.with(|watch| watch.told.push((now, told)));
     }
 
-    /// It asks for these changes alone.
+    /// Records that the watch asks only for these changes.
     #[must_use]
     pub fn wanting(self, wants: Wants) -> Self {
         self.with(|watch| watch.wants = wants);
         self
     }
 
-    /// It was open, undisturbed, until everything was still at the world's end.
+    /// Records that the watch stayed open until all activity had stopped.
     pub fn stayed_to_the_end(&self) {
         self.with(|watch| watch.to_the_end = true);
     }
@@ -434,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_is_dropped_is_unknown_and_calls_stand_by_their_ends() {
+    fn a_dropped_call_is_unknown_and_calls_are_sorted_by_their_ends() {
         let (recorder, clock) = recorder();
         let first = recorder.call(1, Action::Compact { revision: 1 });
         let second = recorder.call(2, Action::Compact { revision: 2 });
@@ -450,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_replica_tells_what_an_entry_did_and_a_session_opens_once() {
+    fn the_first_report_of_an_entry_counts_and_a_session_opens_once() {
         let (recorder, _) = recorder();
         let entry = Entry { opened: vec![(7, 1000)], ..Entry::default() };
         assert!(recorder.entry(3, entry.clone()));
@@ -462,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leads_in_a_term_is_one_line_that_grows_until_it_begins_again() {
+    fn a_leadership_is_one_record_until_it_begins_again() {
         let (recorder, clock) = recorder();
         recorder.leads(2, 1);
         clock.store(8, Ordering::Relaxed);
@@ -478,7 +498,7 @@ mod tests {
     /// Regression from a torture run, whose clients are threads: two watches that began at the same
     /// time got the same index.
     #[test]
-    fn watches_that_begin_at_the_same_time_are_told_apart() {
+    fn simultaneous_watches_get_different_indexes() {
         const EACH: u64 = 200;
         let (recorder, _) = recorder();
         std::thread::scope(|threads| {

@@ -2,21 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Recorder, Time};
+use super::Time;
 
 /// The tokens of all claims in a state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tokens {
-    /// Those of owners.
     pub owners: BTreeSet<u64>,
-    /// Those of waiters.
     pub waiters: BTreeSet<u64>,
 }
 
-/// One restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restore {
-    /// When it was made.
     pub at: Time,
     /// The backup's revision.
     pub revision: u64,
@@ -30,13 +26,6 @@ pub struct Restore {
     pub first_token: u64,
     /// The TTL of each session in the backup that isn't attached to a connection.
     pub ttls_ms: BTreeMap<u64, u64>,
-    /// How long each session of the restored cluster lives without a renewal.
+    /// The remaining time of each session in the restored cluster.
     pub lives_ms: BTreeMap<u64, u64>,
-}
-
-impl Recorder {
-    /// Records a restore.
-    pub fn restore(&self, restore: Restore) {
-        self.add(|history| history.restores.push(restore));
-    }
 }

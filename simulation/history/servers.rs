@@ -11,9 +11,9 @@ use super::{Mode, Server, Time, Version};
 pub struct Entry {
     /// The changes, in order; claims are keys too.
     pub changes: Vec<Version>,
-    /// The keys among them that were written, as the state keeps them, where a replica tells it.
+    /// The written keys as the state stores them, if a replica reports the entry.
     pub versions: Vec<KeyVersion>,
-    /// Revisions that were made without a change, or were there already.
+    /// Revisions that were made without a change, or that existed already.
     pub advanced: Vec<u64>,
     /// Sessions that expired.
     pub expired: Vec<u64>,
@@ -40,13 +40,13 @@ pub struct Entry {
     pub rules: Vec<(u64, u64)>,
     /// Sessions that were handed over to a connection, with the keyspace's revision then.
     pub attached: Vec<(u64, u64, u64)>,
-    /// The feature level that a request in it needs, where that is above the cluster's.
+    /// The feature level that one of its requests needs, if that is above the cluster's.
     pub needed: Option<u32>,
-    /// The feature level that the cluster has from here on, where it was raised.
+    /// The cluster's new feature level, if the entry raised it.
     pub level: Option<u32>,
-    /// The state's clock after it, in milliseconds, where a replica tells it.
+    /// The state's clock after it, in milliseconds, if a replica reports the entry.
     pub clock_ms: Option<u64>,
-    /// The leader's stamp on it, in milliseconds; 0 if it has none, or no replica tells it.
+    /// The leader's stamp on it, in milliseconds; 0 if it has none or no replica reports it.
     pub stamp_ms: u64,
 }
 
@@ -55,25 +55,21 @@ pub struct Entry {
 pub struct Difference {
     /// The time of detection: as soon as the second server reached the entry.
     pub at: Time,
-    /// Index of the entry.
     pub index: u64,
-    /// The second.
+    /// The server that reached the entry second.
     pub server: Server,
-    /// The first.
+    /// The server that reached it first.
     pub other: Server,
     /// One line for each difference, in the service's terms. Empty if the hashes differ but nothing
     /// that a snapshot would contain does.
     pub what: Vec<String>,
 }
 
-/// Something that a server warned of, once or again and again.
+/// A warning that a server logged, once or repeatedly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Complaint {
-    /// The server that logged the warning.
     pub server: Server,
-    /// The first time.
     pub first: Time,
-    /// The last time.
     pub last: Time,
     /// The number of occurrences, which may differ in the numbers that they contain.
     pub times: u64,
@@ -84,11 +80,9 @@ pub struct Complaint {
 /// A server exit that nobody requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// When.
     pub at: Time,
-    /// The server that exited.
     pub server: Server,
-    /// Its own error.
+    /// The error that it reported.
     pub why: String,
     /// The exit is allowed, because the server's disk had failed, was full or was corrupt.
     pub excused: bool,
@@ -97,19 +91,16 @@ pub struct Failure {
 /// A record that a replica applied an entry, or jumped to an index by installing a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// The replica's server.
     pub server: Server,
-    /// Which of its lives, from 1: each start is a new one.
+    /// The number of the server's start, from 1.
     pub life: u32,
-    /// When.
     pub at: Time,
-    /// Index of the entry.
     pub index: u64,
     /// The state's running hash after it.
     pub hash: u64,
     /// The state's revision after it.
     pub revision: u64,
-    /// It came with a snapshot.
+    /// True if the replica installed a snapshot.
     pub installed: bool,
 }
 
@@ -118,7 +109,6 @@ pub struct Applied {
 pub struct Account {
     /// The time at which the report arrived.
     pub at: Time,
-    /// The reporting server.
     pub server: Server,
     /// Index of the entry that it had applied last.
     pub index: u64,
@@ -128,72 +118,61 @@ pub struct Account {
     pub revision: u64,
 }
 
-/// The newest feature level that a server understands from a start on.
+/// The newest feature level that a server supports from a start on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Level {
-    /// When it started.
     pub at: Time,
-    /// The server.
     pub server: Server,
-    /// The level.
     pub level: u32,
 }
 
 /// An observation of a server as leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Led {
-    /// The leader.
     pub server: Server,
-    /// In which term, as [`term`](super::term) counts them.
+    /// The term, as [`term`](super::term) encodes it.
     pub term: u64,
-    /// From when.
     pub from: Time,
-    /// Until when it was seen.
+    /// The time of the last observation.
     pub until: Time,
 }
 
-/// How messages come through between servers, from a moment on.
+/// The delay and loss of messages between servers, from a time on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Weather {
-    /// From when on.
     pub at: Time,
-    /// By how much one may be late, by links, by messages' fates and by syncs together.
+    /// The longest delay that links, message faults and syncs add together.
     pub late: Time,
-    /// Some, or their answers, get lost.
+    /// True if some messages or answers get lost.
     pub lossy: bool,
 }
 
 /// The voters from a log entry on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voters {
-    /// Index of the entry.
     pub index: u64,
     /// The voters: one group, or two while they are being changed.
     pub groups: Vec<Vec<Server>>,
 }
 
-/// A server's log at a moment, as it was on its disk.
+/// A sample of a server's log on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Log {
-    /// The server.
     pub server: Server,
-    /// When.
     pub at: Time,
-    /// Term and content's hash of each entry, by index.
+    /// The term and content hash of each entry, by index.
     pub entries: BTreeMap<u64, (u64, u64)>,
-    /// Index up to which it is known as committed there.
+    /// The highest index that the server knows to be committed.
     pub committed: u64,
-    /// The leadership that it voted for last; 0: for none.
+    /// The leadership that it voted for last, or 0.
     pub vote: u64,
 }
 
 /// A vote for a leadership that a server was about to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voted {
-    /// The voter.
     pub server: Server,
-    /// Which, as [`term`](super::term) counts them.
+    /// The leadership, as [`term`](super::term) encodes it.
     pub term: u64,
-    /// When.
     pub at: Time,
 }

@@ -7,9 +7,7 @@ use super::{ClientId, Seen, Time};
 /// One change of one key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
-    /// Its revision.
     pub revision: u64,
-    /// The key.
     pub key: String,
     /// `None`: the key was deleted.
     pub value: Option<String>,
@@ -26,43 +24,29 @@ impl From<&KeyVersion> for Version {
 /// A message that a watcher received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Told {
-    /// The state of the watch's range at a revision, in place of all before.
-    Snapshot {
-        /// The revision.
-        revision: u64,
-        /// Everything that was there.
-        found: Vec<Seen>,
-    },
-    /// Changes, whole revisions.
+    /// The state of the watch's range at a revision. It replaces all earlier messages.
+    Snapshot { revision: u64, found: Vec<Seen> },
+    /// The changes of one or more whole revisions.
     Events(Vec<Version>),
-    /// Everything up to this revision was told.
-    Progress {
-        /// The revision.
-        revision: u64,
-    },
+    /// The watcher has received everything up to this revision.
+    Progress { revision: u64 },
     /// The watch ended because its revision was compacted. Holds the oldest remaining revision.
-    Compacted {
-        /// The revision.
-        oldest: u64,
-    },
-    /// Ended for another reason.
+    Compacted { oldest: u64 },
+    /// The watch ended for another reason.
     Failed(String),
 }
 
-/// Which changes a watch is told of.
+/// The kinds of changes that a watch asks for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wants {
-    /// All.
     #[default]
     All,
-    /// Keys that are written.
     Puts,
-    /// Keys that are deleted.
     Deletions,
 }
 
 impl Wants {
-    /// It asked for a change like this.
+    /// Returns true if the watch asks for this change.
     #[must_use]
     pub fn has(self, change: &Version) -> bool {
         match self {
@@ -73,20 +57,17 @@ impl Wants {
     }
 }
 
-/// A watch, from its creation to its end; reconnections are the client's business and don't show.
+/// A watch, from its creation to its end. The client's reconnections don't show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watch {
-    /// The watching client.
     pub client: ClientId,
-    /// When it was asked for.
     pub start: Time,
     /// The prefix of its keys.
     pub prefix: String,
     /// The first revision asked for; 0: from the next change on.
     pub from: u64,
-    /// Asked for a snapshot first.
+    /// True if it asked for a snapshot first.
     pub snapshot: bool,
-    /// Which changes it asked for.
     pub wants: Wants,
     /// The messages received, in order, each with its time.
     pub told: Vec<(Time, Told)>,
@@ -100,16 +81,13 @@ pub struct Watch {
 pub struct Observed {
     /// The client that runs the observer.
     pub client: ClientId,
-    /// Its number.
     pub observer: u64,
-    /// When it was told.
     pub at: Time,
-    /// The election.
     pub election: String,
-    /// The leader's token, if somebody led.
+    /// The leader's token, if there was a leader.
     pub leader: Option<u64>,
     /// The leader's value; empty without a leader.
     pub value: String,
-    /// The revision at which that was so.
+    /// The revision that the report describes.
     pub revision: u64,
 }

@@ -9,21 +9,18 @@ use super::{ClientId, Server, Time};
 pub struct Connection {
     /// The client's machine.
     pub client: ClientId,
-    /// The server.
     pub server: Server,
-    /// The session.
     pub session: u64,
-    /// The session's timeout, in milliseconds.
     pub timeout_ms: u64,
-    /// When the client sent its handshake.
+    /// The time at which the client sent its handshake.
     pub greeted: Time,
     /// The newest zxid that the client had seen before, also in an earlier session.
     pub last_zxid: u64,
     /// In the order in which the client sent and read them.
     pub messages: Vec<(Time, Message)>,
-    /// When the client sent each ping.
+    /// The time at which the client sent each ping.
     pub pings: Vec<Time>,
-    /// When it read the answer to each of them.
+    /// The time at which it read each ping's answer.
     pub pongs: Vec<Time>,
 }
 
@@ -86,7 +83,6 @@ pub enum WatchKind {
     Recursive,
 }
 
-/// The kinds of events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EventKind {
     Deleted,
@@ -125,11 +121,11 @@ pub struct Stat {
     pub ctime: u64,
     /// The leader's wall clock at `mzxid`, in milliseconds.
     pub mtime: u64,
-    /// How often its data was set.
+    /// The number of times that its data was set.
     pub version: u64,
-    /// How often a child was created or deleted.
+    /// The number of times that a child was created or deleted.
     pub cversion: u64,
-    /// How often its ACL was set.
+    /// The number of times that its ACL was set.
     pub aversion: u64,
     /// The session of an ephemeral node, otherwise 0.
     pub owner: u64,
@@ -185,13 +181,13 @@ impl Change {
 }
 
 impl WatchKind {
-    /// Whether the watch stays after an event.
+    /// Returns true if the watch stays after an event.
     #[must_use]
     pub fn persists(self) -> bool {
         matches!(self, Self::Persistent | Self::Recursive)
     }
 
-    /// Whether a watch on the path `watched` gets an event.
+    /// Returns true if a watch on the path `watched` gets this event.
     #[must_use]
     pub fn gets(self, watched: &str, event: EventKind, path: &str) -> bool {
         let Some(rest) = path.strip_prefix(watched) else { return false };

@@ -1,5 +1,5 @@
-//! The public API as its descriptors tell it, and which parts of it were used: calls, fields of
-//! requests, and values of enums. What no workload uses, no checker can find anything wrong with.
+//! Tracks which calls, request fields and enum values of the public API the workload uses. Checkers
+//! can't find faults in the unused ones.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,10 +12,9 @@ use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet, field
 /// The package that clients speak.
 const PACKAGE: &str = "ringfence.v1";
 
-/// A part's place among all.
 pub type Part = u16;
 
-/// See the module.
+/// The parts of the public API, read from its descriptors.
 #[derive(Debug, Default)]
 pub struct Api {
     /// Names of all parts, in the order in which the descriptors have them: `Kv.Put`,
@@ -42,14 +41,14 @@ struct Field {
 static API: LazyLock<Api> = LazyLock::new(|| Api::of(ringfence_proto::DESCRIPTORS));
 
 impl Api {
-    /// The one that servers speak.
+    /// Returns the API that this build serves.
     #[must_use]
     pub fn get() -> &'static Self {
         &API
     }
 
     fn of(descriptors: &[u8]) -> Self {
-        // They were written by the build; a test reads them.
+        // The build generates the descriptors, and a test checks that they parse.
         let files = FileDescriptorSet::decode(descriptors).unwrap_or_default().file;
         let files: Vec<_> = files.iter().filter(|file| file.package() == PACKAGE).collect();
         let full = |name: &str| format!(".{PACKAGE}.{name}");
@@ -74,7 +73,7 @@ impl Api {
         Part::try_from(self.parts.len() - 1).unwrap_or(Part::MAX)
     }
 
-    /// Takes in a message that requests can hold, and all that it holds.
+    /// Adds a message that requests can contain, with all its nested types.
     fn reach(
         &mut self,
         name: &str,
@@ -99,7 +98,7 @@ impl Api {
 
     fn reach_enum(&mut self, name: &str, one: &EnumDescriptorProto) {
         if !self.enums.contains_key(name) {
-            // The first value is what a field holds that isn't sent.
+            // The first value is the default, which is never sent.
             let values = one.value.iter().filter(|value| value.number() != 0);
             let values = values.map(|value| {
                 let part = self.part(format!("{}.{}", one.name(), value.name()));
@@ -110,8 +109,7 @@ impl Api {
         }
     }
 
-    /// Names of the parts that aren't among these: calls, and what the calls that are used could
-    /// ask for, too.
+    /// Lists the unused calls, and the unused fields and values of the used calls.
     #[must_use]
     pub fn unused(&self, used: &BTreeSet<Part>) -> Vec<&str> {
         let mut wanted: BTreeSet<Part> = self.calls.values().map(|call| call.part).collect();
@@ -132,7 +130,7 @@ impl Api {
         }
     }
 
-    /// Which parts a request of this call uses.
+    /// Returns the parts that a request of this call uses.
     #[must_use]
     pub fn used(&self, path: &str, request: &[u8]) -> BTreeSet<Part> {
         let mut used = BTreeSet::new();
@@ -198,11 +196,11 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_not_used_is_named() {
+    fn every_unused_part_is_named() {
         let api = Api::get();
         let calls = api.unused(&BTreeSet::new());
         assert!(calls.contains(&"Lock.ForceRelease") && calls.contains(&"Kv.Put"), "{calls:?}");
-        // Of a call that nobody makes, the fields aren't told.
+        // The fields of an unused call aren't listed.
         assert!(!calls.iter().any(|part| part.contains("Request")), "{calls:?}");
         let put = PutRequest { key: "k".into(), ..Default::default() };
         let unused = api.unused(&api.used("/ringfence.v1.Kv/Put", &put.encode_to_vec()));

@@ -1,11 +1,11 @@
-//! A history as single events, each with its moment and its place.
+//! Flattens a history into events, each with a time and a lane.
 
 use std::collections::{BTreeMap, btree_map::Entry as Place};
 
 use super::words;
 use crate::history::{Applied, Condition, Entry, History, Machine, Server, Time};
 
-/// Where something happened.
+/// The place of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// In the world: faults, and links.
@@ -16,19 +16,14 @@ pub enum Lane {
     Clients,
 }
 
-/// Something that happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// When.
     pub at: Time,
-    /// Where.
     pub lane: Lane,
-    /// What.
     pub text: String,
 }
 
-/// All events of a history, in order of time. What a server applied without anything between is one
-/// event.
+/// Returns all events in order of time. Entries that a server applied in a row are one event.
 #[must_use]
 pub fn events(history: &History) -> Vec<Event> {
     let mut all = Events::default();
@@ -53,7 +48,7 @@ pub fn events(history: &History) -> Vec<Event> {
             all.add(done, Lane::Clients, format!("works: {}", tried.what));
         }
     }
-    // Stable: what happened at the same moment stays in the order in which it was told.
+    // The sort is stable, so simultaneous events keep their order.
     all.0.sort_by_key(|event| event.at);
     all.0
 }
@@ -72,7 +67,7 @@ pub fn servers(history: &History) -> Vec<Server> {
     all
 }
 
-/// When each entry was applied for the first time anywhere.
+/// Returns when each entry was first applied on any server.
 #[must_use]
 pub fn first_applied(history: &History) -> BTreeMap<u64, Time> {
     let mut first = BTreeMap::new();
@@ -94,7 +89,7 @@ impl Events {
     fn faults(&mut self, history: &History) {
         for fault in &history.faults {
             let none = if fault.effective { "" } else { " (without effect)" };
-            // The words may begin with the kind already.
+            // The description may already begin with the kind.
             let what = fault.what.strip_prefix(fault.kind).unwrap_or(&fault.what).trim_start();
             self.add(fault.at, Lane::World, format!("{} {what}{none}", fault.kind));
         }
@@ -120,7 +115,7 @@ impl Events {
         }
     }
 
-    /// A partition is many links at one moment, and one event.
+    /// Merges the links that a partition cuts at one moment into one event.
     fn link(&mut self, at: Time, verb: &str, from: Machine, to: Machine) {
         let link = format!("{}→{}", machine(from), machine(to));
         match self.0.last_mut() {
@@ -140,8 +135,7 @@ impl Events {
 
     fn applied(&mut self, history: &History) {
         let mut told = BTreeMap::new();
-        // The run of entries that each server is in: where its event stands, and the first and the
-        // last index.
+        // Each server's current run of entries: its event's position, and its first and last index.
         let mut runs: BTreeMap<Server, (usize, u64, u64)> = BTreeMap::new();
         for by in &history.applied {
             let news = match (told.entry(by.index), history.entries.get(&by.index)) {
@@ -173,7 +167,7 @@ impl Events {
         }
     }
 
-    /// Close enough to be one event: within a twentieth of a second.
+    /// Returns true if the entry follows the event within 50 ms.
     fn near(&self, place: usize, by: &Applied) -> bool {
         self.0.get(place).is_some_and(|event| by.at.saturating_sub(event.at) < super::SECOND / 20)
     }
@@ -215,7 +209,7 @@ impl Events {
     }
 }
 
-/// A machine in a link: `2` is a server, `c2` a client.
+/// Formats a link's end: `2` is a server, and `c2` a client.
 #[must_use]
 pub fn machine(machine: Machine) -> String {
     match machine {
@@ -224,7 +218,7 @@ pub fn machine(machine: Machine) -> String {
     }
 }
 
-/// What an entry did to sessions and locks.
+/// Describes an entry's effects on sessions and locks.
 fn news(entry: &Entry) -> String {
     let mut news = String::new();
     for session in &entry.expired {

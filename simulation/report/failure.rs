@@ -1,5 +1,5 @@
-//! A failure as text: what is broken, in what condition the servers were, what happened around it,
-//! and the command that shows it again. The cause is to stand on the first screen.
+//! Formats a failure: the violation, the servers' condition, the nearby events, and the command
+//! that repeats it. The cause should be on the first screen.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,28 +12,27 @@ use crate::{
     history::{Condition, History, Machine, Server, Time},
 };
 
-/// How many events are shown before the broken one's moment.
+/// The number of events shown before the violation.
 const EVENTS_BEFORE: usize = 16;
-/// How many are shown after it: an answer that comes late often tells why.
+/// The number of events shown after it. A late answer often explains the failure.
 const EVENTS_AFTER: usize = 4;
-/// Characters of an event; what is longer is cut.
+/// Maximum characters of an event.
 const WIDTH: usize = 110;
-/// Ids of sessions are drawn from so many numbers that none is shorter; revisions and tokens count
-/// from 1.
+/// Session ids are random, and have at least this many digits. Revisions and tokens count from 1.
 const SESSION_DIGITS_MIN: usize = 12;
-/// Checkers that say that something doesn't work at all.
+/// The checkers that report unavailability.
 const AVAILABILITY: [&str; 3] = ["progress", "no end", "no end in real time"];
-/// Warnings that are shown, and how far from the moment.
+/// Maximum number of warnings shown.
 const COMPLAINTS_MAX: usize = 6;
 const COMPLAINTS_WITHIN: Time = 5 * super::SECOND;
-/// Lines of what else is broken.
+/// Maximum number of further violations shown.
 const OTHERS_MAX: usize = 5;
 
-/// A failed seed, for a person at a terminal. `options` are those of the command line that the run
-/// depended on, such as `--profile disk`. Nothing if nothing is broken.
+/// Formats a failed seed for a terminal. `options` are the arguments that the run depended on, such
+/// as `--profile disk`. Returns an empty text if the seed passed.
 #[must_use]
 pub fn failure_text(history: &History, seed: u64, verdict: &Verdict, options: &str) -> String {
-    let mut text = failure_story(history, seed, verdict);
+    let mut text = failure_details(history, seed, verdict);
     if text.is_empty() {
         return text;
     }
@@ -44,9 +43,9 @@ pub fn failure_text(history: &History, seed: u64, verdict: &Verdict, options: &s
     text
 }
 
-/// The same without the commands. Nothing if nothing is broken.
+/// Like [`failure_text`], but without the commands.
 #[must_use]
-pub fn failure_story(history: &History, seed: u64, verdict: &Verdict) -> String {
+pub fn failure_details(history: &History, seed: u64, verdict: &Verdict) -> String {
     let mut broken: Vec<&Broken> = verdict.broken.iter().collect();
     broken.sort_by_key(|broken| broken.rank());
     let Some((first, others)) = broken.split_first() else { return String::new() };
@@ -70,7 +69,7 @@ pub fn failure_story(history: &History, seed: u64, verdict: &Verdict) -> String 
     text
 }
 
-/// In what condition a server was, and why.
+/// Describes a server's condition at a time, and its cause.
 fn standing(history: &History, server: Server, at: Time) -> String {
     let me = Machine::Server(server);
     let mut condition = "not started yet".to_owned();
@@ -113,8 +112,7 @@ fn standing(history: &History, server: Server, at: Time) -> String {
     shortened(&condition)
 }
 
-/// What servers warned of then, the newest first: that something doesn't work is seen by clients,
-/// and why by servers.
+/// Lists the servers' warnings near that time, newest first. They often explain a client's failure.
 fn complaints(history: &History, at: Time) -> String {
     let mut then: Vec<_> = history
         .complaints
@@ -130,7 +128,7 @@ fn complaints(history: &History, at: Time) -> String {
     if text.is_empty() { text } else { format!("\nWhat they warn of\n{text}") }
 }
 
-/// What happened around it, as far as it has to do with it.
+/// Lists the nearby events that relate to the violation.
 fn around(history: &History, first: &Broken) -> String {
     let subjects = subjects(&first.what);
     let events: Vec<Event> = events(history).into_iter().filter(|event| concerns(event, &subjects)).collect();
@@ -146,15 +144,14 @@ fn around(history: &History, first: &Broken) -> String {
             Lane::Server(id) => format!("server {id}"),
             Lane::Clients => "clients".to_owned(),
         };
-        // Which ones follows from the fault that is over.
+        // The fault that has ended implies which links.
         let what = if event.text.starts_with("mended ") { "links mended" } else { &event.text };
         text.push_str(&format!("  {:10.6}  {place:8}  {}\n", seconds(event.at), shortened(what)));
     }
     text
 }
 
-/// What is said to be broken is about these keys, locks and elections (`l/0`, `k/3`), and these
-/// sessions.
+/// Returns the keys, locks, elections (`l/0`, `k/3`) and sessions that a violation mentions.
 fn subjects(what: &str) -> BTreeSet<&str> {
     let session = |word: &&str| word.len() >= SESSION_DIGITS_MIN && word.bytes().all(|letter| letter.is_ascii_digit());
     words(what).filter(|word| word.trim_matches('/').contains('/') || session(word)).collect()
@@ -164,8 +161,8 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !(letter.is_alphanumeric() || letter == '/'))
 }
 
-/// Faults and what becomes of servers always count; what clients do, and what entries did, only if
-/// it is about the same.
+/// Returns true if an event is relevant. Faults and servers' conditions always are; calls and
+/// entries only if they mention one of the subjects.
 fn concerns(event: &Event, subjects: &BTreeSet<&str>) -> bool {
     // The key of a claim lies below its lock's name.
     let about = |word: &str| {
@@ -175,8 +172,7 @@ fn concerns(event: &Event, subjects: &BTreeSet<&str>) -> bool {
     };
     let names_one = || words(&event.text).any(about);
     match event.lane {
-        // Which links a fault cuts follows from what it is, and clocks that run a little wrong are
-        // in every world.
+        // A fault implies its cut links, and nearly every world has drifting clocks.
         Lane::World => !["cut ", "clock "].iter().any(|kind| event.text.starts_with(kind)),
         Lane::Server(_) => subjects.is_empty() || !event.text.starts_with("applied") || names_one(),
         Lane::Clients => names_one(),
@@ -190,7 +186,7 @@ fn shortened(text: &str) -> String {
     }
 }
 
-/// Broken promises beyond the first, the first of each checker, and how many more there are.
+/// Lists each other checker's first violation, and counts the rest.
 fn further(others: &[&Broken]) -> String {
     let mut of_each: BTreeMap<&str, (&Broken, usize)> = BTreeMap::new();
     for other in others {
@@ -216,7 +212,7 @@ mod tests {
     use crate::{history::Failure, report::sample};
 
     #[test]
-    fn a_failure_says_what_when_where_and_how_to_see_it_again() {
+    fn a_failure_names_its_cause_time_and_command() {
         let text = failure_text(&sample::history(), 42, &sample::verdict(), "--profile disk");
         assert!(text.starts_with("SEED 42 FAILED at 5.000000 s: one owner\n  1 and 2 own `l` <both>\n"), "{text}");
         assert!(text.contains("scripts/simulate --seed 42 --profile disk\n"));
@@ -225,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn it_says_how_each_server_was_and_why() {
+    fn a_failure_shows_each_servers_condition_and_its_cause() {
         let mut history = sample::history();
         let why = "its snapshot is damaged".to_owned();
         history.failures.push(Failure { at: 4_000_000_000, server: 1, why, excused: false });
@@ -240,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happens_after_the_break_stands_below_it() {
+    fn later_events_follow_the_violation() {
         let text = failure_text(&sample::history(), 42, &sample::verdict(), "");
         let place = |wanted: &str| text.find(wanted).unwrap_or_else(|| panic!("{wanted}: {text}"));
         assert!(place("faults    kill server 1") < place("▲ broken"));
@@ -276,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_broken_is_nothing_to_say() {
+    fn a_passing_seed_has_no_failure_text() {
         assert_eq!(failure_text(&sample::history(), 1, &Verdict::default(), ""), "");
     }
 }

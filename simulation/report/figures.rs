@@ -1,4 +1,4 @@
-//! What happened in one world, counted, and the sum over many worlds.
+//! Statistics of one world, and their sum over many.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,32 +13,30 @@ use crate::{
     history::{Action, Ended, Entry, History, Told},
 };
 
-/// A set of at least so many seeds must hit every mark. Fewer may miss one by chance.
+/// A set of at least this many seeds must hit every mark. A smaller one may miss some by chance.
 pub const SEEDS_FOR_ALL_MARKS: u64 = 200;
 
-/// How operations of one kind ended.
+/// The outcomes of one kind of operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endings {
-    /// Done.
     pub ok: u64,
-    /// Surely not done.
+    /// Certainly without effect.
     pub refused: u64,
-    /// Done or not done.
+    /// Without a conclusive answer.
     pub unknown: u64,
 }
 
 impl Endings {
-    /// All of them.
+    /// Returns the total.
     #[must_use]
     pub fn all(self) -> u64 {
         self.ok + self.refused + self.unknown
     }
 }
 
-/// What happened, counted: in one world, or in several together.
+/// The statistics of one world, or of several together.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Figures {
-    /// Simulated time.
     pub simulated_seconds: f64,
     /// Operations by kind.
     pub operations: BTreeMap<String, Endings>,
@@ -48,29 +46,26 @@ pub struct Figures {
     pub faults: BTreeMap<String, u64>,
     /// Faults that had none, such as a kill of a server that was down.
     pub faults_without_effect: u64,
-    /// Leaderships: pairs of a term and who led in it.
+    /// The number of leaderships: pairs of a term and its leader.
     pub elections: u64,
     /// Snapshots that a server got from another and installed.
     pub snapshots_installed: u64,
     /// Changes of members that were acknowledged.
     pub membership_changes: u64,
-    /// Sessions opened.
     pub sessions_opened: u64,
-    /// Sessions expired.
     pub sessions_expired: u64,
     /// Locks granted, elections won.
     pub locks_granted: u64,
-    /// Those among them that somebody else had owned before.
+    /// Grants of locks that had another owner before.
     pub locks_handed_over: u64,
-    /// Watches opened.
     pub watches: u64,
-    /// Changes that watchers were told.
+    /// Changes that watchers received.
     pub watch_events: u64,
     /// Entries that were applied, each once.
     pub log_entries: u64,
-    /// Lives of servers that applied something.
+    /// Starts of servers after which they applied an entry.
     pub lives: u64,
-    /// Marks that were hit, how often.
+    /// The count of each mark.
     pub marks: BTreeMap<String, u64>,
     /// Parts of the public API that clients used, as [`Api`](super::api::Api) numbers them.
     #[serde(skip)]
@@ -78,7 +73,7 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// Counts what happened in a world. `marks`: those that were hit in it.
+    /// Computes the statistics of a history and its marks.
     #[must_use]
     pub fn of(history: &History, marks: &BTreeMap<&'static str, u64>) -> Self {
         let mut figures = Self {
@@ -141,19 +136,19 @@ impl Figures {
         }
     }
 
-    /// All operations.
+    /// Returns the number of operations.
     #[must_use]
     pub fn all_operations(&self) -> u64 {
         self.operations.values().map(|endings| endings.all()).sum()
     }
 
-    /// All faults that had an effect.
+    /// Returns the number of faults that had an effect.
     #[must_use]
     pub fn all_faults(&self) -> u64 {
         self.faults.values().sum()
     }
 
-    /// Adds another world's.
+    /// Adds another world's statistics.
     pub fn add(&mut self, other: &Self) {
         self.simulated_seconds += other.simulated_seconds;
         for (kind, more) in &other.operations {
@@ -191,38 +186,36 @@ fn sum(all: &mut BTreeMap<String, u64>, more: &BTreeMap<String, u64>) {
     }
 }
 
-/// A promise that was broken, as it is reported.
+/// A violation in the form that reports use.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Broken {
-    /// Which checker says so.
+    /// The checker that found it.
     pub checker: String,
     /// The first moment at which it shows, in simulated seconds.
     pub at_seconds: f64,
-    /// What is wrong.
+    /// Its description.
     pub what: String,
 }
 
-/// A seed that was run, and what came of it.
+/// The result of one seed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Run {
-    /// The seed.
     pub seed: u64,
     /// Hash of its trace, in hexadecimal.
     pub trace: String,
-    /// Nothing is broken.
+    /// True if no checker found a violation.
     pub passed: bool,
-    /// What is broken, earliest first.
+    /// The violations, earliest first.
     pub broken: Vec<Broken>,
     /// Checkers that gave up on a part, with the reason.
     pub unknown: Vec<(String, String)>,
-    /// How long it took, in seconds of the machine that ran it.
+    /// The run's duration in real time.
     pub real_seconds: f64,
-    /// What happened in it.
     pub figures: Figures,
 }
 
 impl Run {
-    /// Of a world that came to its end.
+    /// Summarizes a world that ran to its end.
     #[must_use]
     pub fn of(seed: u64, trace: u64, verdict: &Verdict, real: Duration, figures: Figures) -> Self {
         let broken = verdict.broken.iter().map(|broken| Broken {
@@ -241,7 +234,7 @@ impl Run {
         }
     }
 
-    /// Of a world that came to no end: a panic, or a run that is stuck.
+    /// Summarizes a world that panicked or got stuck.
     #[must_use]
     pub fn failed(seed: u64, why: &str, real: Duration) -> Self {
         let broken = Broken { checker: "run".to_owned(), at_seconds: 0.0, what: why.to_owned() };
@@ -249,42 +242,35 @@ impl Run {
     }
 }
 
-/// A seed among many, as far as the totals know it.
+/// A seed's summary in the totals.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Brief {
-    /// The seed.
     pub seed: u64,
-    /// How long it took.
     pub real_seconds: f64,
-    /// Simulated time.
     pub simulated_seconds: f64,
-    /// Its operations.
     pub operations: u64,
     /// Its faults that had an effect.
     pub faults: u64,
-    /// The first thing that is broken.
+    /// Its first violation.
     pub broken: Option<Broken>,
 }
 
 /// The sum over many seeds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Totals {
-    /// How many seeds.
     pub seeds: u64,
-    /// How many of them with something broken.
+    /// The number of seeds with a violation.
     pub failed: u64,
     /// Seconds from the first seed's start to the last one's end; several may have run at once.
     pub real_seconds: f64,
-    /// Checkers that gave up on a part, in how many seeds.
+    /// The number of seeds in which each checker left a part undecided.
     pub unknown: BTreeMap<String, u64>,
-    /// What happened in all of them together.
     pub figures: Figures,
     /// Each seed in brief, in the order in which they were added.
     pub runs: Vec<Brief>,
 }
 
 impl Totals {
-    /// Adds a seed.
     pub fn add(&mut self, run: &Run) {
         self.seeds += 1;
         self.failed += u64::from(!run.passed);
@@ -303,7 +289,7 @@ impl Totals {
         });
     }
 
-    /// Says how long all of it took.
+    /// Sets the total real time.
     pub fn took(&mut self, real: Duration) {
         self.real_seconds = real.as_secs_f64();
     }
@@ -316,15 +302,14 @@ impl Totals {
         failures
     }
 
-    /// Those of all marks that no seed hit.
+    /// Returns the marks that no seed hit.
     #[must_use]
     pub fn never_hit<'a>(&self, all_marks: &[&'a str]) -> Vec<&'a str> {
         let hit = |mark: &str| self.figures.marks.get(mark).is_some_and(|hits| *hits > 0);
         all_marks.iter().copied().filter(|mark| !hit(mark)).collect()
     }
 
-    /// Why the set as a whole failed, though perhaps each seed passed: enough seeds ran to hit
-    /// every mark, and some were never hit.
+    /// Returns an error message if enough seeds ran to hit every mark, and yet some were missed.
     #[must_use]
     pub fn marks_missed(&self, all_marks: &[&str]) -> Option<String> {
         let missed = self.never_hit(all_marks);

@@ -5,16 +5,16 @@ use super::{
     figures::{Run, Totals},
 };
 
-/// A seed's line, without the line break.
+/// Serializes a seed's result, without a line break.
 ///
 /// # Errors
-/// None that is known: everything in it has a form in JSON.
+/// None in practice, since JSON can represent every field.
 pub fn line(run: &Run) -> serde_json::Result<String> {
     serde_json::to_string(run)
 }
 
-/// The last line, without the line break: `{"totals": …, "api_unused": […]}`. The second names what
-/// [`Api`] has and no client used; it is empty where nobody looks.
+/// Serializes the last line, without a line break: `{"totals": …, "api_unused": […]}`. The second
+/// field lists the parts of the [`Api`] that no client used, if the run tracks them.
 ///
 /// # Errors
 /// As [`line()`].
@@ -24,10 +24,10 @@ pub fn last(totals: &Totals) -> serde_json::Result<String> {
     serde_json::to_string(&serde_json::json!({ "totals": totals, "api_unused": unused }))
 }
 
-/// Reads a seed's line: one that was written by another process, for the sum.
+/// Parses a seed's line that another process wrote.
 ///
 /// # Errors
-/// If it isn't one.
+/// The line is malformed.
 pub fn read(line: &str) -> serde_json::Result<Run> {
     serde_json::from_str(line)
 }
@@ -42,7 +42,7 @@ mod tests {
     use crate::report::sample;
 
     #[test]
-    fn a_seeds_line_is_one_line_and_is_read_as_it_was() {
+    fn a_seeds_result_round_trips_through_one_line() {
         let run = sample::run();
         let text = line(&run).unwrap();
         assert!(!text.contains('\n'));

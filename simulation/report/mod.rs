@@ -1,14 +1,13 @@
-//! What a run tells whoever started it: figures, failures as text, lines of JSON, and pages that
-//! show what happened.
+//! Reports of a run, as text, JSON and HTML.
 //!
-//! - [`figures`]: what happened in one world, counted, and the sum over many.
-//! - [`text`]: the report at the end.
+//! - [`figures`]: the statistics of one world, and their sum over many.
+//! - [`text`]: the final report for people.
 //! - [`jsonl`]: the same for programs.
-//! - [`api`]: which parts of the public API were used.
-//! - [`events`]: a history as single events, each at its place.
-//! - [`failure`]: a failure, and what happened before it.
-//! - [`html`]: pages to look at.
-//! - [`words`]: calls and answers as words.
+//! - [`api`]: the parts of the public API that the workload used.
+//! - [`events`]: a history as a list of events.
+//! - [`failure`]: a violation, with the events before it.
+//! - [`html`]: time lines and charts.
+//! - [`words`]: short descriptions of calls and answers.
 
 pub mod api;
 pub mod events;
@@ -25,7 +24,7 @@ mod sample;
 #[cfg(test)]
 mod tests;
 
-pub use failure::{failure_story, failure_text};
+pub use failure::{failure_details, failure_text};
 pub use figures::{Broken, Endings, Figures, Run, Totals};
 
 use crate::history::Time;
@@ -33,7 +32,7 @@ use crate::history::Time;
 /// Nanoseconds of a second.
 pub(crate) const SECOND: Time = 1_000_000_000;
 
-/// A moment or a stretch of simulated time in seconds.
+/// Converts simulated time to seconds.
 #[expect(clippy::cast_precision_loss, reason = "a world lasts for minutes, and is shown to the microsecond")]
 #[must_use]
 pub fn seconds(time: Time) -> f64 {

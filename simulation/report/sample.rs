@@ -46,7 +46,6 @@ fn entries() -> BTreeMap<u64, Entry> {
     BTreeMap::from([(1, first), (2, second), (3, Entry::default())])
 }
 
-/// See the module.
 pub fn history() -> History {
     let servers = [1, 2, 3].map(Machine::Server);
     let mut conditions: Vec<Changed> = servers.map(|server| Changed { at: 0, now: Condition::Up(server) }).into();
@@ -103,13 +102,12 @@ pub fn history() -> History {
     }
 }
 
-/// One promise broken, one not decided.
+/// A verdict with one violation and one undecided part.
 pub fn verdict() -> Verdict {
     let broken = Broken { checker: "one owner", at: 5 * SECOND, what: "1 and 2 own `l` <both>".to_owned() };
     Verdict { broken: vec![broken], unknown: vec![("linearizable", "too many calls at once".to_owned())] }
 }
 
-/// The figures of the history.
 pub fn figures() -> Figures {
     Figures::of(&history(), &BTreeMap::from([("a leader fell", 3)]))
 }

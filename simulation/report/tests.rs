@@ -21,7 +21,7 @@ fn a_world_is_counted() {
 }
 
 #[test]
-fn a_fault_without_effect_and_a_leader_who_hands_over_are_counted_apart() {
+fn ineffective_faults_and_leader_transfers_are_counted_separately() {
     let figures = sample::figures();
     assert_eq!(figures.faults["kill"], 1);
     assert_eq!(figures.all_faults(), 2);
@@ -52,7 +52,7 @@ fn totals(seeds: u64) -> Totals {
 }
 
 #[test]
-fn marks_that_nobody_hit_fail_a_large_set_alone() {
+fn missed_marks_fail_only_a_large_set() {
     let marks = ["a leader fell", "a disk was full"];
     assert_eq!(totals(1).never_hit(&marks), ["a disk was full"]);
     assert_eq!(totals(SEEDS_FOR_ALL_MARKS - 1).marks_missed(&marks), None);
@@ -70,7 +70,7 @@ fn a_run_that_came_to_no_end_has_failed() {
 }
 
 #[test]
-fn the_report_stands_in_columns() {
+fn the_report_has_aligned_columns() {
     let text = totals(2).text(&["a leader fell", "a disk was full"]);
     for wanted in [
         "\nSimulation\n  seeds                            2\n  passed                           1\n",
@@ -89,7 +89,7 @@ fn the_report_stands_in_columns() {
 }
 
 #[test]
-fn a_mark_that_was_asked_for_and_not_hit_is_not_told_as_hit() {
+fn a_missed_mark_is_not_listed_as_hit() {
     let mut totals = totals(1);
     totals.figures.marks.insert("a disk was full".to_owned(), 0);
     let text = totals.text(&["a disk was full"]);
@@ -97,7 +97,7 @@ fn a_mark_that_was_asked_for_and_not_hit_is_not_told_as_hit() {
 }
 
 #[test]
-fn long_times_are_told_in_larger_units() {
+fn long_durations_use_larger_units() {
     assert_eq!([duration(1.25), duration(600.0), duration(9000.0)], ["1.2 s", "10.0 min", "2.5 h"]);
 }
 
@@ -105,11 +105,11 @@ fn long_times_are_told_in_larger_units() {
 #[test]
 fn the_manual_has_every_profile_fault_and_bug() {
     use crate::schedule::{Fault, Profile};
-    let manual = include_str!("../../docs/testing.md");
+    let manual = include_str!("../../docs/simulation.md");
     let profiles = Profile::all().map(|profile| profile.name());
     let faults = Fault::KINDS.iter().map(|(kind, _)| *kind);
     let bugs = ringfence_probes::Bug::ALL.iter().map(|bug| bug.name());
     let missing: Vec<_> =
         profiles.chain(faults).chain(bugs).filter(|name| !manual.contains(&format!("`{name}`"))).collect();
-    assert!(missing.is_empty(), "docs/testing.md doesn't name {missing:?}");
+    assert!(missing.is_empty(), "docs/simulation.md doesn't name {missing:?}");
 }

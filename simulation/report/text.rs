@@ -10,16 +10,15 @@ use super::{
 };
 
 impl Totals {
-    /// The report in aligned columns. `all_marks`: those that a good set of seeds hits.
+    /// Formats the report in aligned columns. `all_marks` are the required marks.
     #[must_use]
     pub fn text(&self, all_marks: &[&str]) -> String {
-        format!("{}{}{}{}", self.heading(), self.story_text(), self.marks_text(all_marks), self.api_text())
+        format!("{}{}{}{}", self.heading(), self.body_text(), self.marks_text(all_marks), self.api_text())
     }
 
-    /// Failures, operations, faults and what else happened: the report without its heading and the
-    /// marks.
+    /// Formats the report without its heading and the marks.
     #[must_use]
-    pub fn story_text(&self) -> String {
+    pub fn body_text(&self) -> String {
         let mut text = self.failures_text();
         text.push_str(&section("Operations", &operations(&self.figures)));
         let mut faults = counts(self.figures.faults.iter());
@@ -82,7 +81,7 @@ impl Totals {
 }
 
 impl Totals {
-    /// What of the public API no workload used. Nothing if nobody looked.
+    /// Lists the unused parts of the public API, if the run tracks them.
     fn api_text(&self) -> String {
         let used = &self.figures.used;
         if used.is_empty() {
@@ -113,7 +112,7 @@ fn operations(figures: &Figures) -> Vec<Vec<String>> {
     rows
 }
 
-/// What is counted once, with its name.
+/// Returns the plain counters, each with its name.
 pub(super) fn singles(figures: &Figures) -> [(&'static str, u64); 12] {
     [
         ("elections", figures.elections),
@@ -139,7 +138,7 @@ fn counts<'a>(all: impl Iterator<Item = (&'a String, &'a u64)>) -> Vec<Vec<Strin
     all.map(|(name, count)| vec![name.clone(), count.to_string()]).collect()
 }
 
-/// A title, and rows under it: the first cell to the left, numbers to the right.
+/// Formats a titled table. The first column is aligned left, and the numbers right.
 #[must_use]
 pub fn section(title: &str, rows: &[Vec<String>]) -> String {
     let width = rows.iter().filter_map(|row| row.first()).map(|name| name.chars().count()).max().unwrap_or_default();
@@ -157,7 +156,7 @@ pub fn section(title: &str, rows: &[Vec<String>]) -> String {
     format!("\n{title}\n{lines}")
 }
 
-/// A stretch of time as a person says it.
+/// Formats a duration in seconds, minutes or hours.
 #[must_use]
 pub fn duration(seconds: f64) -> String {
     if seconds < 120.0 {

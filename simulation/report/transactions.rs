@@ -1,4 +1,4 @@
-//! Transactions of the core as words.
+//! Describes the core's transactions for reports.
 
 use ringfence_core::{
     Compare, Op, OpReply, Put, PutClaim, PutEnd, Relation, Span, Target, Txn, TxnReply,
@@ -13,7 +13,7 @@ fn list<T>(all: &[T], say: impl Fn(&T) -> String) -> String {
     all.iter().map(say).collect::<Vec<_>>().join(", ")
 }
 
-/// What was asked for.
+/// Describes a transaction.
 pub(super) fn txn(Txn { compare, then, otherwise }: &Txn) -> String {
     let then = list(then, op);
     match (compare.is_empty(), otherwise.is_empty()) {
@@ -93,7 +93,7 @@ fn range(range: &Range) -> String {
     format!("read {select}{sort}{order}")
 }
 
-/// What was answered.
+/// Describes a transaction's reply.
 pub(super) fn reply(reply: &TxnReply) -> String {
     let held = if reply.succeeded { "" } else { "comparisons failed, " };
     format!("{held}{} at {}", list(&reply.results, result), reply.revision)

@@ -1,4 +1,4 @@
-//! Calls and answers as words, short enough for a column.
+//! Describes calls and answers briefly enough for a column.
 
 use super::transactions;
 use crate::history::{Action, Answer, Ended, Look, Mode, Read, Seen, Terms, Told, Version};
@@ -115,7 +115,7 @@ fn read(read: Read) -> String {
     }
 }
 
-/// How a claim shares its name; nothing for an exclusive one.
+/// Describes a claim's mode; empty for an exclusive one.
 #[must_use]
 pub fn mode(mode: Mode) -> String {
     match mode {
@@ -125,7 +125,7 @@ pub fn mode(mode: Mode) -> String {
     }
 }
 
-/// How a call ended.
+/// Describes a call's outcome.
 #[must_use]
 pub fn ended(ended: &Ended) -> String {
     match ended {
@@ -167,7 +167,7 @@ pub fn told(told: &Told) -> String {
     }
 }
 
-/// A change.
+/// Describes a change.
 #[must_use]
 pub fn version(version: &Version) -> String {
     match &version.value {
@@ -176,7 +176,7 @@ pub fn version(version: &Version) -> String {
     }
 }
 
-/// Keys as they were read.
+/// Describes the keys that a read found.
 #[must_use]
 pub fn seen(all: &[Seen]) -> String {
     match all {

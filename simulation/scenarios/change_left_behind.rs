@@ -9,19 +9,18 @@ use std::time::Duration;
 use ringfence_probes::hooks::Happening;
 use tracing::info;
 
-use super::{ABOVE, agreed, said, same_state};
+use super::steps::{ABOVE, agreed, said, same_state};
 use crate::world::{Kept, Plan, World, client, until};
 
-/// Power is cut so many milliseconds after the change was asked for.
+/// The delays from the request to the power cut.
 const CUTS_MS: [u64; 10] = [0, 1, 2, 3, 4, 5, 6, 8, 12, 30];
 
-/// What it takes.
 pub(super) fn plan() -> Plan {
     Plan { clients: 3, ..Plan::default() }
 }
 
-/// The story, once for each moment.
-pub(super) async fn story(world: World) -> Result<(), String> {
+/// Runs the scenario once for each delay.
+pub(super) async fn script(world: World) -> Result<(), String> {
     let mut half_done = 0;
     for cut_ms in CUTS_MS {
         let told = once(&world, cut_ms).await;
@@ -30,7 +29,7 @@ pub(super) async fn story(world: World) -> Result<(), String> {
     if half_done == 0 { Err("no cut came in the middle of a change: choose other moments".to_owned()) } else { Ok(()) }
 }
 
-/// True if the change was half done when its leader died.
+/// Returns true if the change was half done when its leader died.
 async fn once(world: &World, cut_ms: u64) -> Result<bool, String> {
     let all = world.servers();
     let leader = world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
@@ -76,7 +75,7 @@ async fn once(world: &World, cut_ms: u64) -> Result<bool, String> {
     .await?;
     info!(half_done, "whole");
 
-    // The newcomer goes again, so that each moment begins alike.
+    // Remove the new server again, so that each round starts from the same members.
     world.boot(leader);
     let members = world.servers();
     let remove = async move {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ringfence_probes::{hooks::Happening, tcp::TcpStream};
 use tokio::time::{sleep, timeout};
 
-use super::{ABOVE, DEADLINE, agreed, said, same_state};
+use super::steps::{ABOVE, DEADLINE, agreed, said, same_state};
 use crate::world::{Machine, World, client, until};
 
 const HOLDER: u32 = 1;
@@ -16,10 +16,10 @@ const WAITER: u32 = 2;
 const DEAD: usize = 8;
 /// The bound of the checker `told_in_time`.
 const TOLD_WITHIN: Duration = Duration::from_secs(10);
-/// Neither session ends during the story.
+/// Neither session ends during the scenario.
 const TTL: Duration = Duration::from_secs(120);
 
-pub(super) async fn story(world: World) -> Result<(), String> {
+pub(super) async fn script(world: World) -> Result<(), String> {
     let all = world.servers();
     let leader = world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
     let others: Vec<u64> = all.iter().copied().filter(|id| *id != leader).collect();
@@ -32,7 +32,7 @@ pub(super) async fn story(world: World) -> Result<(), String> {
     }
     let connect = TcpStream::connect(world.member(dead[0]).client_address);
     if world.on_client(WAITER, async move { Ok(timeout(DEADLINE, connect).await.is_ok()) }).await? {
-        return Err("a dead endpoint answers at once, so the story would show nothing".to_owned());
+        return Err("a dead endpoint answers at once, so the scenario would show nothing".to_owned());
     }
     let servers = all.clone();
     let hold = async move { client(&servers, DEADLINE)?.lock("lock").ttl(TTL).acquire().await.map_err(said) };

@@ -1,19 +1,18 @@
-//! The leader is cut off from the other servers, with a client on either side.
+//! The leader is cut off from the other servers, with a client on each side.
 //!
-//! The other side elects, and its client writes on, under the lock that it took before. The old
-//! leader acknowledges nothing more, neither writes nor linearizable reads, and still answers who
-//! asks for what it has. When the links are mended all three come to the same state, with all that
-//! was acknowledged and nothing that was refused, and leadership can be handed back.
+//! The majority elects a new leader, and its client keeps writing under the lock that it took
+//! before. The old leader acknowledges no more writes or linearizable reads, but still answers
+//! stale reads. After the repair, all three servers reach the same state, which has every
+//! acknowledged write and no refused one. Leadership can then be transferred back.
 
 use std::time::Duration;
 
 use ringfence_client::{Client, Error, GetOptions, Op, Txn};
 use tracing::info;
 
-use super::{DEADLINE, agreed, said, same_index, same_state};
+use super::steps::{DEADLINE, agreed, said, same_index, same_state};
 use crate::world::{Machine, Plan, World, client, until};
 
-/// What it takes.
 pub(super) fn plan() -> Plan {
     Plan { clients: 3, ..Plan::default() }
 }
@@ -25,8 +24,7 @@ const INSIDE: u32 = 2;
 /// Machine from which the scenario looks at all servers; its links are never cut.
 const ABOVE: u32 = 3;
 
-/// The story.
-pub(super) async fn story(world: World) -> Result<(), String> {
+pub(super) async fn script(world: World) -> Result<(), String> {
     let all = world.servers();
     let old = world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
     info!(leader = old, "elected");
@@ -54,7 +52,7 @@ pub(super) async fn story(world: World) -> Result<(), String> {
     world.on_client(ABOVE, same_state(all)).await
 }
 
-/// What the client outside has in its hands.
+/// The state of the client on the majority's side.
 struct Outside {
     client: Client,
     guard: ringfence_client::LockGuard,
@@ -69,7 +67,7 @@ async fn before(servers: Vec<u64>) -> Result<Outside, String> {
     Ok(Outside { client, guard })
 }
 
-/// Asks the old leader alone. Answers whether the write was surely refused.
+/// Calls only the old leader. Returns true if the write was certainly refused.
 async fn nothing_is_acknowledged(old: u64) -> Result<bool, String> {
     let client = client(&[old], DEADLINE)?;
     let written = client.kv().put("inside", "x").await;
@@ -129,7 +127,7 @@ async fn after(outside: Outside, refused: bool) -> Result<(), String> {
     next.release().await.map_err(said)
 }
 
-/// Leadership goes back to the old leader, at the first attempt and to nobody else.
+/// Checks that the first transfer makes the old leader lead again.
 async fn hand_over(servers: Vec<u64>, heir: u64) -> Result<(), String> {
     until("the heir to have the log", || same_index(servers.clone())).await?;
     let cluster = client(&servers, DEADLINE)?.cluster();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ringfence_consensus::AlarmKind;
 
-use super::{ABOVE, DEADLINE, add_voter, agreed, alarm, said, same_state, until_true};
+use super::steps::{ABOVE, DEADLINE, add_voter, agreed, alarm, said, same_state, until_true};
 use crate::world::{Plan, World, client};
 
 const FOUNDER: u64 = 1;
@@ -16,7 +16,7 @@ pub(super) fn plan() -> Plan {
     Plan { servers: 1, clients: 3, ..Plan::default() }
 }
 
-pub(super) async fn story(world: World) -> Result<(), String> {
+pub(super) async fn script(world: World) -> Result<(), String> {
     world.on_client(ABOVE, agreed(vec![FOUNDER], 0)).await?;
     let joined = vec![world.new_server(), world.new_server()];
     for id in &joined {

@@ -1,9 +1,9 @@
-//! A voter is removed, and at some moment of that the leader is cut off with one other: two of four
-//! old voters, two of three new ones.
+//! During the removal of a voter, the leader is cut off with one other server. Together they are
+//! two of four old voters, and two of three new ones.
 //!
-//! An alpha of openraft committed without a quorum around a change of members (its issue 1802).
-//! Here the two would be a majority of the new voters alone. So as long as they are apart nothing
-//! may be done there, unless the change was whole before the cut; and never on both sides.
+//! An alpha release of openraft committed without a quorum during a change of members (its issue
+//! 1802). The two servers are a majority only of the new voters. So they must commit nothing,
+//! unless the change was complete before the cut. Both sides must never commit.
 
 use std::time::Duration;
 
@@ -11,25 +11,24 @@ use ringfence_client::Client;
 use ringfence_probes::hooks::Happening;
 use tracing::info;
 
-use super::{ABOVE, agreed, said, same_state};
+use super::steps::{ABOVE, agreed, said, same_state};
 use crate::world::{Machine, Plan, World, client};
 
 /// Machine of the client that is cut off together with the leader.
 const INSIDE: u32 = 1;
 /// Machine of the client that stays with the other two.
 const OUTSIDE: u32 = 2;
-/// How long writes are tried while the halves are apart.
+/// The time for which clients try to write during the partition.
 const APART: Duration = Duration::from_secs(4);
-/// The cut comes so many milliseconds after the change was asked for.
+/// The delays from the request to the partition.
 const CUTS_MS: [u64; 8] = [0, 1, 2, 4, 8, 16, 32, 64];
 
-/// What it takes.
 pub(super) fn plan() -> Plan {
     Plan { servers: 4, clients: 3, ..Plan::default() }
 }
 
-/// The story, once for each moment of the cut; the voter that was removed is replaced each time.
-pub(super) async fn story(world: World) -> Result<(), String> {
+/// Runs the scenario once for each delay, and replaces the removed voter each time.
+pub(super) async fn script(world: World) -> Result<(), String> {
     for (round, cut_ms) in CUTS_MS.into_iter().enumerate() {
         once(&world, round, cut_ms).await.map_err(|why| format!("cut after {cut_ms} ms: {why}"))?;
     }
@@ -82,7 +81,7 @@ async fn once(world: &World, round: usize, cut_ms: u64) -> Result<(), String> {
     world.on_client(ABOVE, found(world.servers(), here)).await
 }
 
-/// Writes for a while; the keys that were acknowledged.
+/// Writes for a while, and returns the acknowledged keys.
 async fn writes(servers: Vec<u64>, name: String) -> Result<Vec<String>, String> {
     let client = client(&servers, Duration::from_millis(900))?;
     let mut acknowledged = Vec::new();
@@ -98,7 +97,7 @@ async fn writes(servers: Vec<u64>, name: String) -> Result<Vec<String>, String> 
     Ok(acknowledged)
 }
 
-/// Brings the change to its end, and a new fourth voter.
+/// Finishes the change, and adds a new fourth voter.
 async fn settle(world: World, all: Vec<u64>, leaver: u64) -> Result<(), String> {
     let client = client(&all, super::DEADLINE)?;
     retried(
@@ -124,7 +123,7 @@ async fn settle(world: World, all: Vec<u64>, leaver: u64) -> Result<(), String> 
     same_state(world.servers()).await
 }
 
-/// Does something until the members are as wanted.
+/// Repeats an operation until the members are as wanted.
 async fn retried<F: Future<Output = Result<(), ringfence_client::Error>>>(
     what: &str,
     client: &Client,
@@ -143,7 +142,7 @@ async fn retried<F: Future<Output = Result<(), ringfence_client::Error>>>(
     .await
 }
 
-/// What was acknowledged is there.
+/// Checks that the acknowledged keys exist.
 async fn found(servers: Vec<u64>, keys: Vec<String>) -> Result<(), String> {
     let client = client(&servers, super::DEADLINE)?;
     for key in keys {

@@ -1,9 +1,8 @@
-//! Each follower in turn is cut off, in one direction or in both, and comes back; each time it
-//! catches up soon.
+//! Each follower in turn is cut off in one or both directions, and must catch up soon afterwards.
 //!
-//! In alphas of openraft replication to a follower stayed stuck after a partition (its issue 1828):
-//! a request that nobody answers keeps what the next one needs. Cuts of all lengths, while entries
-//! are on their way and with snapshots in between, try to leave such requests behind.
+//! In alpha releases of openraft, replication to a follower could stay stuck after a partition (its
+//! issue 1828), because an unanswered request blocked the next one. The cuts have many lengths, and
+//! strike during appends and snapshots, to leave such requests behind.
 
 use std::{
     sync::Arc,
@@ -13,12 +12,12 @@ use std::{
 
 use tracing::info;
 
-use super::{ABOVE, agreed, same_index, same_state};
+use super::steps::{ABOVE, agreed, same_index, same_state};
 use crate::world::{Machine, Plan, World, client, until};
 
 /// Machine of the client that writes.
 const WRITER: u32 = 1;
-/// How long a follower is cut off.
+/// The lengths of the cuts.
 const CUTS_MS: [u64; 7] = [20, 150, 400, 1_100, 2_500, 6_000, 20_000];
 
 /// Snapshots are made often, so that some cuts need one to catch up.
@@ -26,8 +25,7 @@ pub(super) fn plan() -> Plan {
     Plan { clients: 3, snapshot_entries: 150, keep_entries: 20, ..Plan::default() }
 }
 
-/// The story.
-pub(super) async fn story(world: World) -> Result<(), String> {
+pub(super) async fn script(world: World) -> Result<(), String> {
     let all = world.servers();
     world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
     let over = Arc::new(AtomicBool::new(false));
@@ -61,7 +59,7 @@ fn cut(world: &World, leader: u64, follower: u64, way: &str, up: bool) {
     }
 }
 
-/// Writes all the time.
+/// Writes until `over` is set.
 async fn write(servers: Vec<u64>, over: Arc<AtomicBool>) -> Result<(), String> {
     let client = client(&servers, Duration::from_secs(2))?;
     let mut number = 0_u64;
@@ -73,7 +71,7 @@ async fn write(servers: Vec<u64>, over: Arc<AtomicBool>) -> Result<(), String> {
     Ok(())
 }
 
-/// The follower gets to where the others are now.
+/// Waits until the follower has applied everything that the others have now.
 async fn caught_up(all: Vec<u64>, follower: u64) -> Result<(), String> {
     let mut newest = 0;
     for id in &all {

@@ -10,7 +10,7 @@ use ringfence_client::{Error, LockGuard};
 use ringfence_core::State;
 use tokio::time::{sleep, timeout};
 
-use super::{ABOVE, DEADLINE, add_voter, agreed, said, same_state};
+use super::steps::{ABOVE, DEADLINE, add_voter, agreed, said, same_state};
 use crate::world::{Setup, World, client};
 
 const EARLY_HOLDER: u32 = 1;
@@ -19,7 +19,7 @@ const LONG_TTL: Duration = Duration::from_secs(60);
 const SHORT_TTL: Duration = Duration::from_secs(5);
 const JUMP: u64 = 1_000;
 
-pub(super) async fn story(world: World) -> Result<(), String> {
+pub(super) async fn script(world: World) -> Result<(), String> {
     let all = world.servers();
     world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
     let _early = world.on_client(EARLY_HOLDER, hold(all.clone(), "early", LONG_TTL)).await?;

@@ -8,13 +8,13 @@ use std::time::Duration;
 use ringfence_consensus::AlarmKind;
 use tokio::time::sleep;
 
-use super::{ABOVE, DEADLINE, agreed, alarm, said, same_state, until_true};
+use super::steps::{ABOVE, DEADLINE, agreed, alarm, said, same_state, until_true};
 use crate::world::{Setup, World, client};
 
 const HOLDER: u32 = 1;
 const TTL: Duration = Duration::from_secs(5);
 
-pub(super) async fn story(world: World) -> Result<(), String> {
+pub(super) async fn script(world: World) -> Result<(), String> {
     let all = world.servers();
     world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
     // The seeds take each server in turn, and so the leader too.

@@ -1,4 +1,5 @@
-//! What is broken now, and by how many faults: what two of them broke is mended when both are over.
+//! Counts the faults behind each kind of damage, so that overlapping faults end it only when the
+//! last is over.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,18 +9,18 @@ use std::{
 use super::{Fault, links::Link};
 use crate::history::{Machine, Server};
 
-/// Something that faults break, and that can be mended.
+/// Damage that a fault does, and that can be repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Damage {
-    /// Nothing gets from the one machine to the other.
+    /// No message gets from the first machine to the second.
     Cut(Link),
-    /// A machine stands still.
+    /// A machine is paused.
     Paused(Machine),
-    /// What a server sends takes longer.
+    /// A server's messages are delayed.
     SlowSends(Server),
     /// Syncs of a server's disk take longer.
     SlowSyncs(Server),
-    /// A server applies late what is committed.
+    /// A server applies committed entries late.
     SlowApplies(Server),
     /// Syncs of a server's disk fail.
     FailingSyncs(Server),
@@ -38,7 +39,7 @@ struct Inner {
     faults: BTreeMap<Damage, u32>,
     /// Faults of messages, by their numbers.
     messages: BTreeMap<u32, Fault>,
-    /// Servers that are to run from now on, whatever was done to them before.
+    /// Servers that must run from now on, despite earlier faults.
     mended: BTreeSet<Server>,
 }
 
@@ -47,7 +48,7 @@ impl Damages {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One more fault does this damage; true if it is the first.
+    /// Adds a fault that does this damage. Returns true if it is the first.
     pub fn begins(&self, damage: Damage) -> bool {
         let mut inner = self.inner();
         let faults = inner.faults.entry(damage).or_default();
@@ -55,7 +56,7 @@ impl Damages {
         *faults == 1
     }
 
-    /// One fault less does it; true if it was the last.
+    /// Removes a fault that did this damage. Returns true if it was the last.
     pub fn ends(&self, damage: Damage) -> bool {
         let mut inner = self.inner();
         let Some(faults) = inner.faults.get_mut(&damage) else { return false };
@@ -67,7 +68,7 @@ impl Damages {
         last
     }
 
-    /// Messages suffer this fault from now on, or (`None`) no longer. Gives all that they suffer.
+    /// Starts a message fault, or ends it with `None`. Returns all current message faults.
     pub fn messages(&self, number: u32, fault: Option<&Fault>) -> Vec<Fault> {
         let mut inner = self.inner();
         match fault {
@@ -77,15 +78,15 @@ impl Damages {
         inner.messages.values().cloned().collect()
     }
 
-    /// Whether a server may be started after a fault: not while its disk is no good, nor once
-    /// faults are over, unless it was mended. One that was being stopped then ends only after that.
+    /// Returns true if a server may start after a fault. It may not while its disk is broken. Once
+    /// the faults are over, only repaired servers may, including one that was still stopping then.
     pub fn may_boot(&self, server: Server, over: bool) -> bool {
         let inner = self.inner();
         let broken = [Damage::FailingSyncs(server), Damage::FullDisk(server)];
         !broken.iter().any(|damage| inner.faults.contains_key(damage)) && (!over || inner.mended.contains(&server))
     }
 
-    /// Forgets all damage but that of other servers' disks. Gives the machines that stood still.
+    /// Forgets all damage except that of other servers' disks. Returns the paused machines.
     pub fn mend(&self, servers: &[Server]) -> Vec<Machine> {
         let mut inner = self.inner();
         inner.messages.clear();
@@ -111,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_two_faults_broke_is_mended_when_both_are_over() {
+    fn damage_of_two_faults_ends_when_both_are_over() {
         let damages = Damages::default();
         let full = Damage::FullDisk(2);
         assert_eq!([damages.begins(full), damages.begins(full)], [true, false]);

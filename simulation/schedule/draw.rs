@@ -1,4 +1,4 @@
-//! A schedule from a seed.
+//! Draws a schedule from a seed.
 //!
 //! Each family has its own generator, so a new kind of fault in one family doesn't change the
 //! others. Each seed draws once, log-uniformly, which families are enabled, how often their faults
@@ -22,11 +22,25 @@ pub const ALLOWED_PPM: i64 = 4_900;
 /// The drift of clocks that may exceed the allowance, in parts per million.
 const WILD_PPM: i64 = 300_000;
 
-/// Chance, drawn from a seed.
+/// The happenings to which any fault may be tied.
+pub(super) const HAPPENINGS: &[Happening] = &[
+    Happening::VoteWritten,
+    Happening::EntriesWritten,
+    Happening::EntriesSynced,
+    Happening::Granted,
+    Happening::SnapshotHalfReceived,
+    Happening::SnapshotReceived,
+    Happening::MembersProposed,
+    Happening::VotersHalfChanged,
+    Happening::Led,
+    Happening::WriteForwarded,
+];
+
+/// A seeded random generator.
 pub(super) struct Chance(SmallRng);
 
 impl Chance {
-    /// One for each purpose of a seed.
+    /// Creates an independent generator for one purpose of a seed.
     pub(super) fn new(seed: u64, purpose: &str) -> Self {
         Self(SmallRng::seed_from_u64(xxhash_rust::xxh3::xxh3_64_with_seed(purpose.as_bytes(), seed)))
     }
@@ -45,7 +59,7 @@ impl Chance {
         self.0.random_range(low..=(2 * low - 1).min(most.max(low)))
     }
 
-    /// Between the two, both included, each number as likely as another.
+    /// Draws uniformly between the bounds, both included.
     pub(super) fn between(&mut self, least: u64, most: u64) -> u64 {
         self.0.random_range(least..=most)
     }
@@ -54,7 +68,7 @@ impl Chance {
         (!of.is_empty()).then(|| of.get(self.0.random_range(0..of.len())).copied()).flatten()
     }
 
-    /// In another order.
+    /// Shuffles a list.
     pub(super) fn shuffled<T>(&mut self, mut list: Vec<T>) -> Vec<T> {
         for place in (1..list.len()).rev() {
             list.swap(place, self.0.random_range(0..=place));
@@ -75,16 +89,16 @@ impl Chance {
     }
 }
 
-/// How often the faults of a family come, and how long they last.
+/// The intensity of one family's faults.
 struct Weather {
     chance: Chance,
     servers: u8,
     clients: u8,
-    /// Typical time that one lasts, in milliseconds.
+    /// The typical duration of a fault.
     hold_ms: u64,
     /// The number of messages affected, per thousand.
     permille: u64,
-    /// The kinds that are on.
+    /// The enabled kinds.
     kinds: Vec<&'static str>,
 }
 
@@ -151,8 +165,7 @@ impl Schedule {
         if !is_fleet && !matches!(profile, Profile::Mishaps | Profile::Lies) {
             schedule.upgrade(&mut faults);
         }
-        // Numbered by time, so that the list reads as a story; those that are tied to an event come
-        // last.
+        // Number the faults by time. Those tied to an event come last.
         faults.sort_by_key(|(when, _)| match when {
             When::At(ms) => (*ms, 0),
             When::On { nth, .. } => (u64::MAX, *nth),
@@ -197,12 +210,12 @@ impl Schedule {
         }
     }
 
-    /// Faults of one family, if it is on.
+    /// Draws the faults of one family, if the seed enables it.
     fn family(&self, family: Family, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, family.name());
         let stressed = self.profile.stresses(family);
         if family == Family::Clocks {
-            // Clocks are never quite right; how wrong depends on the seed.
+            // The seed determines the clocks' drift.
             return self.clocks(chance, faults);
         }
         if family == Family::Disk && self.profile.has_real_disks() {
@@ -250,7 +263,7 @@ impl Schedule {
             let ppm = rate(&mut chance);
             faults.push((When::At(0), Fault::Clock { node: *node, ppm }));
         }
-        // Some change their minds.
+        // Some clocks change their rate during the run.
         for _ in 0..chance.0.random_range(0..6) {
             let at = chance.0.random_range(0..self.millis().max(1));
             if let Some(node) = chance.pick(&nodes) {
@@ -259,11 +272,11 @@ impl Schedule {
         }
     }
 
-    /// Faults at the worst of moments.
+    /// Draws faults that are tied to internal events.
     fn tied(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "tied");
         for _ in 0..chance.log_uniform(1, 24) {
-            let Some(happening) = chance.pick(super::text::HAPPENINGS) else { return };
+            let Some(happening) = chance.pick(HAPPENINGS) else { return };
             // Tie the fault to an early occurrence of a rare event, or it would never fire.
             let most = match happening {
                 Happening::EntriesWritten | Happening::EntriesSynced => 2000,
@@ -291,8 +304,8 @@ impl Schedule {
         }
     }
 
-    /// Some clusters are of an older version, and most of those are upgraded while clients work and
-    /// faults go on.
+    /// Starts some clusters at an older feature level, and upgrades most of those under load and
+    /// faults.
     fn upgrade(&mut self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "versions");
         // Many of the rare moments need the newest level.
@@ -326,7 +339,7 @@ impl Schedule {
         }
     }
 
-    /// Connections that break just when something was done, and its answer is about to leave.
+    /// Breaks connections just after a request took effect, and before its answer leaves.
     fn broken_answers(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "broken answers");
         if chance.percent(50) {
@@ -355,12 +368,12 @@ fn some_clients(chance: &mut Chance, clients: u8) -> Vec<u32> {
 }
 
 impl Weather {
-    /// How long something lasts.
+    /// Draws a fault's duration.
     fn hold(&mut self) -> Ms {
         Ms(self.chance.log_uniform((self.hold_ms / 8).max(20), self.hold_ms * 2))
     }
 
-    /// A time much shorter than a hold.
+    /// Draws a time much shorter than a fault's duration.
     fn short(&mut self) -> Ms {
         Ms(self.chance.log_uniform(5, (self.hold_ms / 4).clamp(10, 1000)))
     }
@@ -390,7 +403,7 @@ impl Weather {
         u32::try_from(permille).unwrap_or(1000).min(1000)
     }
 
-    /// The next fault, of a kind that is on.
+    /// Draws a fault of an enabled kind.
     fn fault(&mut self) -> Option<Fault> {
         let kind = self.chance.pick(&self.kinds)?;
         let fault = self.network(kind).or_else(|| self.messages(kind)).or_else(|| self.connections(kind));

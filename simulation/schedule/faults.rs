@@ -3,18 +3,18 @@
 use super::fields::{Field, Kept, Ms, Of, Whom};
 use crate::history::Machine;
 
-/// Faults that belong together, and are switched on and off together.
+/// A group of faults that a seed enables or disables together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Family {
     /// Links that are cut or slow.
     Network,
-    /// Messages that get lost, late, twice or out of order.
+    /// Messages that are lost, delayed, duplicated or reordered.
     Messages,
     /// Connections of clients that break and stall.
     Connections,
     /// Processes that end, hang, and come back.
     Process,
-    /// Disks that are slow, full, failing or rotten.
+    /// Disks that are slow, full, failing or corrupt.
     Disk,
     /// Clocks that run fast or slow.
     Clocks,
@@ -38,7 +38,7 @@ impl Family {
         Family::Members,
     ];
 
-    /// In words.
+    /// Returns the family's name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -55,13 +55,13 @@ impl Family {
     }
 }
 
-/// Makes the enum, its names and its text from one list.
+/// Generates the enum, its names and its text format from one list.
 macro_rules! faults {
     ($(
         $(#[$doc:meta])*
         $fault:ident = $name:literal in $family:ident { $($(#[$field_doc:meta])* $field:ident: $kind:ty,)* }
     )*) => {
-        /// A fault, with how long it lasts where it lasts.
+        /// A fault. Its field `ms`, if any, is its duration, and `whom` the server that it strikes.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Fault { $($(#[$doc])* $fault { $($(#[$field_doc])* $field: $kind,)* },)* }
 
@@ -69,26 +69,24 @@ macro_rules! faults {
             /// Names of all kinds, with their families.
             pub const KINDS: &[(&str, Family)] = &[$(($name, Family::$family),)*];
 
-            /// Its kind.
             #[must_use]
             pub fn kind(&self) -> &'static str {
                 match self { $(Fault::$fault { .. } => $name,)* }
             }
 
-            /// Its family.
             #[must_use]
             pub fn family(&self) -> Family {
                 match self { $(Fault::$fault { .. } => Family::$family,)* }
             }
 
-            /// Its parts, with their names.
+            /// Returns its fields as names and texts.
             pub(super) fn parts(&self) -> Vec<(&'static str, String)> {
                 match self {
                     $(Fault::$fault { $($field,)* } => vec![$((stringify!($field), $field.show()),)*],)*
                 }
             }
 
-            /// From its kind and its parts, which it takes out of `parts`.
+            /// Builds a fault from its kind, and removes its fields from `parts`.
             pub(super) fn from_parts(kind: &str, parts: &mut Parts<'_>) -> Result<Self, String> {
                 match kind {
                     $($name => Ok(Fault::$fault { $($field: parts.take(stringify!($field))?,)* }),)*
@@ -96,13 +94,13 @@ macro_rules! faults {
                 }
             }
 
-            /// Faults that do less, each in one respect.
+            /// Returns milder faults, each with one field reduced.
             #[must_use]
             pub fn smaller(&self) -> Vec<Fault> {
                 let mut all = Vec::new();
                 match self {
                     $(Fault::$fault { $($field,)* } => {
-                        // A fault without parts has nothing to say here.
+                        // A fault without fields adds nothing.
                         let _ = &mut all;
                         $(if let Some(less) = $field.smaller() {
                             let mut fault = self.clone();
@@ -119,7 +117,7 @@ macro_rules! faults {
     };
 }
 
-/// Parts of a fault on the way in.
+/// The unparsed fields of a fault.
 pub(super) struct Parts<'a>(pub Vec<(&'a str, &'a str)>);
 
 impl Parts<'_> {
@@ -134,25 +132,19 @@ faults! {
     /// A server is cut off from all others, in both directions; and from all clients but those on
     /// its side.
     Alone = "alone" in Network {
-        /// The server.
         whom: Whom,
-        /// Clients that still reach it, and nobody else.
+        /// The clients that reach only this server.
         clients: Vec<u32>,
-        /// How long.
         ms: Ms,
     }
-    /// A server hears nothing from anybody, and is heard.
+    /// A server can send, but receives nothing.
     Deaf = "deaf" in Network {
-        /// The server.
         whom: Whom,
-        /// How long.
         ms: Ms,
     }
-    /// A server is heard by nobody, and hears.
+    /// A server can receive, but its messages are lost.
     Mute = "mute" in Network {
-        /// The server.
         whom: Whom,
-        /// How long.
         ms: Ms,
     }
     /// A set of servers with some clients is cut off from all others.
@@ -161,270 +153,222 @@ faults! {
         side: Vec<Whom>,
         /// The clients on that side.
         clients: Vec<u32>,
-        /// How long.
         ms: Ms,
     }
-    /// One server sees all; the others are two halves that don't see each other.
+    /// One server reaches all others, which form two halves that can't reach each other.
     Bridge = "bridge" in Network {
         /// The server that sees all others.
         middle: Whom,
-        /// How long.
         ms: Ms,
     }
     /// A server's links to the other servers are cut and mended again and again.
     Flap = "flap" in Network {
-        /// The server.
         whom: Whom,
-        /// How long they are mended each time.
+        /// The length of each period with working links.
         up_ms: Ms,
-        /// How long they are cut each time.
+        /// The length of each cut.
         down_ms: Ms,
-        /// How long in all.
         ms: Ms,
     }
-    /// Everything that a server sends takes longer.
+    /// All messages from a server are delayed.
     Slow = "slow" in Network {
-        /// The server.
         whom: Whom,
-        /// By how much.
+        /// The added delay.
         by_ms: Ms,
-        /// How long.
         ms: Ms,
     }
     /// Servers are cut off one by one, and mended one by one in another order.
     Swizzle = "swizzle" in Network {
-        /// In which order they are cut off.
+        /// The order of the cuts.
         cut: Vec<u64>,
-        /// In which order they are mended.
+        /// The order of the repairs.
         mend: Vec<u64>,
-        /// Between two of them.
+        /// The time between two steps.
         step_ms: Ms,
-        /// Between the last cut and the first mending.
+        /// The time between the last cut and the first repair.
         ms: Ms,
     }
     /// A client is cut off from all servers.
     Stranded = "stranded" in Network {
-        /// The client.
         client: u32,
-        /// How long.
         ms: Ms,
     }
 
-    /// Some messages arrive late; what is sent later may overtake them.
+    /// Some messages arrive late, and later ones may overtake them.
     Late = "late" in Messages {
-        /// The messages affected.
         of: Of,
-        /// How many of a thousand.
+        /// The share of messages affected, in thousandths.
         permille: u32,
-        /// By how much at most.
+        /// The longest added delay.
         by_ms: Ms,
-        /// How long this goes on.
         ms: Ms,
     }
-    /// All messages arrive a little late, each by another time, so that their order is another.
+    /// All messages get small random delays, which reorder them.
     Shuffled = "shuffled" in Messages {
-        /// The messages affected.
         of: Of,
-        /// By how much at most.
+        /// The longest added delay.
         by_ms: Ms,
-        /// How long this goes on.
         ms: Ms,
     }
     /// Some messages arrive twice.
     Twice = "twice" in Messages {
-        /// The messages affected.
         of: Of,
-        /// How many of a thousand.
+        /// The share of messages affected, in thousandths.
         permille: u32,
-        /// How much later the second at most.
+        /// The longest delay of the duplicate.
         by_ms: Ms,
-        /// How long this goes on.
         ms: Ms,
     }
     /// Some messages never arrive.
     Lost = "lost" in Messages {
-        /// The messages affected.
         of: Of,
-        /// How many of a thousand.
+        /// The share of messages affected, in thousandths.
         permille: u32,
-        /// How long this goes on.
         ms: Ms,
     }
-    /// Some messages arrive and are done, and their answers never come.
+    /// Some requests are handled, but their answers are lost.
     Unanswered = "unanswered" in Messages {
-        /// The messages affected.
         of: Of,
-        /// How many of a thousand.
+        /// The share of messages affected, in thousandths.
         permille: u32,
-        /// How long this goes on.
         ms: Ms,
     }
     /// Some messages never arrive, and the sender waits to its deadline.
     Hanging = "hanging" in Messages {
-        /// The messages affected.
         of: Of,
-        /// How many of a thousand.
+        /// The share of messages affected, in thousandths.
         permille: u32,
-        /// How long this goes on.
         ms: Ms,
     }
 
     /// Connections between a server and clients break between two messages.
     Broken = "broken" in Connections {
-        /// The server.
         whom: Whom,
-        /// With how many of a thousand messages.
+        /// The share of messages affected, in thousandths.
         permille: u32,
-        /// How long this goes on.
         ms: Ms,
     }
     /// Connections between a server and clients break inside of a message.
     Torn = "torn" in Connections {
-        /// The server.
         whom: Whom,
-        /// With how many of a thousand messages.
+        /// The share of messages affected, in thousandths.
         permille: u32,
-        /// How long this goes on.
         ms: Ms,
     }
-    /// Connections between a server and clients stand still now and then, and deliver late what was
-    /// sent.
+    /// Connections between a server and clients stall now and then, and deliver their data late.
     Stalled = "stalled" in Connections {
-        /// The server.
         whom: Whom,
-        /// With how many of a thousand messages.
+        /// The share of messages affected, in thousandths.
         permille: u32,
-        /// How long they stand still at most.
+        /// The longest stall.
         by_ms: Ms,
-        /// How long this goes on.
         ms: Ms,
     }
 
-    /// Power of a server is cut: what it had not synced is lost, or a part of it.
+    /// A server loses power, and with it some or all of its unsynced writes.
     Kill = "kill" in Process {
-        /// The server.
         whom: Whom,
         /// The part of the unsynced writes that survives.
         kept: Kept,
-        /// After how long it is started again.
+        /// The time until its restart.
         down_ms: Ms,
     }
-    /// A server is asked to stop, and does.
+    /// A server stops gracefully.
     Stop = "stop" in Process {
-        /// The server.
         whom: Whom,
-        /// After how long it is started again.
         down_ms: Ms,
     }
     /// A server pauses, and then resumes as if nothing had happened.
     Pause = "pause" in Process {
-        /// The server.
         whom: Whom,
-        /// How long.
         ms: Ms,
     }
     /// A client's machine pauses, and then resumes as if nothing had happened.
     Frozen = "frozen" in Process {
-        /// The client.
         client: u32,
-        /// How long.
         ms: Ms,
     }
     /// A client's machine is switched off in the middle of its work, and restarts with no state.
     Off = "off" in Process {
-        /// The client.
         client: u32,
-        /// After how long it comes back.
+        /// The time until its restart.
         down_ms: Ms,
     }
     /// A server that crashes again and again.
     Storm = "storm" in Process {
-        /// The server.
         whom: Whom,
-        /// How often.
+        /// The number of crashes.
         times: u32,
         /// The part of the unsynced writes that survives each crash.
         kept: Kept,
-        /// How long it runs each time.
+        /// The time for which it runs between crashes.
         up_ms: Ms,
-        /// How long it is down each time.
+        /// The time for which it is down after each.
         down_ms: Ms,
     }
-    /// Power of all servers is cut at once.
+    /// All servers lose power at once.
     Blackout = "blackout" in Process {
         /// The part of the unsynced writes that survives on each server.
         kept: Kept,
-        /// After how long they are started again, one after the other.
+        /// The time until they restart, one after the other.
         down_ms: Ms,
     }
     /// Restarts the servers one by one, with a version that has a newer feature level.
     Rolling = "rolling" in Process {
-        /// How long each is down.
+        /// The time for which each server is down.
         down_ms: Ms,
-        /// How long until the next.
+        /// The pause before the next server stops.
         gap_ms: Ms,
     }
     /// A server and its disk are gone for good; another takes its place, with a new id and an empty
     /// disk.
     LostDisk = "lost-disk" in Process {
-        /// The server.
         whom: Whom,
-        /// After how long it is replaced.
+        /// The time until it is replaced.
         down_ms: Ms,
     }
 
     /// A server loses its disk, and is started again with an empty one, under its old number.
     EmptyDisk = "empty-disk" in Process {
-        /// The server.
         whom: Whom,
-        /// After how long it is started again.
+        /// The time until its restart.
         down_ms: Ms,
     }
 
     /// Syncs take longer.
     SlowSync = "slow-sync" in Disk {
-        /// The server.
         whom: Whom,
-        /// So long at most.
+        /// The longest time of a sync.
         by_ms: Ms,
-        /// How long this goes on.
         ms: Ms,
     }
     /// A server applies committed entries late. A member that is behind answers from an older
     /// state.
     SlowApply = "slow-apply" in Disk {
-        /// The server.
         whom: Whom,
-        /// By how much.
+        /// The added delay.
         by_ms: Ms,
-        /// How long this goes on.
         ms: Ms,
     }
     /// Syncs fail. A server that meets one stops; it is started again when they work.
     FailingSync = "failing-sync" in Disk {
-        /// The server.
         whom: Whom,
-        /// How long this goes on.
         ms: Ms,
     }
-    /// Nothing more can be written. A server that meets this stops; it is started again when there
-    /// is room.
+    /// A disk is full. Its server stops at the next write, and restarts when there is space.
     FullDisk = "full-disk" in Disk {
-        /// The server.
         whom: Whom,
-        /// How long this goes on.
         ms: Ms,
     }
     /// A log record is corrupted while the server is down. The server is told to start, may refuse,
     /// and is eventually replaced.
     Rot = "rot" in Disk {
-        /// The server.
         whom: Whom,
-        /// How many records stand behind it in the log.
+        /// The number of records after it in the log.
         back: u64,
-        /// How long it is down.
+        /// The time for which the server is down.
         down_ms: Ms,
-        /// How long after that it is replaced.
+        /// The time from then until it is replaced.
         ms: Ms,
     }
 
@@ -432,27 +376,25 @@ faults! {
     Clock = "clock" in Clocks {
         /// The machine whose clock changes.
         node: Machine,
-        /// Parts per million more than true time; less, if negative.
+        /// The drift from true time, in parts per million. Negative is slow.
         ppm: i64,
     }
 
     /// A new server joins, and becomes a voter.
     Grow = "grow" in Members {
-        /// How long it only learns.
+        /// The time for which it is a learner.
         learns_ms: Ms,
     }
-    /// A new server joins, and only learns.
+    /// A new server joins as a learner.
     Add = "add" in Members {}
-    /// A server that only learns becomes a voter.
+    /// A learner becomes a voter.
     Promote = "promote" in Members {}
-    /// A server leaves the cluster; no more than are above the founding number, or three.
+    /// A server leaves the cluster, if enough voters remain.
     Remove = "remove" in Members {
-        /// The server.
         whom: Whom,
     }
     /// A server leaves the cluster, and a new one takes its place.
     Replace = "replace" in Members {
-        /// The server.
         whom: Whom,
     }
     /// Leadership is handed over.
@@ -463,67 +405,56 @@ faults! {
 
     /// A server is cut off from the other servers. All clients still reach all servers.
     Apart = "apart" in Moments {
-        /// The server.
         whom: Whom,
-        /// How long.
         ms: Ms,
     }
     /// All servers are cut off from each other. The leader's links return first, so that it usually
     /// keeps its term.
     Leaderless = "leaderless" in Moments {
-        /// How long.
         ms: Ms,
     }
     /// A server learns late that its reads are confirmed.
     SlowConfirm = "slow-confirm" in Moments {
-        /// The server.
         whom: Whom,
-        /// By how much.
+        /// The added delay.
         by_ms: Ms,
-        /// How long this goes on.
         ms: Ms,
     }
     /// The state's memory is bounded just above its present size.
     FullState = "full-state" in Moments {
         /// Bytes by which the state may still grow.
         room: u32,
-        /// How long.
         ms: Ms,
     }
 
     /// A server loses its log, and keeps its snapshots. If it refuses to start, the operator
     /// empties its disk.
     OnlySnapshots = "only-snapshots" in Mishaps {
-        /// The server.
         whom: Whom,
-        /// After how long it is started again.
+        /// The time until its restart.
         down_ms: Ms,
     }
     /// A server loses its snapshots, and keeps its log. The operator acts as for `only-snapshots`.
     OnlyLog = "only-log" in Mishaps {
-        /// The server.
         whom: Whom,
-        /// After how long it is started again.
+        /// The time until its restart.
         down_ms: Ms,
     }
     /// A second cluster of the same name takes a server's place, at its peer address.
     Twin = "twin" in Mishaps {
-        /// The server.
         whom: Whom,
-        /// After how long the operator empties its disk.
+        /// The time until the operator empties its disk.
         ms: Ms,
     }
     /// The operator copies a server's disk, and later starts the server from that copy. The
     /// guarantees don't cover this.
     RolledBack = "rolled-back" in Mishaps {
-        /// The server.
         whom: Whom,
         /// The age of the copy when it is put back.
         back_ms: Ms,
     }
-    /// A server puts a key of its own with one entry. The guarantees don't cover this.
+    /// A server applies one entry wrongly, by adding a key. The guarantees don't cover this.
     Misapplied = "misapplied" in Mishaps {
-        /// The server.
         whom: Whom,
     }
 }

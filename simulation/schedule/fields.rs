@@ -1,21 +1,21 @@
-//! What a fault is made of: each part can be shown, read back, and made smaller.
+//! The fields of faults. Each can be printed, parsed and reduced.
 
 use std::fmt::Write;
 
 use crate::history::Machine;
 
-/// A part of a fault.
+/// A field of a fault.
 pub trait Field: Sized {
-    /// As it stands in a file: one word, without spaces.
+    /// Formats the field as one word.
     fn show(&self) -> String;
 
-    /// What [`Field::show`] wrote.
+    /// Parses the output of [`Field::show`].
     ///
     /// # Errors
-    /// What was expected instead.
+    /// A description of the expected form.
     fn read(word: &str) -> Result<Self, String>;
 
-    /// Something of the same kind that does less; `None` if there is nothing less.
+    /// Returns a milder value, if there is one.
     fn smaller(&self) -> Option<Self> {
         None
     }
@@ -25,22 +25,22 @@ pub trait Field: Sized {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ms(pub u64);
 
-/// Which server.
+/// The server that a fault strikes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Whom {
     /// The one with this id.
     Server(u64),
     /// The current leader.
     Leader,
-    /// Among those that don't lead, the one at this place in order of their ids, from 1.
+    /// The follower at this position in order of ids, from 1.
     Follower(u8),
-    /// Where that happened to which the fault is tied.
+    /// The server on which the triggering event happened.
     There,
 }
 
 impl Whom {
-    /// The one that is meant among these servers, which are in order of their ids; `None` if there
-    /// is none.
+    /// Picks the server from `servers`, which must be in order of their ids. Returns `None` if none
+    /// fits.
     #[must_use]
     pub fn among(self, servers: &[u64], leader: Option<u64>, there: Option<u64>) -> Option<u64> {
         match self {
@@ -55,25 +55,20 @@ impl Whom {
     }
 }
 
-/// What a power cut leaves of the writes that were not synced.
+/// The unsynced writes that survive a power cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kept {
-    /// Nothing.
     Nothing,
-    /// The first so many.
+    /// This many of the oldest.
     Writes(u32),
-    /// All.
     All,
 }
 
-/// Whose messages.
+/// The messages that a fault affects: Raft's, clients' calls, or both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Of {
-    /// Between servers.
     Raft,
-    /// Of clients.
     Calls,
-    /// All.
     Both,
 }
 
@@ -81,7 +76,7 @@ fn number<T: std::str::FromStr>(word: &str) -> Result<T, String> {
     word.parse().map_err(|_| format!("`{word}` is no number of the right size"))
 }
 
-/// Half of it, down to 1.
+/// Halves a number, down to 1.
 fn half(number: u64) -> Option<u64> {
     (number > 1).then_some(number / 2)
 }
@@ -209,7 +204,7 @@ impl Field for Of {
     }
 }
 
-/// In order, with commas; `none` for an empty list.
+/// A list is written with commas, and an empty one as `none`.
 impl<T: Field> Field for Vec<T> {
     fn show(&self) -> String {
         let mut words = String::new();

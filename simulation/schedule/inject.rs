@@ -20,17 +20,17 @@ use crate::{
     workload::Stop,
 };
 
-/// How much earlier a leader reaches its followers again than they reach each other.
+/// The time by which a leader's links return before those between its followers.
 const LEADERS_HEAD_START: Ms = Ms(1000);
 
-/// The faults of a run, under way. They end with the value.
+/// Runs the faults of a schedule. Dropping it stops them.
 pub struct Injector<T: Target> {
     injection: Injection<T>,
     seed: u64,
 }
 
 impl<T: Target> Injector<T> {
-    /// From now on the faults of this schedule are done, at their moments.
+    /// Starts injecting the schedule's faults.
     #[must_use]
     pub fn start(target: Arc<T>, schedule: &Schedule) -> Self {
         let injection = Injection { target, shared: Arc::default() };
@@ -50,22 +50,21 @@ impl<T: Target> Injector<T> {
         Self { injection, seed: schedule.seed }
     }
 
-    /// The target of the faults.
     #[must_use]
     pub fn target(&self) -> &T {
         &self.injection.target
     }
 
-    /// No fault does anything any more; what is broken stays so.
+    /// Stops all faults, without repairing their damage.
     pub fn end(&self) {
         self.injection.shared.over.stop();
     }
 
-    /// Waits until those that were under way at the end are over.
+    /// Waits for the faults that were running at the end.
     pub async fn settle(&self) {
         loop {
             let Some(task) = self.injection.tasks().pop() else { return };
-            // It fails only if it panics, which was told by then.
+            // A task fails only by a panic, which is already reported.
             drop(task.await);
         }
     }
@@ -95,7 +94,7 @@ impl<T: Target> Injector<T> {
         core
     }
 
-    /// Mends everything.
+    /// Repairs everything.
     pub async fn mend_all(&self) {
         self.injection.mend_all(&self.target().servers()).await;
     }
@@ -110,7 +109,6 @@ impl<T: Target> Drop for Injector<T> {
 
 /// The context that all faults share. Clones share the same state.
 pub struct Injection<T> {
-    /// The target of the faults.
     pub target: Arc<T>,
     shared: Arc<Shared>,
 }
@@ -160,12 +158,12 @@ impl<T: Target> Injection<T> {
         }
     }
 
-    /// Waits, but no longer than until faults are over.
+    /// Sleeps, at most until the faults are over.
     pub async fn sleep(&self, ms: Ms) {
         self.shared.over.sleep(Duration::from_millis(ms.0)).await;
     }
 
-    /// No fault does anything any more, nor mends what it did.
+    /// Returns true once faults must neither strike nor repair their damage.
     #[must_use]
     pub fn over(&self) -> bool {
         self.shared.over.stopped()
@@ -176,12 +174,12 @@ impl<T: Target> Injection<T> {
         servers.chain(self.target.clients().into_iter().map(Machine::Client)).collect()
     }
 
-    /// The server that is meant at this moment; `None` if there is none.
+    /// Resolves `whom` to a server, if one fits now.
     fn server(&self, whom: Whom, there: Option<Server>) -> Option<Server> {
         whom.among(&self.target.servers(), self.target.leader(), there)
     }
 
-    /// Starts a server again after a fault, if it may be.
+    /// Restarts a server after a fault, if that is allowed.
     pub async fn boot(&self, server: Server) {
         self.target.boot(server, || self.shared.damages.may_boot(server, self.over())).await;
     }
@@ -241,7 +239,7 @@ impl<T: Target> Injection<T> {
         }
     }
 
-    /// Faults of one server, and those that only this target knows.
+    /// Injects the faults of one server, and those specific to this target.
     async fn on_server(&self, fault: &Fault, there: Option<Server>, record: Record) {
         let (Fault::Kill { whom, .. }
         | Fault::Stop { whom, .. }

@@ -1,9 +1,9 @@
-//! Faults that are done to a target on paper.
+//! Tests of the injector against a fake target.
 
 use super::*;
 use crate::history::{ClientId, Recorder, Time};
 
-/// Three servers and a client, of which is known what is broken now.
+/// A fake target with three servers and a client, which tracks its damage.
 #[derive(Default)]
 struct Paper {
     recorder: Option<Recorder>,
@@ -105,7 +105,7 @@ impl Target for Paper {
     }
 }
 
-/// Longer than any test: what lasts so long ends because faults are over.
+/// Longer than any test, so that only the end of all faults ends such a fault.
 const HOUR: &str = "3600000";
 
 fn schedule(faults: &[&str]) -> Schedule {
@@ -117,7 +117,7 @@ fn schedule(faults: &[&str]) -> Schedule {
     schedule
 }
 
-/// Waits until this is so; if it never is, whoever runs the tests sees this one hang.
+/// Waits until the condition holds. The test hangs if it never does.
 async fn until(so: impl Fn() -> bool) {
     while !so() {
         tokio::task::yield_now().await;
@@ -125,7 +125,7 @@ async fn until(so: impl Fn() -> bool) {
 }
 
 #[tokio::test]
-async fn what_a_short_fault_broke_stays_broken_as_long_as_another_needs_it() {
+async fn damage_outlasts_a_short_fault_while_another_needs_it() {
     let paper = Paper::new();
     let faults = schedule(&[&format!("pause whom=2 ms={HOUR}"), "pause whom=2 ms=0", "full-disk whom=3 ms=0"]);
     let injector = Injector::start(paper.clone(), &faults);

@@ -1,9 +1,9 @@
-//! Which links a fault cuts.
+//! Computes the links that a fault cuts.
 
 use super::{Fault, Ms, Whom};
 use crate::history::{Machine, Server};
 
-/// From one machine to the other.
+/// A directed link between two machines.
 pub type Link = (Machine, Machine);
 
 /// All links between the one side and the other, in both directions.
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_deaf_is_heard_and_who_sees_all_stands_between_halves() {
+    fn a_deaf_server_can_send_and_a_bridge_reaches_both_halves() {
         let deaf = cut(&Fault::Deaf { whom: Whom::Server(1), ms: Ms(1) });
         assert!(deaf.contains(&(S(3), S(1))) && !deaf.contains(&(S(1), S(3))) && deaf.len() == 4);
         let bridge = cut(&Fault::Bridge { middle: Whom::Server(2), ms: Ms(1) });
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_cut_off_if_nobody_is_meant() {
+    fn a_fault_without_a_server_cuts_no_link() {
         assert_eq!(cut(&Fault::Alone { whom: Whom::There, clients: vec![1], ms: Ms(1) }), BTreeSet::new());
         assert!(cut_by(&Fault::Add {}, &[], |_| None).is_none());
     }

@@ -18,7 +18,7 @@ impl Schedule {
             return;
         }
         if is_stressed {
-            // Three servers bear only one lost disk at a time.
+            // Three servers tolerate only one lost disk at a time.
             faults.retain(|(_, fault)| !loses_disk(fault));
         }
         let gap_ms = if is_stressed { 3_000 } else { chance.log_uniform(4_000, 40_000) };

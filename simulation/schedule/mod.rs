@@ -1,19 +1,18 @@
-//! The faults of a run: an explicit list, made up front from the seed. It can be printed, read
-//! back, replayed and shrunk.
+//! A run's faults, as an explicit list that is drawn from the seed in advance. It can be printed,
+//! parsed, replayed and shrunk.
 //!
-//! - [`faults`]: what can go wrong, and when.
-//! - [`draw`]: a list from a seed: families switched on and off, intensities and gaps log-uniform.
+//! - [`faults`]: the kinds of faults.
+//! - [`draw`]: draws a list from a seed.
 //! - `moments`: faults for rare moments, which special workers bring about.
 //! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
 //! - [`profiles`]: the focus of a set of seeds.
-//! - [`text`]: the list as a file that a person reads and edits.
-//! - [`shrink`]: the smallest list that still fails.
+//! - [`text`]: the list's file format.
+//! - [`shrink`]: finds the smallest list that still fails.
 //! - [`inject`]: injects the faults at their times into any [`target`]. [`damage`] tracks
-//!   overlapping faults, and [`links`] says which links are cut.
-//! - `simulated` (simulated world only): that target, with `operator` for members.
+//!   overlapping faults, and [`links`] computes the links to cut.
+//! - `simulated`: the target in the simulated world, with an `operator` that changes members.
 //!
-//! A fault that lasts ends by itself, after a time that is part of it; so each line stands alone,
-//! and taking one away leaves a list that makes sense.
+//! Each fault includes its duration and ends by itself, so removing any line leaves a valid list.
 
 pub mod damage;
 pub mod draw;
@@ -43,18 +42,18 @@ pub use profiles::{Pattern, Profile};
 pub use ringfence_probes::hooks::Happening;
 pub use target::{Record, Target};
 
-/// When a fault is done.
+/// A fault's trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum When {
-    /// So many milliseconds after the world began.
+    /// This many milliseconds after the world began.
     At(u64),
-    /// After something happened.
+    /// After an event.
     On {
         /// The triggering event.
         happening: Happening,
-        /// Which time it happened, anywhere in the world; the first is 1.
+        /// The number of the event's occurrence in the whole world, from 1.
         nth: u64,
-        /// So many milliseconds later.
+        /// The delay after the event.
         delay_ms: u64,
     },
 }
@@ -65,37 +64,34 @@ pub struct Timed {
     /// Its number in the list as drawn. Removing other faults doesn't change the number, so the
     /// fault behaves the same.
     pub id: u32,
-    /// When.
     pub when: When,
-    /// The fault.
     pub fault: Fault,
 }
 
 /// The world's configuration and its faults. A run depends only on this and the source code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
-    /// Everything that is drawn while the world runs comes from it.
+    /// The seed of all random choices during the run.
     pub seed: u64,
     /// The profile for which the list was drawn.
     pub profile: Profile,
-    /// How many servers found the cluster.
+    /// The number of founders.
     pub servers: u8,
-    /// The feature level that they understand at first.
+    /// The feature level that they support at first.
     pub level: u32,
-    /// How many clients, 2 to 16.
+    /// The number of client machines, from 2 to 16.
     pub clients: u8,
     /// Simulated seconds until no more faults begin, and everything is mended.
     pub seconds: u32,
-    /// How often a leader is heard, in milliseconds.
+    /// The interval of a leader's heartbeats.
     pub heartbeat_ms: u64,
-    /// Shortest silence of a leader after which a follower stands for election, in milliseconds;
-    /// the longest is twice that.
+    /// The shortest election timeout. The longest is twice that.
     pub election_ms: u64,
-    /// A snapshot is built after so many entries.
+    /// The number of entries between two snapshots.
     pub snapshot_entries: u64,
-    /// So many entries before a snapshot stay in the log.
+    /// The number of entries before a snapshot that stay in the log.
     pub keep_entries: u64,
-    /// How long a sync takes on a healthy disk, in microseconds.
+    /// The duration of a sync on a healthy disk.
     pub sync_us: u64,
     /// The faults, in order of their numbers.
     pub faults: Vec<Timed>,

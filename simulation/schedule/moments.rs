@@ -40,8 +40,8 @@ pub(super) fn happenings() -> impl Iterator<Item = Happening> {
 }
 
 impl Schedule {
-    /// Whether workers bring rare moments about in this world. That doesn't depend on the faults,
-    /// so a shrunk schedule has the same workers.
+    /// Returns true if workers bring rare moments about in this world. That doesn't depend on the
+    /// faults, so a shrunk schedule has the same workers.
     #[must_use]
     pub fn has_moments(&self) -> bool {
         match self.profile {

@@ -1,5 +1,5 @@
-//! Changes the members as an operator would: from a machine that is never cut off, one change at a
-//! time, and again until it is known what became of it.
+//! Changes the members as an operator would. It works from a machine that is never cut off, makes
+//! one change at a time, and retries until it knows the outcome.
 
 use std::{
     collections::BTreeSet,
@@ -18,27 +18,27 @@ use crate::{
     world::{World, client},
 };
 
-/// Whole time of a call.
+/// The deadline of each call.
 const DEADLINE: Duration = Duration::from_secs(8);
-/// Between two attempts.
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
-/// After this long a change that doesn't succeed is given up, where it may be.
+/// The time after which the operator gives up an optional change.
 const PATIENCE: Duration = Duration::from_secs(40);
-/// A server that was taken out hears of it within this time, and then is switched off.
+/// The time for a removed server to learn of its removal, before it is switched off.
 const FAREWELL: Duration = Duration::from_secs(2);
-/// How often the operator looks at the servers' alarms.
+/// The interval at which the operator reads the servers' alarms.
 const NOTICES_AFTER: Duration = Duration::from_secs(5);
-/// A cluster doesn't grow beyond so many servers.
+/// Maximum number of members.
 const MEMBERS_MAX: usize = 7;
-/// Fewer voters than this are never left.
+/// Minimum number of voters.
 const VOTERS_MIN: usize = 3;
 
-/// The operator; a clone is the same one.
+/// A handle to the operator. Clones share it.
 #[derive(Clone)]
 pub struct Operator {
     world: World,
     machine: NodeId,
-    /// Under which number the operator's calls are recorded.
+    /// The client id in the operator's recorded calls.
     number: ClientId,
     /// Held during a change.
     turn: Arc<tokio::sync::Mutex<()>>,
@@ -46,18 +46,16 @@ pub struct Operator {
 }
 
 struct Known {
-    /// The voters.
     voters: BTreeSet<u64>,
-    /// Servers whose disks are lost.
     lost: BTreeSet<u64>,
-    /// A change was begun of which it isn't known what became of it.
+    /// True while a change has an unknown outcome.
     unsure: bool,
-    /// Servers without disks that aren't replaced, or back.
+    /// The number of servers without disks that haven't returned or been replaced.
     replacing: usize,
 }
 
 impl Known {
-    /// With these voters, a quorum has all that was acknowledged, and can decide.
+    /// Returns true if a quorum of these voters has all acknowledged writes, and can commit.
     fn can_bear(&self, voters: &BTreeSet<u64>, lost: &BTreeSet<u64>) -> bool {
         voters.difference(lost).count() > voters.len() / 2
     }
@@ -79,7 +77,8 @@ impl Operator {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Voters whose disks are whole, if no change is under way of which nobody knows how it ends.
+    /// Returns the voters with intact disks and the number of all voters, unless a change has an
+    /// unknown outcome.
     #[must_use]
     pub fn settled(&self) -> Option<(BTreeSet<u64>, usize)> {
         let half_done = |history: &History| {
@@ -91,14 +90,14 @@ impl Operator {
         settled.then(|| (known.voters.difference(&known.lost).copied().collect(), known.voters.len()))
     }
 
-    /// Nothing is left to replace.
+    /// Returns true if no server is left to replace.
     #[must_use]
     pub fn replaced_all(&self) -> bool {
         self.known().replacing == 0
     }
 
-    /// Marks a disk as lost, if the others can bear it. Not during a change, since it isn't known
-    /// then who the others are.
+    /// Marks a disk as lost, if the cluster can tolerate that. Refuses during a change, since the
+    /// voters are then unknown.
     #[must_use]
     pub fn may_lose(&self, id: u64) -> bool {
         let Ok(_turn) = self.turn.try_lock() else { return false };
@@ -119,7 +118,7 @@ impl Operator {
         self.world.recorder().read(|history| !history.leaders.is_empty()) && self.may_lose(id)
     }
 
-    /// Does something with a client, on the operator's machine.
+    /// Runs `work` with a client on the operator's machine.
     pub async fn with_client<F, T>(&self, work: impl FnOnce(Client) -> F + Send + 'static) -> Result<T, String>
     where
         F: Future<Output = T> + Send + 'static,
@@ -134,7 +133,7 @@ impl Operator {
         done.await.map_err(|error| error.to_string())?
     }
 
-    /// The members, linearizably. From here on they are known.
+    /// Reads the members linearizably, and remembers them.
     pub async fn members(&self) -> Option<Members> {
         let read = self.with_client(|client| async move { client.cluster().members().await }).await;
         let members = read.ok()?.ok()?;
@@ -144,7 +143,7 @@ impl Operator {
         Some(members)
     }
 
-    /// A change, recorded as a call. True if it was done.
+    /// Makes a change, and records it as a call. Returns true if it succeeded.
     async fn change<F>(&self, what: String, work: impl FnOnce(Client) -> F + Send + 'static) -> bool
     where
         F: Future<Output = Result<(), Error>> + Send + 'static,
@@ -174,17 +173,16 @@ impl Operator {
         self.change(format!("promote {id}"), promote).await
     }
 
-    /// With `force` it is removed although others are down, and the cluster may stand still until
-    /// they are back.
+    /// Removes a server. With `force` it does so although others are down, and the cluster may
+    /// stall until they return.
     async fn remove_this(&self, id: u64, force: bool) -> bool {
         let remove = move |client: Client| async move { client.cluster().remove(id, force).await.map(drop) };
         let what = if force { format!("remove {id} by force") } else { format!("remove {id}") };
         self.change(what, remove).await
     }
 
-    /// Brings the cluster step by step to where `wanted` holds: a new server in it as a voter (or a
-    /// learner), an old one not.
-    /// False if it was given up; with `insist` that never happens.
+    /// Adds `newcomer` as a voter or learner and removes `leaver`, step by step. Returns false if
+    /// it gave up, which it never does with `insist`.
     async fn bring(&self, newcomer: Option<(u64, bool)>, leaver: Option<u64>, insist: bool) -> bool {
         let until = self.world.recorder().now() + u64::try_from(PATIENCE.as_nanos()).unwrap_or(u64::MAX);
         let mut removals = 0;
@@ -214,8 +212,8 @@ impl Operator {
         }
     }
 
-    /// A new server joins; it learns for a while, and then votes unless `learns` is `None`. True if
-    /// it came so far.
+    /// Adds a learner, and promotes it after `learns` unless that is `None`. Returns true on
+    /// success.
     pub async fn grow(&self, learns: Option<Duration>) -> bool {
         let _turn = self.turn.lock().await;
         let Some(members) = self.members().await else { return false };
@@ -233,7 +231,7 @@ impl Operator {
         }
     }
 
-    /// The oldest learner becomes a voter. False if there is none, or it couldn't be done.
+    /// Promotes the oldest learner. Returns false if there is none, or the change failed.
     pub async fn promote(&self) -> bool {
         let _turn = self.turn.lock().await;
         let Some(members) = self.members().await else { return false };
@@ -244,7 +242,7 @@ impl Operator {
         }
     }
 
-    /// A server leaves, if enough stay that have all and can decide. True if it left.
+    /// Removes a server, if the others can tolerate that. Returns true on success.
     pub async fn remove(&self, id: u64) -> bool {
         let _turn = self.turn.lock().await;
         if self.members().await.is_none() {
@@ -254,13 +252,13 @@ impl Operator {
             let known = self.known();
             let mut voters = known.voters.clone();
             let votes = voters.remove(&id);
-            // A learner may go whenever it likes.
+            // A learner may leave at any time.
             !votes || (voters.len() >= VOTERS_MIN && known.can_bear(&voters, &known.lost))
         };
         bears && self.bring(None, Some(id), false).await && self.farewell(id).await
     }
 
-    /// A server leaves and a new one takes its place. True if both was done.
+    /// Replaces a server by a new one. Returns true on success.
     pub async fn replace(&self, id: u64) -> bool {
         let _turn = self.turn.lock().await;
         let Some(members) = self.members().await else { return false };
@@ -280,7 +278,7 @@ impl Operator {
         self.bring(Some((newcomer, true)), Some(id), false).await && self.farewell(id).await
     }
 
-    /// A server that lost its disk (see [`Operator::may_lose`]) is replaced, however long it takes.
+    /// Replaces a server that lost its disk (see [`Operator::may_lose`]), however long that takes.
     pub async fn replace_lost(&self, id: u64) {
         self.known().replacing += 1;
         self.world.retire(id);
@@ -336,7 +334,6 @@ impl Operator {
         true
     }
 
-    /// Leadership is handed over. True if it was.
     pub async fn transfer(&self, to: u64) -> bool {
         let call = self.world.recorder().call(self.number, Action::Admin { what: format!("transfer {to}") });
         let transfer = move |client: Client| async move { client.cluster().transfer_leader(Some(to)).await };

@@ -7,15 +7,11 @@ use super::Family;
 /// The focus of a set of seeds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Profile {
-    /// Everything that clocks within the allowance permit; each seed with other families and other
-    /// intensities.
+    /// All faults, with clocks within the allowance. Each seed draws its families and intensities.
     #[default]
     Default,
-    /// No faults at all.
     Calm,
-    /// Three servers.
     Three,
-    /// Five servers.
     Five,
     /// Clocks beyond the allowance. Only fencing must hold then.
     Drift,
@@ -62,7 +58,7 @@ pub enum Pattern {
     Once,
 }
 
-/// Each with its name, and what it is in a line.
+/// Each profile with its name and a one-line description.
 const TABLE: &[(Profile, &str, &str)] = &[
     (Profile::Default, "default", "everything, each seed with other faults; clocks within the allowance"),
     (Profile::Calm, "calm", "no faults at all"),
@@ -89,7 +85,7 @@ const TABLE: &[(Profile, &str, &str)] = &[
 ];
 
 impl Profile {
-    /// All of them.
+    /// Returns all profiles.
     pub fn all() -> impl Iterator<Item = Profile> {
         TABLE.iter().map(|(profile, ..)| *profile)
     }
@@ -129,7 +125,7 @@ impl Profile {
         }
     }
 
-    /// Whether logs are in real directories, where the simulation injects no disk faults.
+    /// Returns true if logs are in real directories, where the simulation injects no disk faults.
     #[must_use]
     pub fn has_real_disks(self) -> bool {
         self == Profile::Sled
@@ -143,7 +139,7 @@ impl Profile {
         }
     }
 
-    /// The family that is always on, and hard at work.
+    /// Returns true if the profile always enables this family, at a high intensity.
     pub(super) fn stresses(self, family: Family) -> bool {
         match self {
             Profile::Drift => family == Family::Clocks,

@@ -1,28 +1,25 @@
-//! The smallest schedule that still fails.
+//! Finds the smallest schedule that still fails.
 //!
-//! First as few seconds as show it, then as few faults (delta debugging: leave out halves, then
-//! quarters, down to single ones), then faults that do less, then fewer clients and servers; and
-//! round again, until nothing can be left out any more. Each candidate is run, so the result is as
-//! sure as the runs are deterministic.
+//! Each round reduces the seconds, the number of faults, each fault's strength, and the numbers of
+//! clients and servers. Faults are removed by delta debugging: halves first, then quarters, down to
+//! single ones. Rounds repeat until none helps. Every candidate is run, so the result does fail.
 
 use super::{Schedule, Timed};
 
-/// Looks for it. `fails` runs a candidate and says whether it still fails in the same way; `at_ms`
-/// is when the given one failed.
+/// The state of a search. `fails` runs a candidate, and returns true if it fails in the same way.
 pub struct Shrink<'a> {
-    /// The smallest so far that fails.
+    /// The smallest failing schedule so far.
     best: Schedule,
-    /// Candidates that were run.
+    /// The number of candidates run.
     tried: u32,
-    /// At most so many are.
     tries_max: u32,
     fails: &'a mut dyn FnMut(&Schedule) -> bool,
     told: &'a mut dyn FnMut(u32, &Schedule),
 }
 
 impl<'a> Shrink<'a> {
-    /// Gives the smallest that was found, and how many candidates were run. `told` hears of each
-    /// that is smaller.
+    /// Returns the smallest failing schedule found, and the number of candidates run. Calls `told`
+    /// for each improvement.
     pub fn run(
         failing: Schedule,
         tries_max: u32,
@@ -78,7 +75,7 @@ impl<'a> Shrink<'a> {
                 let left =
                     |(place, timed): (usize, &Timed)| (!(from..from + length).contains(&place)).then(|| timed.clone());
                 let faults = self.best.faults.iter().enumerate().filter_map(left).collect();
-                // What stood behind has moved to this place.
+                // After a removal, the following faults have moved to this position.
                 if self.attempt(Schedule { faults, ..self.best.clone() }) {
                     fewer = true;
                 } else {

@@ -1,4 +1,4 @@
-//! Faults in the simulated world.
+//! The target for faults in the simulated world.
 
 use std::{collections::BTreeSet, future::Future, time::Duration};
 
@@ -26,19 +26,17 @@ pub struct SimulatedTarget {
 }
 
 impl SimulatedTarget {
-    /// With nothing broken.
     #[must_use]
     pub fn new(world: &World) -> Self {
         Self { world: world.clone(), operator: Operator::new(world) }
     }
 
-    /// The operator that changes the members.
     #[must_use]
     pub fn operator(&self) -> &Operator {
         &self.operator
     }
 
-    /// Connections of a server's clients have trouble for a while.
+    /// Disturbs the connections of a server's clients for a while.
     async fn disturb(
         injection: &Injection<Self>,
         id: Server,
@@ -73,7 +71,7 @@ impl SimulatedTarget {
         operator.replace_lost(id).await;
     }
 
-    /// Does a fault of the family [`Family::Mishaps`], and has the operator repair what it leaves.
+    /// Injects a fault of the family [`Family::Mishaps`], and has the operator repair its damage.
     async fn mishap(injection: &Injection<Self>, fault: Fault, id: Server, record: Record) {
         let Self { world, operator } = &*injection.target;
         match fault {
@@ -348,7 +346,7 @@ fn odds(fault: &Fault) -> Option<(Of, Odds)> {
     })
 }
 
-/// Independent faults on top of each other.
+/// Adds the probabilities of an independent fault.
 fn add(sum: &mut Odds, odds: &Odds) {
     for (sum, odds) in [
         (&mut sum.delay, odds.delay),

@@ -1,4 +1,4 @@
-//! Schedules as data: drawn, written, read, shrunk.
+//! Tests that draw, print, parse and shrink schedules.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ fn drawn() -> impl Iterator<Item = Schedule> {
 }
 
 #[test]
-fn what_is_written_is_read_back() {
+fn a_printed_schedule_parses_back() {
     for schedule in drawn() {
         let text = schedule.to_string();
         assert_eq!(text.parse::<Schedule>().as_ref(), Ok(&schedule), "{text}");
@@ -19,7 +19,7 @@ fn what_is_written_is_read_back() {
 }
 
 #[test]
-fn a_seed_is_the_same_each_time_and_another_is_another() {
+fn a_schedule_depends_only_on_its_seed() {
     let texts: BTreeSet<String> =
         (1..=SEEDS).map(|seed| Schedule::draw(seed, Profile::Default, 60).to_string()).collect();
     assert_eq!(texts.len() as u64, SEEDS);
@@ -81,7 +81,7 @@ fn a_calm_seed_has_no_faults_and_some_default_seeds_have_many() {
 }
 
 #[test]
-fn what_is_no_schedule_is_refused_with_its_line() {
+fn a_malformed_schedule_is_refused_with_its_line() {
     let wrong = [
         ("servers many", "line 1: `many` is no number"),
         ("colour red", "line 1: `colour` is no setting"),
@@ -102,13 +102,13 @@ fn what_is_no_schedule_is_refused_with_its_line() {
 }
 
 #[test]
-fn remarks_and_empty_lines_are_passed_over() {
+fn comments_and_empty_lines_are_skipped() {
     let text = "# The leader crashes.\n\nseed 7 # the first that showed it\n 4 at 10 add\n";
     let schedule: Schedule = text.parse().expect("a schedule");
     assert_eq!((schedule.seed, schedule.faults.len()), (7, 1));
 }
 
-/// Shrinks with something that fails without a world.
+/// Shrinks with a predicate instead of a world.
 fn shrunk(schedule: Schedule, mut fails: impl FnMut(&Schedule) -> bool) -> (Schedule, u32) {
     assert!(fails(&schedule), "it must fail to begin with");
     Shrink::run(schedule, 10_000, &mut fails, &mut |_, _| {})

@@ -11,23 +11,9 @@ use std::{fmt, str::FromStr};
 
 use ringfence_probes::hooks::Happening;
 
-use super::{Fault, Profile, Schedule, Timed, When, faults::Parts};
+use super::{Fault, Profile, Schedule, Timed, When, draw::HAPPENINGS, faults::Parts};
 
-/// The happenings to which any fault may be tied.
-pub const HAPPENINGS: &[Happening] = &[
-    Happening::VoteWritten,
-    Happening::EntriesWritten,
-    Happening::EntriesSynced,
-    Happening::Granted,
-    Happening::SnapshotHalfReceived,
-    Happening::SnapshotReceived,
-    Happening::MembersProposed,
-    Happening::VotersHalfChanged,
-    Happening::Led,
-    Happening::WriteForwarded,
-];
-
-/// Those, and the rare moments that have faults of their own.
+/// Returns the happenings for any fault, and the rare moments that have their own faults.
 pub fn happenings() -> impl Iterator<Item = Happening> {
     HAPPENINGS.iter().copied().chain(super::moments::happenings())
 }

@@ -1,5 +1,5 @@
-//! Where the workload works: in the simulated world, or against real processes. It is the same
-//! work; the few things that differ are here.
+//! The workload's environment: the simulated world, or real processes. This module has the few
+//! things that differ between them.
 
 #[cfg(not(madsim))]
 mod real;

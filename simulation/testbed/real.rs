@@ -1,4 +1,4 @@
-//! Among real processes, which are seen from outside alone.
+//! The testbed of real processes, which can be observed only from outside.
 
 use std::{fmt, future::Future, sync::Arc, time::Duration};
 
@@ -8,7 +8,6 @@ use tokio::{runtime::Handle, sync::mpsc};
 
 use crate::history::{ClientId, Mode, Recorder, Server, Time};
 
-/// Of work on a client's machine.
 pub type JoinHandle<T> = tokio::task::JoinHandle<T>;
 
 /// Servers that run as processes, and machines for clients.
@@ -17,21 +16,22 @@ pub trait Processes: Send + Sync {
     fn servers(&self) -> Vec<Server>;
     /// Numbers of the clients' machines.
     fn clients(&self) -> Vec<ClientId>;
-    /// Where clients find a server, as an URL.
+    /// Returns a server's client URL.
     fn endpoint(&self, server: Server) -> String;
-    /// Its process runs, or stands still.
+    /// Returns true if the server's process runs or is paused.
     fn is_up(&self, server: Server) -> bool;
     /// The last known leader.
     fn leader(&self) -> Option<Server>;
-    /// Where a client's machine runs its tasks; `None` if there is no such machine.
+    /// Returns the runtime of a client's machine, if that exists.
     fn machine(&self, client: ClientId) -> Option<Handle>;
-    /// From now on, what is seen to happen to servers, with moment and server.
+    /// Subscribes to the servers' observed events, each with its time and server.
     fn on_happening(&self) -> mpsc::UnboundedReceiver<(Time, Server, Happening)>;
-    /// Revisions up to this one were told to whoever writes down the log, and may be forgotten.
+    /// Returns the newest revision that the log's recorder has received. Older ones may be
+    /// compacted.
     fn told_up_to(&self) -> u64;
 }
 
-/// Processes as the workload uses them; a clone is the same one.
+/// The workload's handle to the processes. Clones share it.
 #[derive(Clone)]
 pub struct Testbed {
     processes: Arc<dyn Processes>,
@@ -45,7 +45,6 @@ impl fmt::Debug for Testbed {
 }
 
 impl Testbed {
-    /// Of these, with whoever writes down what happens.
     #[must_use]
     pub fn new(processes: Arc<dyn Processes>, recorder: Recorder) -> Self {
         Self { processes, recorder }
@@ -63,19 +62,18 @@ impl Testbed {
         self.processes.clients()
     }
 
-    /// The recorder of the history.
     #[must_use]
     pub fn recorder(&self) -> &Recorder {
         &self.recorder
     }
 
-    /// A server's process runs, or stands still.
+    /// Returns true if the server's process runs or is paused.
     #[must_use]
     pub fn is_up(&self, server: Server) -> bool {
         self.processes.is_up(server)
     }
 
-    /// Nobody leaves this cluster.
+    /// Returns false, since no server leaves this cluster.
     #[must_use]
     pub fn is_retired(&self, _: Server) -> bool {
         false
@@ -87,7 +85,7 @@ impl Testbed {
         self.processes.leader()
     }
 
-    /// From now on, what is seen to happen to servers.
+    /// Subscribes to the servers' observed events.
     #[must_use]
     pub fn on_happening(&self) -> mpsc::UnboundedReceiver<(Time, Server, Happening)> {
         self.processes.on_happening()
@@ -116,10 +114,10 @@ impl Testbed {
         handle.spawn(work)
     }
 
-    /// Runs something on a client's machine, and waits for it.
+    /// Runs `work` on a client's machine, and waits for it.
     ///
     /// # Errors
-    /// Its own, and if it panics.
+    /// The work failed or panicked.
     pub async fn on_client<F, T>(&self, machine: ClientId, work: F) -> Result<T, String>
     where
         F: Future<Output = Result<T, String>> + Send + 'static,
@@ -129,24 +127,21 @@ impl Testbed {
     }
 }
 
-/// Leaves a session as a machine does that is gone. No program can do that with one session alone:
-/// false.
+/// Returns false, since a real client can't abandon a single session.
 pub(crate) fn abandon(_: &Session) -> bool {
     false
 }
 
-/// The newest revision up to this one that may be forgotten: whoever writes down the log must have
-/// been told of it.
+/// Returns the newest revision up to this one that may be compacted. The log's recorder must have
+/// received it.
 pub(crate) fn forgettable(testbed: &Testbed, revision: u64) -> u64 {
     revision.min(testbed.processes.told_up_to())
 }
 
-/// Somebody looks at a session: what is left of its lease tells when the last acknowledged renewal
-/// was sent, or a moment before that.
+/// Records a session's last acknowledged renewal, inferred from its remaining lease.
 ///
-/// The lease is recorded as its client counts it, less what it takes off for clocks' drift: from
-/// then on the client closes the session by itself, which can't be told from an expiry by the log
-/// that is read from outside.
+/// The recorded lease is the client's, shortened by its allowance for drift. After it, the client
+/// closes the session itself, which looks like an expiry from outside.
 pub(crate) fn looked_at(recorder: &Recorder, session: &Session) {
     let now = Duration::from_nanos(recorder.now());
     let left = session.remaining();
@@ -160,8 +155,7 @@ pub(crate) fn looked_at(recorder: &Recorder, session: &Session) {
     recorder.renewed(session.id(), counted_ms, u64::try_from(sent.as_nanos()).unwrap_or(u64::MAX));
 }
 
-/// A claim whose value tells how it shares its name: the log that is read from outside has nothing
-/// else.
+/// Stores the lock's mode in the claim's value, since watches don't report modes.
 pub(crate) fn marked(lock: Lock, mode: Mode) -> Lock {
     lock.value(mode.to_string())
 }

@@ -1,28 +1,27 @@
-//! In the simulated world, which sees all that happens inside of servers and clients.
+//! The testbed of the simulated world, which sees the internals of servers and clients.
 
 use ringfence_client::{Lock, Session};
 
 use crate::history::{Mode, Recorder};
 pub use crate::world::World as Testbed;
 
-/// Of work on a client's machine.
 pub type JoinHandle<T> = madsim::task::JoinHandle<T>;
 
-/// Leaves a session as a machine does that is gone. True if that can be done here.
+/// Abandons a session, as a crashed machine does. Returns true, since the simulation supports that.
 pub(crate) fn abandon(session: &Session) -> bool {
     session.abandon();
     true
 }
 
-/// The newest revision up to this one that may be forgotten: any.
+/// Returns `revision`, since the simulation may compact any.
 pub(crate) fn forgettable(_: &Testbed, revision: u64) -> u64 {
     revision
 }
 
-/// Somebody looks at a session. The world is told of renewals themselves.
+/// Does nothing, since the client's hooks report renewals.
 pub(crate) fn looked_at(_: &Recorder, _: &Session) {}
 
-/// A claim that tells how it shares its name: the log does that here.
+/// Returns the lock unchanged, since the log reports its mode.
 pub(crate) fn marked(lock: Lock, _: Mode) -> Lock {
     lock
 }

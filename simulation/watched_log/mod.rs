@@ -1,10 +1,9 @@
-//! What the log did, for the checkers, where no replica tells what it applies: by what watchers of
-//! all keys were told of it, an entry for each revision. The rules of queues give the owners: the
-//! longest prefix of a queue that can share. What servers answered about owners is then held
-//! against that.
+//! Reconstructs the log of real processes for the checkers, from watches of all keys. Each revision
+//! becomes one entry. A lock's owners are computed as the longest prefix of its queue that can
+//! share it, and the servers' answers are compared with that.
 //!
-//! Entries that changed no key aren't seen: openings and renewals of sessions, and ends of sessions
-//! without keys.
+//! Entries that changed no key are invisible: openings and renewals of sessions, and ends of
+//! sessions without keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,19 +17,18 @@ use crate::{
 /// A new cluster has this revision from its start on, and no change made it.
 pub const BLANK: u64 = 1;
 
-/// A change, with what a claim is known by.
+/// A change, with the fields that identify a claim.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Change {
-    /// The change.
     pub version: Version,
-    /// It is a claim's key, and was made by this session; 0 else, and of deletions.
+    /// The session of a claim's key; 0 for other keys and for deletions.
     pub claimed_by: u64,
-    /// It made the key.
+    /// True if the change created the key.
     pub first: bool,
 }
 
 impl Change {
-    /// Of what a watcher was told.
+    /// Converts a watch's event.
     #[must_use]
     pub fn of(event: &Event) -> Self {
         let kv = &event.kv;
@@ -44,7 +42,7 @@ impl Change {
     }
 }
 
-/// By revision: when somebody was told of it first, and the changes, in order of their keys.
+/// For each revision: the time at which a watcher first received it, and its changes in key order.
 pub type ByRevision = BTreeMap<u64, (Time, Vec<Change>)>;
 
 /// A claim in its queue.
@@ -58,11 +56,11 @@ struct Claim {
 /// The claims of one name, by token.
 type Queue = BTreeMap<u64, Claim>;
 
-/// What is known of all queues at a revision.
+/// The state of all queues at a revision.
 #[derive(Default)]
 struct Queues {
     by_name: BTreeMap<String, Queue>,
-    /// Names and tokens of the claims' keys that are there.
+    /// The name and token of each existing claim, by its key.
     keys: BTreeMap<String, (String, u64)>,
 }
 
@@ -76,13 +74,14 @@ pub fn entries(told: &ByRevision, calls: &[Call]) -> BTreeMap<u64, Entry> {
     [(BLANK, blank)].into_iter().chain(entries).collect()
 }
 
-/// What calls tell of the ends of sessions and claims.
+/// The calls' evidence about the ends of sessions and claims.
 struct Known {
-    /// Sessions that somebody closed, or may have, and since when.
+    /// Sessions that a client may have closed, each with that call's start.
     closed: BTreeMap<u64, Time>,
-    /// Tokens that somebody gave back, or may have, and since when.
+    /// Tokens that a client may have released, each with that call's start.
     released: BTreeMap<u64, Time>,
-    /// Tokens that somebody was told, of locks: a latch acts by itself.
+    /// Tokens of locks that a client received. Latches aren't included, since they act on their
+    /// own.
     held: BTreeSet<u64>,
 }
 
@@ -107,19 +106,19 @@ impl Known {
         known
     }
 
-    /// Whether somebody may have closed the session by then.
+    /// Returns true if a client may have closed the session by then.
     fn closed_by(&self, session: u64, at: Time) -> bool {
         self.closed.get(&session).is_some_and(|start| *start <= at)
     }
 
-    /// Whether somebody may have given the claim back by then.
+    /// Returns true if a client may have released the claim by then.
     fn released_by(&self, token: u64, at: Time) -> bool {
         self.released.get(&token).is_some_and(|start| *start <= at)
     }
 }
 
 impl Queues {
-    /// What these changes did, of which somebody was told at this moment.
+    /// Builds the entry for these changes, which a watcher received at this time.
     fn entry(&mut self, at: Time, changes: &[Change], known: &Known) -> Entry {
         let mut entry = Entry::default();
         let mut touched = BTreeSet::new();
@@ -131,7 +130,7 @@ impl Queues {
                 Some(value) if change.claimed_by != 0 && change.first => {
                     let Some((name, _)) = version.key.rsplit_once('/') else { continue };
                     let (token, session) = (version.revision, change.claimed_by);
-                    // Only locks of the workload say how they are shared; all others are for one.
+                    // Only the workload's locks state their mode. All others are exclusive.
                     let mode = value.parse().unwrap_or(Mode::Exclusive);
                     self.keys.insert(version.key.clone(), (name.to_owned(), token));
                     let claim = Claim { session, mode, owner: false };
@@ -172,7 +171,7 @@ impl Queues {
     }
 }
 
-/// Makes those owners whose turn it is, and tells who is new among them.
+/// Grants the lock to the front of the queue, and returns the new owners.
 fn grant(queue: &mut Queue) -> Vec<(u64, u64)> {
     let mut granted = Vec::new();
     let Some(first) = queue.values().next().map(|claim| claim.mode) else { return granted };
@@ -193,13 +192,13 @@ fn grant(queue: &mut Queue) -> Vec<(u64, u64)> {
     granted
 }
 
-/// Whose key this is, if it is one that goes with its session and in no other way.
+/// Returns a key's session, if only that session's end deletes the key.
 fn session_of(key: &str) -> Option<u64> {
     let (session, _) = key.strip_prefix("s/")?.split_once('/')?;
     u64::from_str_radix(session, 16).ok()
 }
 
-/// A lock's description shows exactly its queue at the named revision.
+/// Checks that each description of a lock shows its queue at the named revision.
 #[must_use]
 pub fn described(told: &ByRevision, calls: &[Call]) -> Vec<Broken> {
     let known = Known::of(&[]);
@@ -231,15 +230,15 @@ pub fn described(told: &ByRevision, calls: &[Call]) -> Vec<Broken> {
     wrong
 }
 
-/// Moments by which each revision had surely been applied somewhere: somebody was told of it, or of
-/// a later one.
+/// Returns a time by which each revision was certainly applied, because a client received it or a
+/// later one.
 #[must_use]
 pub fn known(history: &History, heard: &[(Time, u64)]) -> Vec<(u64, Time)> {
     let mut heard = heard.to_vec();
     for call in &history.calls {
         match &call.ended {
             Ended::Ok(Answer::Token { token }) => heard.push((call.end, *token)),
-            // It is told the revision that it asked for.
+            // The answer repeats the requested revision.
             Ended::Ok(_) if matches!(call.action, Action::Compact { .. }) => {}
             Ended::Ok(answer) => heard.extend(answer.revision().map(|revision| (call.end, revision))),
             _ => {}

@@ -1,4 +1,5 @@
-//! Logs told by hand: what they must have been, and what no checker may let pass.
+//! Tests with handwritten watch events: the reconstructed log, and the violations that it must
+//! reveal.
 
 use super::*;
 use crate::{
@@ -20,7 +21,7 @@ fn leaves(revision: u64, session: u64) -> Vec<Change> {
     gone(revision, format!("l/0/{session:016x}-a"))
 }
 
-/// Each revision is told at ten times its number.
+/// Each revision arrives at ten times its number.
 fn told(all: Vec<Vec<Change>>) -> ByRevision {
     (1..).zip(all).map(|(revision, changes)| (revision, (revision * 10, changes))).collect()
 }
@@ -34,7 +35,7 @@ fn granted(entries: &BTreeMap<u64, Entry>) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn owners_are_those_whose_turn_it_is() {
+fn the_front_of_a_queue_owns_the_lock() {
     use Mode::{Exclusive, Permits, Shared};
     let turn = |modes: [Mode; 3]| {
         let mut all: Vec<_> = (1..).zip(modes).map(|(n, mode)| claim(n, n, mode)).collect();
@@ -48,7 +49,7 @@ fn owners_are_those_whose_turn_it_is() {
 }
 
 #[test]
-fn a_claim_that_went_without_a_word_expired() {
+fn a_claim_that_ends_without_a_release_counts_as_expired() {
     let told = told(vec![claim(1, 7, Mode::Exclusive), leaves(2, 7)]);
     let acquire = Action::Acquire {
         lock: "l/0".into(),
@@ -66,7 +67,7 @@ fn a_claim_that_went_without_a_word_expired() {
         let calls = [held.clone(), call(99, action, Ended::Unknown)];
         assert_eq!(entries(&told, &calls)[&2].expired, [7]);
     }
-    // Nobody was told that it was granted: its wait may have been given up.
+    // No client received the grant, so the wait may have been given up.
     assert_eq!(entries(&told, &[])[&2].expired, [0; 0]);
 }
 
@@ -89,7 +90,7 @@ fn a_description_that_shows_another_queue_is_found() {
 }
 
 #[test]
-fn a_revision_is_known_from_the_first_who_was_told_of_it_or_of_a_later_one() {
+fn a_revision_is_known_once_a_client_receives_it_or_a_later_one() {
     let mut history = History::default();
     let wrote = |revision| Ended::Ok(Answer::Wrote { revision });
     history.calls = vec![
@@ -99,10 +100,10 @@ fn a_revision_is_known_from_the_first_who_was_told_of_it_or_of_a_later_one() {
     assert_eq!(known(&history, &[(40, 1), (70, 3)]), [(1, 40), (2, 50), (3, 70)]);
 }
 
-/// Which checkers reject what these were told and answered.
+/// Returns the checkers that reject these events and calls.
 fn rejected(told: &ByRevision, calls: Vec<Call>, beliefs: Vec<Belief>) -> Vec<&'static str> {
     let mut history = History { calls, beliefs, clocks_within_allowance: true, end: 1000, ..History::default() };
-    // Both sessions live on: nothing goes by itself.
+    // Both sessions live on, so no claim expires.
     history.renewals = [7, 8].map(|session| Renewed { session, ttl_ms: 10_000, sent: 1, acknowledged: 2 }).to_vec();
     history.entries = entries(told, &history.calls);
     let heard: Vec<_> = told.iter().map(|(revision, (at, _))| (*at, *revision)).collect();
@@ -138,7 +139,7 @@ fn takes(start: Time, end: Time, session: u64, token: u64) -> Call {
 }
 
 #[test]
-fn an_acknowledged_write_that_nobody_was_told_of_is_found() {
+fn an_acknowledged_write_that_no_watcher_received_is_found() {
     let told = told(vec![put(1, "v1"), put(2, "v2")]);
     assert_eq!(rejected(&told, vec![puts(1, 9, "v1", 1), puts(11, 19, "v2", 2)], vec![]), [""; 0]);
     let lost = rejected(&told, vec![puts(1, 9, "v1", 1), puts(11, 19, "v3", 2)], vec![]);
@@ -155,10 +156,10 @@ fn two_owners_of_one_lock_are_found() {
     let released = Call { client: 1, start: 25, end: 30, action: release, ended: Ended::Ok(Answer::Done) };
     let both = vec![takes(1, 9, 7, 1), released.clone(), takes(11, 40, 8, 2)];
     assert_eq!(rejected(&told, both.clone(), vec![believes(1, 24), believes(2, 41)]), [""; 0]);
-    // The first one goes on believing, after the second was told that it owns it.
+    // The first client still believes in its lock after the second received its grant.
     let belief = rejected(&told, both, vec![believes(1, 45)]);
     assert_eq!(belief, ["one_owner"]);
-    // The second is told that it owns it before the first gave it back.
+    // The second client receives its grant before the first releases the lock.
     let early = rejected(&told, vec![takes(1, 9, 7, 1), released, takes(11, 19, 8, 2)], vec![]);
     assert_eq!(early, ["linearizable_locks"]);
 }

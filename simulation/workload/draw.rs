@@ -4,18 +4,19 @@ use std::time::Duration;
 
 use rand::{Rng, RngExt};
 
-/// A number between two, each order of magnitude equally likely. `low` is greater than 0.
+/// Draws a number between the bounds, with each order of magnitude equally likely. `low` must be
+/// positive.
 pub fn log_uniform(rng: &mut impl Rng, low: f64, high: f64) -> f64 {
     low * (high / low).powf(rng.random::<f64>())
 }
 
-/// A whole number from `low` (1 or more) to `high`, each order of magnitude equally likely.
+/// Like [`log_uniform`], for whole numbers from `low` (1 or more) to `high`.
 pub fn count(rng: &mut impl Rng, low: u64, high: u64) -> u64 {
     let drawn = log_uniform(rng, low as f64, high as f64 + 1.0);
     (drawn as u64).clamp(low, high)
 }
 
-/// A time, each order of magnitude equally likely; in milliseconds.
+/// Like [`log_uniform`], for a time between two bounds in milliseconds.
 pub fn time(rng: &mut impl Rng, low_ms: f64, high_ms: f64) -> Duration {
     Duration::from_micros((log_uniform(rng, low_ms, high_ms) * 1000.0) as u64)
 }

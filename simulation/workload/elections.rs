@@ -1,4 +1,4 @@
-//! Elections: candidates that stand, lead, proclaim, resign, and lose; and those who observe them.
+//! Candidates that campaign, lead, proclaim, resign and lose, and observers of their elections.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(super) fn name(number: usize) -> String {
     format!("e/{number}")
 }
 
-/// A worker that stands in elections, one after the other.
+/// A worker that campaigns in one election after another.
 pub(super) async fn candidate(mut worker: Worker) {
     while !worker.stopped() {
         let number = worker.common.weights.elections as usize;
@@ -53,7 +53,7 @@ async fn stand(worker: &mut Worker, election: &str) {
     }
 }
 
-/// Records that a claim was made at some time since then.
+/// Records a campaign whose claim was made at some time after `since`.
 fn stood(worker: &Worker, election: &str, session: u64, since: Time, ended: Ended) {
     let action = Action::Acquire {
         lock: election.to_owned(),
@@ -115,7 +115,6 @@ async fn resign(worker: &mut Worker, latch: LeaderLatch, election: &str, session
     }
 }
 
-/// A worker that observes elections.
 pub(super) async fn observer(mut worker: Worker) {
     while !worker.stopped() {
         let number = worker.common.weights.elections as usize;
@@ -133,7 +132,7 @@ pub(super) async fn observer(mut worker: Worker) {
     }
 }
 
-/// Records what an observer of this number was told.
+/// Records the view that an observer received.
 pub(super) fn observed(worker: &Worker, observer: u64, election: &str, view: &LeaderView) {
     worker.saw(view.revision);
     let recorder = worker.recorder();

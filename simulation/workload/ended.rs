@@ -1,10 +1,11 @@
-//! What an error of the client means for the history: surely not done, or not known.
+//! Classifies the client's errors for the history: certainly without effect, or unknown.
 
 use ringfence_client::Error;
 
 use crate::history::Ended;
 
-/// Of a write that is sent once, or with a number: the client itself tells the unknown ones apart.
+/// Classifies the error of a write that is sent once or has a number. The client itself reports
+/// unknown outcomes.
 #[must_use]
 pub fn write(error: &Error) -> Ended {
     match error {
@@ -19,8 +20,8 @@ pub fn write(error: &Error) -> Ended {
     }
 }
 
-/// Of a call that the client repeats since twice is the same as once: what it is refused with is
-/// the last attempt's answer. So it counts only if no attempt was left without an answer.
+/// Classifies the error of an idempotent call that the client repeats. A refusal describes only the
+/// last attempt, so it counts only if all attempts were answered.
 #[must_use]
 pub fn repeated(error: &Error, all_answered: bool) -> Ended {
     match error {
@@ -30,8 +31,8 @@ pub fn repeated(error: &Error, all_answered: bool) -> Ended {
     }
 }
 
-/// Of a call that the client takes up again in the background if it fails: only the refusal of the
-/// cluster ends it.
+/// Classifies the error of a call that the client continues in the background. Only a refusal by
+/// the cluster ends it.
 #[must_use]
 pub fn pursued(error: &Error, all_answered: bool) -> Ended {
     match error {
@@ -40,7 +41,7 @@ pub fn pursued(error: &Error, all_answered: bool) -> Ended {
     }
 }
 
-/// Of a read, which has no effect.
+/// Classifies the error of a read.
 #[must_use]
 pub fn read(error: &Error) -> Ended {
     match error {
@@ -58,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_surely_was_not_done_is_refused() {
+    fn only_a_call_without_effect_counts_as_refused() {
         let message = String::new;
         let surely = Error::Unavailable { message: message() };
         assert_eq!(write(&surely), Ended::Refused("unavailable".into()));
@@ -78,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_after_a_lost_answer_is_the_last_attempt_s_alone() {
+    fn a_refusal_after_a_lost_answer_counts_as_unknown() {
         let held = Error::LockHeld { message: String::new() };
         assert_eq!(repeated(&held, true), Ended::Refused("lock_held".into()));
         assert_eq!(repeated(&held, false), Ended::Unknown);

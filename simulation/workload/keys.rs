@@ -1,11 +1,11 @@
-//! Writing keys: put, compare and set, delete, transactions, plain and within a session; and
-//! forgetting their history.
+//! Writes keys by puts, swaps, deletions and transactions, with and without a session, and compacts
+//! their history.
 
 use ringfence_client::{Compare, Error, Kv, Op, PutOptions, PutResult, Session, Txn};
 
 use super::{
     draw, ended,
-    worker::{Watchful, Worker},
+    worker::{Attempts, Worker},
 };
 use crate::{
     history::{Action, Answer},
@@ -18,7 +18,7 @@ pub(super) fn key(number: u64) -> String {
 }
 
 impl Worker {
-    /// One of the keys, the first ones more often.
+    /// Draws one of the shared keys, favouring the first ones.
     pub(super) fn key(&mut self) -> String {
         let keys = self.common.weights.keys;
         key(draw::count(&mut self.rng, 1, keys))
@@ -54,7 +54,7 @@ pub(super) async fn writer(mut worker: Worker, numbered: bool) {
     }
 }
 
-/// One write. Takes a key and the value that was last seen there, and gives one back.
+/// Makes one write. Takes and returns a key with its last known value.
 async fn write(
     worker: &mut Worker,
     kv: &Kv,
@@ -69,7 +69,7 @@ async fn write(
             done.is_ok().then_some((key, Some(value)))
         }
         4..7 => {
-            // Mostly with what was seen last, so that it has a chance.
+            // Usually expect the last known value, so that the swap can succeed.
             let (key, expected) = known.unwrap_or((key, None));
             swap(worker, kv, key, expected, value).await
         }
@@ -88,15 +88,14 @@ async fn write(
     }
 }
 
-/// Puts a key.
 pub(super) async fn put(worker: &Worker, kv: &Kv, session: u64, key: &str, value: &str) -> Result<u64, Error> {
     let action = Action::Put { key: key.to_owned(), value: value.to_owned(), session };
     let answer = |done: &ringfence_client::PutResult| Answer::Wrote { revision: done.revision };
     Ok(worker.call(action, kv.put(key, value), answer, ended::write).await?.revision)
 }
 
-/// Writes a key if its value is as expected; reads it otherwise. Gives the key and what is there
-/// then.
+/// Writes a key if it has the expected value, and otherwise reads it. Returns the key and its
+/// resulting value.
 async fn swap(
     worker: &Worker,
     kv: &Kv,
@@ -121,7 +120,7 @@ async fn swap(
     Some((key, there))
 }
 
-/// Puts a key whose name ends with a number of the cluster's.
+/// Puts a key with a sequential name.
 async fn put_next(worker: &mut Worker, kv: &Kv, value: String) {
     let prefix = ["q/a-", "q/b-"][worker.below(2)];
     let action = Action::PutNext { prefix: prefix.to_owned(), value: value.clone() };
@@ -157,7 +156,7 @@ async fn delete(worker: &Worker, kv: &Kv, key: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// What a transaction with a comparison did.
+/// Converts the result of a transaction with a comparison.
 pub(super) fn conditional(done: &ringfence_client::TxnResult) -> Answer {
     match done.succeeded {
         true => Answer::Wrote { revision: done.revision },
@@ -165,7 +164,8 @@ pub(super) fn conditional(done: &ringfence_client::TxnResult) -> Answer {
     }
 }
 
-/// A worker that forgets history, some way behind the newest revision that its client has seen.
+/// A worker that compacts the history, somewhat behind the newest revision that its client has
+/// seen.
 pub(super) async fn compactor(mut worker: Worker) {
     while !worker.stopped() {
         let pause = worker.time(300.0, 10_000.0);
@@ -176,7 +176,7 @@ pub(super) async fn compactor(mut worker: Worker) {
             continue;
         }
         let kv = worker.client().kv();
-        let asked = Watchful::new(0);
+        let asked = Attempts::new(0);
         let done = worker
             .call(
                 Action::Compact { revision },

@@ -1,5 +1,5 @@
-//! The end of a world: wait until everything is still, read all keys, and let the enduring watchers
-//! read up to there.
+//! Ends a world: waits until all activity has stopped, reads all keys, and lets the remaining
+//! watchers catch up.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -8,22 +8,21 @@ use ringfence_client::{Client, Error, GetOptions};
 use super::{Workers, reads::seen, worker::Common};
 use crate::{history::Seen, testbed::Testbed};
 
-/// Of a call.
+/// The deadline of each call.
 const DEADLINE: Duration = Duration::from_secs(5);
-/// Between two looks.
+/// The pause between two polls.
 const POLL: Duration = Duration::from_millis(250);
-/// Sessions that nobody renews are over after the longest TTL, and what a change of leaders adds.
+/// Abandoned sessions end within the longest TTL, plus the time that a change of leaders adds.
 const STILL_MAX: Duration = Duration::from_secs(40);
 const DRAIN_MAX: Duration = Duration::from_secs(30);
 /// Keys in one answer.
 const PAGE: u32 = 200;
 
-/// Waits until no session is left that could end, reads the whole keyspace into the history, has
-/// the watchers that stayed read up to there, and ends them. After [`Workers::finish`] and the
-/// liveness check, as the last thing in a world.
+/// Waits until all sessions have ended, records the whole keyspace, lets the remaining watchers
+/// catch up, and ends them. Call it last, after [`Workers::finish`] and the liveness check.
 ///
 /// # Errors
-/// If the keyspace can't be read, with the last error.
+/// The keyspace can't be read.
 pub async fn final_read(workers: &mut Workers) -> Result<(), String> {
     let common = workers.common.clone();
     let revision = record_keyspace(&common.testbed).await?;
@@ -49,7 +48,7 @@ pub(super) async fn record_keyspace(testbed: &Testbed) -> Result<u64, String> {
     read.await
 }
 
-/// Waits until all sessions have ended, or long enough.
+/// Waits until all sessions have ended, at most for `STILL_MAX`.
 async fn still(client: &Client) {
     let waiting = async {
         loop {
@@ -59,14 +58,14 @@ async fn still(client: &Client) {
             }
         }
     };
-    // The history's readers know which sessions are left: their claims are there.
+    // Checkers recognise the remaining sessions by their claims.
     drop(tokio::time::timeout(STILL_MAX, waiting).await);
 }
 
-/// All keys, claims included, at one revision, read linearizably and again if that fails.
+/// Reads all keys linearizably at one revision, including claims, and retries after errors.
 ///
 /// # Errors
-/// The last one.
+/// The error of the last attempt.
 pub async fn whole_keyspace(client: &Client) -> Result<(Vec<Seen>, u64), String> {
     let mut last = String::new();
     for _ in 0..20 {
@@ -96,7 +95,7 @@ async fn all(client: &Client) -> Result<(Vec<Seen>, u64), Error> {
     Ok((found, revision))
 }
 
-/// Waits until the enduring watchers have read all, or long enough.
+/// Waits until the remaining watchers have caught up, at most for `DRAIN_MAX`.
 async fn drained(common: &Common) {
     let waiting = async {
         while common.enduring.load(Ordering::Relaxed) > 0 {

@@ -1,5 +1,5 @@
-//! What has to work once the faults are over: one of every operation, by new clients, at every
-//! server that runs.
+//! Checks that every kind of operation works after the faults, for new clients at every running
+//! server.
 
 use std::{future::Future, time::Duration};
 
@@ -7,20 +7,19 @@ use ringfence_client::{Client, Compare, Error, GetOptions, Op, SessionOptions, T
 
 use crate::{history::Liveness, testbed::Testbed};
 
-/// Of a single attempt.
+/// The deadline of each attempt.
 const DEADLINE: Duration = Duration::from_secs(3);
-/// Between two attempts.
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
 const TTL: Duration = Duration::from_secs(5);
 
-/// Has a new client of each server that runs do one of every operation, each until it is done, or
-/// for as long as `bound`.
+/// Tries each kind of operation at each running server, until it succeeds or `bound` has passed.
 pub async fn liveness(testbed: &Testbed, bound: Duration) {
     let up: Vec<u64> = testbed.servers().into_iter().filter(|id| testbed.is_up(*id)).collect();
     liveness_at(testbed, &up, bound).await;
 }
 
-/// The same for these servers alone: those of the majority core, if others run and are cut off.
+/// Like [`liveness`], but only at these servers. Others may still be cut off.
 pub async fn liveness_at(testbed: &Testbed, core: &[u64], bound: Duration) {
     let machines = testbed.clients();
     let mut under_way = Vec::new();
@@ -81,8 +80,8 @@ impl Trials {
                     Ok(()) => return,
                     Err(error) => last = error.to_string(),
                 }
-                // A change of members that was under way may end only now; who has left owes
-                // nothing.
+                // A pending change of members may remove the server only now. It then needn't
+                // serve.
                 if self.testbed.is_retired(self.server) {
                     return;
                 }
@@ -104,7 +103,7 @@ impl Trials {
     }
 }
 
-/// A watch that is told of a change made after it began.
+/// Checks that a watch receives a later change.
 async fn watch(client: &Client, key: &str) -> Result<(), Error> {
     let mut watcher = client.watch(WatchOptions::key(key)).await?;
     client.kv().put(key, "watched").await?;
@@ -122,7 +121,7 @@ async fn watch(client: &Client, key: &str) -> Result<(), Error> {
     tokio::time::timeout(DEADLINE, told).await.map_err(|_| late())?
 }
 
-/// A session, a numbered write within it, a renewal, and its end.
+/// Opens a session, makes a numbered write, waits for a renewal, and closes the session.
 async fn session(client: &Client, key: &str) -> Result<(), Error> {
     let session = client.open_session(SessionOptions::new().ttl(TTL)).await?;
     session.kv().put(key, "numbered").await?;
@@ -141,7 +140,7 @@ async fn lock(client: &Client, key: &str) -> Result<(), Error> {
     guard.release().await
 }
 
-/// Whose lock is taken away hears of it while it waits for that.
+/// Checks that an owner learns of a forced release.
 async fn taken_away(client: &Client, key: &str) -> Result<(), Error> {
     let name = format!("{key}/taken");
     let guard = client.lock(&name).ttl(2 * DEADLINE).try_acquire().await?;

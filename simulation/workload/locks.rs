@@ -1,5 +1,5 @@
-//! Locks under contention: tried, waited for, given up, held for a while, given back, dropped, and
-//! abandoned so that they expire.
+//! Contends for locks. Workers try, wait, give up, hold, release, drop their guards, or abandon
+//! them to expire.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use ringfence_client::{Lock, LockGuard, LockMode, Op, Session, Txn};
 use super::{
     Sharing, ended,
     keys::conditional,
-    worker::{Watchful, Worker},
+    worker::{Attempts, Worker},
 };
 use crate::{
     history::{Action, Answer, Awaited, Ended, Mode},
@@ -20,14 +20,14 @@ pub(super) fn name(number: usize) -> String {
     format!("l/{number}")
 }
 
-/// A lock, and how it is to be taken.
+/// A lock to take, with its mode.
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
     pub(super) lock: String,
     pub(super) mode: Mode,
 }
 
-/// A worker that takes locks, some of them within one session, and then ends that.
+/// A worker that takes locks, often several in one session, which it then ends.
 pub(super) async fn locker(mut worker: Worker) {
     while !worker.stopped() {
         if worker.chance(0.15) {
@@ -59,8 +59,7 @@ async fn some_turns(worker: &mut Worker, session: &Session) -> bool {
     true
 }
 
-/// Takes a lock, holds it, and gives it back one way or the other. False if it was abandoned
-/// together with its session.
+/// Takes, holds and leaves a lock. Returns false if it abandoned the lock with its session.
 async fn one_turn(worker: &mut Worker, session: Option<&Session>) -> bool {
     let wanted = wanted(worker);
     let Some(guard) = take(worker, &wanted, session).await else { return true };
@@ -88,7 +87,7 @@ fn wanted(worker: &mut Worker) -> Wanted {
     Wanted { lock: name(number), mode }
 }
 
-/// Takes it, or doesn't: it may not be free, or the wait is given up.
+/// Tries to take a lock. Returns `None` if it is held, or the worker gives up.
 async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -> Option<LockGuard> {
     let only_if_free = worker.chance(0.25);
     let lock = ready(worker, wanted, session);
@@ -101,7 +100,7 @@ async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -
         suffix: String::new(),
         only_if_free,
     };
-    let asked = Watchful::new(subject);
+    let asked = Attempts::new(subject);
     let token = |guard: &LockGuard| Answer::Token { token: guard.token() };
     if only_if_free {
         let failed = |error: &_| ended::repeated(error, asked.all_answered());
@@ -110,7 +109,7 @@ async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -
     let bound = worker.time(20.0, 8_000.0);
     let given_up = match worker.chance(worker.common.weights.cancelled) {
         true => worker.time(1.0, 3_000.0),
-        // A wait that no bound ends is given up as well, later.
+        // The worker eventually gives up an unbounded wait, too.
         false => Duration::from_secs(15),
     };
     let lock = match worker.chance(0.6) {
@@ -146,8 +145,7 @@ fn ready(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -> Loc
     }
 }
 
-/// Holds it for a while, looking now and then whether it is still held, and writing what it
-/// protects.
+/// Holds a lock for a while, checks its validity at intervals, and makes fenced writes.
 async fn hold(worker: &mut Worker, wanted: &Wanted, guard: &LockGuard) {
     let longest = worker.common.weights.hold_ms_max;
     let until = tokio::time::Instant::now() + worker.time(1.0, longest);
@@ -158,7 +156,7 @@ async fn hold(worker: &mut Worker, wanted: &Wanted, guard: &LockGuard) {
         }
         let pause = worker.time(1.0, 400.0).min(left);
         if worker.chance(0.4) {
-            // It would hear at once that the lock is taken away.
+            // This wait ends at once if the lock is released by force.
             worker.stop().or(tokio::time::timeout(pause, guard.lost())).await;
         } else {
             worker.stop().sleep(pause).await;
@@ -178,7 +176,7 @@ fn believe(worker: &Worker, wanted: &Wanted, guard: &LockGuard) -> bool {
     worker.recorder().belief(worker.me(), &wanted.lock, wanted.mode, guard.token(), || guard.is_valid())
 }
 
-/// A worker that takes locks away from their owners, as operators do where a program hangs.
+/// A worker that releases locks by force, as operators do when a program hangs.
 pub(super) async fn breaker(mut worker: Worker) {
     while !worker.stopped() {
         let pause = worker.time(300.0, 10_000.0);
@@ -190,13 +188,13 @@ pub(super) async fn breaker(mut worker: Worker) {
             continue;
         };
         let (action, asked) =
-            (Action::ForceRelease { lock: lock.clone(), token: owner.token }, Watchful::new(owner.token));
+            (Action::ForceRelease { lock: lock.clone(), token: owner.token }, Attempts::new(owner.token));
         let failed = |error: &_| ended::pursued(error, asked.all_answered());
         worker.call(action, locks.force_release(&lock, owner.token), |_| Answer::Done, failed).await.ok();
     }
 }
 
-/// Gives it back: released, dropped, or left to expire with its session (then false).
+/// Releases or drops the guard, or abandons it with its session. Returns false in the last case.
 async fn leave(worker: &mut Worker, wanted: &Wanted, guard: LockGuard) -> bool {
     let (session, token) = (guard.session().id(), guard.token());
     let action = Action::Release { lock: wanted.lock.clone(), session, token };
@@ -213,14 +211,14 @@ async fn leave(worker: &mut Worker, wanted: &Wanted, guard: LockGuard) -> bool {
         drop(worker.recorder().call(worker.me(), action));
         drop(guard);
     } else {
-        let asked = Watchful::new(session);
+        let asked = Attempts::new(session);
         let failed = |error: &_| ended::pursued(error, asked.all_answered());
         worker.call(action, guard.release(), |()| Answer::Done, failed).await.ok();
     }
     true
 }
 
-/// Writes with a token that may be nobody's by now.
+/// Writes with a token that may no longer own its lock.
 async fn late(worker: &mut Worker, lock: &str, token: u64) {
     let pause = worker.time(1.0, 2_000.0);
     worker.stop().sleep(pause).await;

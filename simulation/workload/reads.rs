@@ -1,5 +1,5 @@
-//! Reading keys and locks: linearizably on every server, stale with and without a bound, and on
-//! purpose where leadership was just lost.
+//! Reads keys and locks: linearizably on every server, stale with and without a minimum revision,
+//! and on servers that have just lost leadership.
 
 use std::time::Duration;
 
@@ -10,7 +10,6 @@ use ringfence_probes::hooks::Happening;
 use super::{draw, elections, ended, worker::Worker};
 use crate::history::{Action, Answer, Ended, Read, Seen};
 
-/// A worker that reads.
 pub(super) async fn reader(mut worker: Worker) {
     while !worker.stopped() {
         let client = match worker.chance(0.6) {
@@ -34,13 +33,13 @@ pub(super) async fn reader(mut worker: Worker) {
     }
 }
 
-/// How often [`former_reader`] looks who leads.
+/// The interval at which [`former_reader`] checks for a new leader.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// Timeout of one of its reads. A client that is cut off from the former leader must not keep
 /// waiting until that server learns of the change.
 const SOON: Duration = Duration::from_millis(300);
 
-/// A worker that reads where leadership was just lost, as long as that server may not know it yet.
+/// A worker that reads on a former leader, while that server may not know of its successor.
 pub(super) async fn former_reader(mut worker: Worker) {
     let mut led = None;
     while !worker.stopped() {
@@ -76,7 +75,7 @@ pub(super) async fn newcomer_reader(mut worker: Worker) {
     }
 }
 
-/// One read: a key, or all of them.
+/// Reads one key, or all of them.
 async fn read(worker: &mut Worker, client: &Client, how: Read) {
     let key = worker.key();
     let (action, options) = match worker.below(5) {
@@ -103,7 +102,7 @@ async fn read_past(worker: &mut Worker, client: &Client) {
     }
 }
 
-/// Reads a key's versions: each is what a read just before the next one would have seen.
+/// Reads a key's versions, and records each as a read just before the next one.
 async fn read_history(worker: &mut Worker, client: &Client) {
     let key = worker.key();
     let Ok(history) = client.kv().history(&key, 20).await else { return };
@@ -120,7 +119,7 @@ pub(super) fn answered(read: &RangeResult) -> Answer {
     Answer::Read { found: read.kvs.iter().map(seen).collect(), revision: read.revision }
 }
 
-/// A key as the history tells it.
+/// Converts a key for the history.
 pub(super) fn seen(kv: &KeyValue) -> Seen {
     Seen {
         key: String::from_utf8_lossy(&kv.key).into_owned(),

@@ -1,8 +1,6 @@
-//! Sessions with keys of their own, which go when the session ends: closed, dropped, or left to
-//! die.
+//! Opens sessions with their own keys, and then closes, drops or abandons them.
 //!
-//! These keys stand below `s/` and each is one session's alone; nobody else writes them, and no
-//! read asks for them.
+//! The keys are below `s/`. Only their session writes them, and no read asks for them.
 
 use ringfence_client::PutOptions;
 

@@ -11,7 +11,7 @@ use rand::{SeedableRng, rngs::SmallRng};
 
 use super::{
     Stop, Weights, elections, keys, locks, reads, sessions, watches,
-    worker::{Common, Counted, Desk, Worker},
+    worker::{ClientState, Common, Counted, Worker},
 };
 #[cfg(madsim)]
 use crate::techniques::Technique;
@@ -23,18 +23,17 @@ use crate::{
 /// Maximum duration of a call and its follow-up. Workers that still run after it are cancelled.
 const END_MAX: Duration = Duration::from_secs(20);
 
-/// They work seldom.
+/// Maximum number of these readers, which rarely have work.
 const NEWCOMER_READERS_MAX: u64 = 2;
-/// They work seldom, and look all the time.
+/// Maximum number of these readers, which rarely have work but poll constantly.
 const FORMER_READERS_MAX: u64 = 4;
 
-/// All workers of all clients, at work.
+/// The running workers of all clients.
 pub struct Workers {
     pub(super) common: Arc<Common>,
     machines: Vec<JoinHandle<()>>,
 }
 
-/// A kind of work.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
     Locker,
@@ -55,7 +54,7 @@ enum Kind {
     Command(Commanding),
 }
 
-/// Work for which the public API has no calls.
+/// The kinds of work that only the simulated world has.
 #[cfg(madsim)]
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Commanding {
@@ -94,8 +93,7 @@ pub fn start(testbed: &Testbed, weights: &Weights, seed: u64, stop: Stop) -> Wor
         all.into_iter().filter(|kind| technique(*kind).is_none_or(|its| testbed.plan().allows(its))).collect();
     let mut machines = Vec::new();
     for (place, client) in clients.iter().enumerate() {
-        // All clients in turn, so that each has about as many workers and as many kinds as the
-        // others.
+        // Deal the workers out in turn, so that all clients get similar numbers and kinds.
         let mine = all.iter().copied().enumerate().skip(place).step_by(clients.len());
         let mine: Vec<(u64, Kind)> = mine.map(|(number, kind)| (number as u64, kind)).collect();
         #[cfg(madsim)]
@@ -181,7 +179,7 @@ fn commands(_: &Weights) -> [(Kind, u64); 0] {
     []
 }
 
-/// Has a client work, and begin anew whenever its machine was switched off.
+/// Runs a client's workers, and restarts them whenever its machine was switched off.
 #[cfg(madsim)]
 async fn works_on(common: Arc<Common>, me: ClientId, seed: u64, kinds: Vec<(u64, Kind)>) {
     for life in 0.. {
@@ -198,16 +196,16 @@ async fn works_on(common: Arc<Common>, me: ClientId, seed: u64, kinds: Vec<(u64,
     }
 }
 
-/// All that one client does.
+/// Runs the workers of one client.
 async fn client_works(common: Arc<Common>, me: ClientId, seed: u64, kinds: Vec<(u64, Kind)>) {
-    let desk = match Desk::new(&common.testbed, me) {
-        Ok(desk) => Arc::new(desk),
+    let shared = match ClientState::new(&common.testbed, me) {
+        Ok(shared) => Arc::new(shared),
         Err(error) => panic!("client {me} can't be made: {error}"),
     };
     let mut workers = Vec::new();
     for (number, kind) in kinds {
         let rng = SmallRng::seed_from_u64(seed ^ (number + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let worker = Worker { common: common.clone(), desk: desk.clone(), rng };
+        let worker = Worker { common: common.clone(), shared: shared.clone(), rng };
         workers.push(tokio::spawn(counted(common.clone(), kind, worker)));
     }
     for worker in workers {
@@ -219,7 +217,7 @@ async fn client_works(common: Arc<Common>, me: ClientId, seed: u64, kinds: Vec<(
 async fn counted(common: Arc<Common>, kind: Kind, worker: Worker) {
     let _counted = Counted::new(&common.working);
     match kind {
-        // Some of these stay, and all of them stop as soon as they are told.
+        // Some watchers stay to the end, and all of them stop promptly by themselves.
         Kind::Watcher => work(kind, worker).await,
         _ => drop(common.cut.or(work(kind, worker)).await),
     }
@@ -269,8 +267,8 @@ fn command(kind: Commanding, worker: Worker) -> Pin<Box<dyn Future<Output = ()> 
 }
 
 impl Workers {
-    /// Stops the work, and waits until all calls have ended: those that don't in time are dropped.
-    /// Watchers that stay to the end go on until [`final_read`](super::final_read).
+    /// Stops the work, waits for the open calls, and drops those that don't end in time. Watchers
+    /// that stay to the end continue until [`final_read`](super::final_read).
     pub async fn finish(&mut self) {
         self.common.stop.stop();
         let waiting = async {

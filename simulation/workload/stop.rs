@@ -1,4 +1,4 @@
-//! The end of the work, told to everybody who works.
+//! A signal that tells all workers to stop.
 
 use std::{
     future::Future,
@@ -11,7 +11,7 @@ use std::{
 
 use tokio::sync::Notify;
 
-/// Says when to stop; a clone is the same one.
+/// A signal that is raised once. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Stop {
     inner: Arc<Inner>,
@@ -24,25 +24,24 @@ struct Inner {
 }
 
 impl Stop {
-    /// Not yet.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// From now on.
+    /// Raises the signal.
     pub fn stop(&self) {
         self.inner.stopped.store(true, Ordering::Relaxed);
         self.inner.told.notify_waiters();
     }
 
-    /// Whether it is time.
+    /// Returns true if the signal was raised.
     #[must_use]
     pub fn stopped(&self) -> bool {
         self.inner.stopped.load(Ordering::Relaxed)
     }
 
-    /// Waits until it is time.
+    /// Waits for the signal.
     pub async fn wait(&self) {
         loop {
             let told = self.inner.told.notified();
@@ -55,12 +54,12 @@ impl Stop {
         }
     }
 
-    /// Sleeps, but no longer than until it is time.
+    /// Sleeps, at most until the signal.
     pub async fn sleep(&self, time: Duration) {
         self.or(tokio::time::sleep(time)).await;
     }
 
-    /// Waits for something, but no longer than until it is time: then it is dropped.
+    /// Runs `work`, and drops it if the signal comes first.
     pub async fn or<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;

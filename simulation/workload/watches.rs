@@ -1,5 +1,5 @@
-//! Watches: from now, from past and from future revisions, with and without a snapshot first,
-//! dropped and resumed where they were, read slowly; and some that stay to the end of the world.
+//! Watches from the current, past and future revisions, with and without a snapshot. Workers drop
+//! and resume watches, read slowly, and keep some open until the world ends.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -13,10 +13,9 @@ use super::{
 };
 use crate::history::{OpenWatch, Seen, Told, Version};
 
-/// A worker that watches.
 pub(super) async fn watcher(mut worker: Worker) {
     let mut resume: Option<Wish> = None;
-    // After so many others it opens a watch that stays.
+    // After this many watches, the worker opens one that stays.
     let mut before_the_last = worker.chance(0.4).then(|| draw::count(&mut worker.rng, 1, 6));
     while !worker.stopped() {
         let wish = match resume.take() {
@@ -27,7 +26,7 @@ pub(super) async fn watcher(mut worker: Worker) {
         before_the_last = before_the_last.map(|number| number.saturating_sub(1));
         let slow_ms = if worker.chance(0.25) { worker.time(10.0, 15_000.0).as_millis() as f64 } else { 0.0 };
         let next = watch(&mut worker, &wish, enduring, slow_ms).await;
-        // Dropped, and taken up where it was.
+        // Resume the dropped watch where it was.
         if next > 0 && worker.chance(0.7) {
             resume = Some(Wish { from: next, snapshot: false, ..wish });
         }
@@ -36,7 +35,7 @@ pub(super) async fn watcher(mut worker: Worker) {
     }
 }
 
-/// What to watch.
+/// The options of a watch.
 #[derive(Clone, Debug)]
 struct Wish {
     prefix: String,
@@ -58,7 +57,7 @@ fn wish(worker: &mut Worker) -> Wish {
         0..3 => (0, false),
         3..5 => (0, true),
         5..7 => (seen.saturating_sub(draw::count(&mut worker.rng, 1, 500)).max(1), false),
-        // Perhaps forgotten by now.
+        // This revision may be compacted by now.
         7 => (worker.rng.random_range(1..=seen.max(1)), false),
         _ => (seen + draw::count(&mut worker.rng, 1, 30), false),
     };
@@ -66,7 +65,8 @@ fn wish(worker: &mut Worker) -> Wish {
     Wish { prefix, from, snapshot, progress }
 }
 
-/// Watches for a while, or to the end. Gives the revision from which to go on, 0 if none is known.
+/// Watches for a while, or to the end. Returns the revision at which to resume, or 0 if that is
+/// unknown.
 async fn watch(worker: &mut Worker, wish: &Wish, enduring: bool, slow_ms: f64) -> u64 {
     let mut options = WatchOptions::prefix(&wish.prefix);
     if wish.from > 0 {
@@ -112,7 +112,7 @@ async fn watch(worker: &mut Worker, wish: &Wish, enduring: bool, slow_ms: f64) -
     }
 }
 
-/// Reads on until the world is still and all of it was told.
+/// Reads until all activity has stopped and the watch has caught up.
 async fn to_the_end(worker: &Worker, reading: &mut Reading) {
     let common = worker.common.clone();
     let _counted = Counted::new(&common.enduring);
@@ -122,7 +122,7 @@ async fn to_the_end(worker: &Worker, reading: &mut Reading) {
             reading.open.stayed_to_the_end();
             return;
         }
-        // The last revision is told at some time, so look again now and then.
+        // The last revision becomes known later, so poll for it.
         let next = tokio::time::timeout(Duration::from_millis(500), reading.next());
         if let Some(Ok(false)) | None = common.over.or(next).await {
             return;
@@ -139,7 +139,7 @@ struct Reading {
 }
 
 impl Reading {
-    /// Records what comes next. False if the watch is over. Cancel safe.
+    /// Records the next message. Returns false if the watch has ended. Cancel safe.
     async fn next(&mut self) -> bool {
         match self.watcher.next().await {
             Some(Ok(item)) => {

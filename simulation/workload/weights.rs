@@ -1,18 +1,17 @@
-//! How much of each kind of work there is in a world: drawn from its seed, so that some worlds are
-//! crowded at one lock, and others have no locks at all.
+//! The amount of each kind of work, drawn from the seed. Some worlds crowd at one lock, and others
+//! have no locks at all.
 
 use rand::{Rng, RngExt};
 
 use super::draw::{count, log_uniform};
 
-/// How a lock of a world is used.
+/// The way in which workers share a lock.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Sharing {
-    /// By one at a time.
     Exclusive,
-    /// By readers, which are this share of those that come, and writers.
+    /// Readers and writers, with this share of readers.
     Readers(f64),
-    /// By so many at once.
+    /// A semaphore with this many permits.
     Permits(u32),
 }
 
@@ -20,43 +19,36 @@ pub enum Sharing {
 /// that kind.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Weights {
-    /// About so many calls a second, of all workers together.
+    /// The approximate rate of calls, for all workers together.
     pub calls_per_second: f64,
-    /// Workers that take locks.
     pub lockers: u64,
-    /// The locks that they take.
+    /// The locks that the lockers take.
     pub locks: Vec<Sharing>,
     /// Longest time for which a lock is held, in milliseconds.
     pub hold_ms_max: f64,
-    /// Candidates in elections.
     pub candidates: u64,
-    /// The elections in which they stand.
+    /// The number of elections.
     pub elections: u64,
-    /// Workers that observe elections.
     pub observers: u64,
     /// Workers that open sessions with keys of their own, and let them die.
     pub mortals: u64,
-    /// Workers that write keys.
     pub writers: u64,
-    /// Workers that read keys.
     pub readers: u64,
-    /// The keys that they write and read.
+    /// The number of keys that writers and readers share.
     pub keys: u64,
-    /// Watchers.
     pub watchers: u64,
-    /// Workers that describe locks.
     pub describers: u64,
-    /// Workers that forget history.
+    /// Workers that compact the history.
     pub compactors: u64,
     /// Share of the writers that write within sessions, so that retries are recognised.
     pub numbered: f64,
     /// Share of the waits that are given up.
     pub cancelled: f64,
-    /// Share of what is held, or open, that is abandoned.
+    /// Share of the locks and sessions that are abandoned.
     pub abandoned: f64,
     /// Longest TTL, in milliseconds.
     pub ttl_ms_max: f64,
-    /// Workers that take locks away from their owners.
+    /// Workers that release locks by force.
     pub breakers: u64,
     /// Work for which the public API has no calls.
     pub commands: Commands,
@@ -66,17 +58,17 @@ pub struct Weights {
 /// as in [`Weights`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Commands {
-    /// Workers that do transactions with all that the state can do.
+    /// Workers that run transactions with every feature of the core.
     pub transactors: u64,
     /// Workers that take locks by transactions.
     pub claimers: u64,
     /// Workers that write over connections, in order.
     pub connected: u64,
-    /// Workers that write by rules, which another one changes.
+    /// Workers whose writes depend on rules that another worker changes.
     pub ruled: u64,
     /// Workers that set permits and advance the revision.
     pub operators: u64,
-    /// Workers that read the streams of watches themselves.
+    /// Workers that read watch streams without our client.
     pub raw_watchers: u64,
     /// Workers that take backups.
     pub archivists: u64,
@@ -90,7 +82,6 @@ pub struct Commands {
 pub const TTL_MS_MIN: f64 = 500.0;
 
 impl Weights {
-    /// Draws them.
     pub fn draw(rng: &mut impl Rng) -> Self {
         let lockers = some(rng, 0.85, 2, 32);
         let locks = count(rng, 1, 4);
@@ -136,7 +127,7 @@ impl Weights {
         self
     }
 
-    /// All workers together.
+    /// Returns the number of workers.
     #[must_use]
     pub fn workers(&self) -> u64 {
         let Self {
@@ -158,7 +149,7 @@ impl Weights {
         known + commanding + contenders + lookers + self.breakers
     }
 
-    /// A worker pauses about so long between two calls, in milliseconds.
+    /// Returns a worker's usual pause between two calls.
     #[must_use]
     pub fn pause_ms(&self) -> f64 {
         // Watchers and observers call hardly ever.
@@ -183,7 +174,7 @@ impl Commands {
     }
 }
 
-/// So many with this probability, else none.
+/// Draws a count between the bounds with this probability, and otherwise returns 0.
 fn some(rng: &mut impl Rng, probability: f64, low: u64, high: u64) -> u64 {
     let number = count(rng, low, high);
     if rng.random_bool(probability) { number } else { 0 }

@@ -31,9 +31,9 @@ pub(super) struct Common {
     /// The last revision, up to which enduring watchers keep reading. 0 until all activity has
     /// stopped.
     pub(super) last_revision: AtomicU64,
-    /// How many workers there are.
+    /// The number of running workers.
     pub(super) working: AtomicU64,
-    /// How many of them are watchers that read on to the end.
+    /// The number of those that are watchers which stay to the end.
     pub(super) enduring: AtomicU64,
     /// Cancels workers that should have stopped long ago.
     pub(super) cut: Stop,
@@ -69,30 +69,29 @@ impl Common {
 }
 
 /// State shared by all workers of one client.
-pub(super) struct Desk {
+pub(super) struct ClientState {
     pub(super) me: ClientId,
     pub(super) client: Client,
-    /// Clients that know one server alone.
+    /// Clients that were given only one server.
     pinned: Mutex<BTreeMap<u64, Client>>,
     /// The newest revision that this client has seen.
     seen: AtomicU64,
 }
 
-impl Desk {
-    /// On the client's machine.
+impl ClientState {
+    /// Creates the state. Must run on the client's machine.
     pub(super) fn new(testbed: &Testbed, me: ClientId) -> Result<Self, String> {
         let client = testbed.client(&testbed.servers(), DEADLINE_MAX)?;
         Ok(Self { me, client, pinned: Mutex::default(), seen: AtomicU64::new(0) })
     }
 }
 
-/// The longest time of a call.
+/// The longest deadline of a call.
 const DEADLINE_MAX: Duration = Duration::from_secs(8);
 
-/// The state of one worker.
 pub(super) struct Worker {
     pub(super) common: Arc<Common>,
-    pub(super) desk: Arc<Desk>,
+    pub(super) shared: Arc<ClientState>,
     pub(super) rng: SmallRng,
 }
 
@@ -102,7 +101,7 @@ impl Worker {
     }
 
     pub(super) fn me(&self) -> ClientId {
-        self.desk.me
+        self.shared.me
     }
 
     pub(super) fn stop(&self) -> Stop {
@@ -113,10 +112,10 @@ impl Worker {
         self.common.stop.stopped()
     }
 
-    /// The client, with a time for its calls: mostly enough of it, sometimes hardly any.
+    /// Returns the client with a random deadline: usually ample, sometimes very short.
     pub(super) fn client(&mut self) -> Client {
         let deadline = self.deadline();
-        self.desk.client.with_deadline(deadline)
+        self.shared.client.with_deadline(deadline)
     }
 
     pub(super) fn deadline(&mut self) -> Duration {
@@ -126,21 +125,21 @@ impl Worker {
         }
     }
 
-    /// A client that knows this server alone, until it has learnt of the others.
+    /// Returns a client that knows only this server, until it learns of the others.
     pub(super) fn at(&mut self, server: u64) -> Client {
         let deadline = self.deadline();
-        let mut pinned = self.desk.pinned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pinned = self.shared.pinned.lock().unwrap_or_else(PoisonError::into_inner);
         let client = match pinned.get(&server) {
             Some(client) => client.clone(),
             None => match self.common.testbed.client(&[server], DEADLINE_MAX) {
                 Ok(client) => pinned.entry(server).or_insert(client).clone(),
-                Err(_) => self.desk.client.clone(),
+                Err(_) => self.shared.client.clone(),
             },
         };
         client.with_deadline(deadline)
     }
 
-    /// Any of the servers that exist.
+    /// Picks a random server.
     pub(super) fn any_server(&mut self) -> Option<u64> {
         let servers = self.common.testbed.servers();
         match servers.len() {
@@ -149,7 +148,7 @@ impl Worker {
         }
     }
 
-    /// A value that nobody else writes.
+    /// Returns a value that is unique in the world.
     pub(super) fn value(&self) -> String {
         format!("v{}", self.common.values.fetch_add(1, Ordering::Relaxed) + 1)
     }
@@ -170,14 +169,14 @@ impl Worker {
     }
 
     pub(super) fn saw(&self, revision: u64) {
-        self.desk.seen.fetch_max(revision, Ordering::Relaxed);
+        self.shared.seen.fetch_max(revision, Ordering::Relaxed);
     }
 
     pub(super) fn seen(&self) -> u64 {
-        self.desk.seen.load(Ordering::Relaxed)
+        self.shared.seen.load(Ordering::Relaxed)
     }
 
-    /// Between two calls: mostly about as long as the weights say, sometimes not at all.
+    /// Pauses between two calls: usually about as long as the weights say, sometimes not at all.
     pub(super) async fn pause(&mut self) {
         if self.chance(0.15) {
             return;
@@ -188,8 +187,7 @@ impl Worker {
         self.stop().sleep(pause).await;
     }
 
-    /// Makes a call and records it; `answer` says what its result means, `failed` what its error
-    /// means.
+    /// Makes a call, and records it. `answer` converts its result, and `failed` its error.
     pub(super) async fn call<T>(
         &self,
         action: Action,
@@ -212,7 +210,7 @@ impl Worker {
         result
     }
 
-    /// A TTL: the shortest one in some cases, else up to the longest of this world.
+    /// Draws a TTL up to this world's longest, and sometimes the shortest possible.
     pub(super) fn ttl(&mut self) -> Duration {
         if self.chance(0.15) {
             return Duration::from_millis(TTL_MS_MIN as u64);
@@ -221,11 +219,10 @@ impl Worker {
         Duration::from_millis(self.time(TTL_MS_MIN, longest).as_millis() as u64)
     }
 
-    /// Opens a session.
     pub(super) async fn open_session(&mut self) -> Option<Session> {
         let ttl = self.ttl();
         let client = self.client();
-        let asked = Watchful::new(0);
+        let asked = Attempts::new(0);
         let open = client.open_session(SessionOptions::new().ttl(ttl));
         let action = Action::OpenSession { ttl_ms: ttl.as_millis() as u64 };
         let opened = self
@@ -233,7 +230,7 @@ impl Worker {
                 action,
                 open,
                 |session| Answer::Session { id: session.id() },
-                // An attempt that wasn't answered may have opened one that nobody knows.
+                // An unanswered attempt may have opened a session.
                 |error| ended::pursued(error, asked.all_answered()),
             )
             .await;
@@ -248,13 +245,13 @@ impl Worker {
         let action = Action::CloseSession { session: id };
         let abandoned = self.common.weights.abandoned;
         if self.chance(abandoned) && !self.stopped() && testbed::abandon(&session) {
-            // It is left to die.
+            // The session will expire.
         } else if self.chance(0.2) {
             // The client closes it in the background.
             drop(self.recorder().call(self.me(), action));
             drop(session);
         } else {
-            let asked = Watchful::new(id);
+            let asked = Attempts::new(id);
             let closed = self
                 .call(action, session.close(), |()| Answer::Done, |error| ended::pursued(error, asked.all_answered()))
                 .await;
@@ -265,12 +262,12 @@ impl Worker {
 
 /// Tracks whether all attempts of the calls about a subject (a session or a token; 0: none) have
 /// been answered since the tracking began.
-pub(super) struct Watchful {
+pub(super) struct Attempts {
     subject: u64,
     before: u64,
 }
 
-impl Watchful {
+impl Attempts {
     pub(super) fn new(subject: u64) -> Self {
         Self { subject, before: unsure::count(subject) }
     }

@@ -16,21 +16,22 @@ use super::{
     net::{Net, Odds},
 };
 
-/// How long a segment is on its way, in microseconds, as messages are.
+/// The latency of a segment in microseconds, the same as that of messages.
 const USUAL_US: std::ops::Range<u64> = 1_000..10_000;
-/// How much rarer a connection breaks than a message would be lost: it takes many calls along.
+/// Connections break this many times less often than messages get lost, since a break affects many
+/// calls.
 const RARER: f64 = 4.0;
-/// Longer than anybody waits for a connection that hangs.
+/// Longer than any client waits for a hanging connection.
 const HANGS: Duration = Duration::from_secs(60);
 
-/// Something that happens to connections.
+/// A fault of connections.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Trouble {
     /// They break between two messages.
     Breaks,
     /// They break inside of a message.
     Tears,
-    /// Nothing comes through for so long at most.
+    /// They stall for at most this long.
     Stalls(Duration),
 }
 
@@ -41,7 +42,7 @@ pub struct Disturbance {
     server: u64,
     trouble: Trouble,
     share: f64,
-    /// How often it happened.
+    /// The number of times that it struck.
     struck: Arc<AtomicU64>,
 }
 
@@ -88,7 +89,7 @@ impl Net {
             }
             disturbance.struck.fetch_add(1, Ordering::Relaxed);
             return match disturbance.trouble {
-                // The last message has arrived, or not.
+                // The last message arrives whole, or not at all.
                 Trouble::Breaks => Transit::Breaks { late, permille: if self.chance.random() { 1000 } else { 0 } },
                 Trouble::Tears => Transit::Breaks { late, permille: self.chance.random_range(1..1000) },
                 Trouble::Stalls(most) => Transit::Arrives(late + most.mul_f64(self.chance.random())),

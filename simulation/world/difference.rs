@@ -1,4 +1,4 @@
-//! What differs between two states, in words of the service.
+//! Describes the differences between two states.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use ringfence_probes::{Bug, bugs};
 
 use crate::{history::Entry, report::words};
 
-/// Differences that are told at most.
+/// Maximum number of differences reported.
 const TOLD_MAX: usize = 6;
 
-/// What two servers have otherwise, a line each; nothing if their states are the same.
+/// Lists the differences between two servers' states, one on each line.
 pub(super) fn between((one, state): (u64, &State), (other, other_state): (u64, &State)) -> Vec<String> {
-    // A mistake in how a state is written down must not hide itself.
+    // A planted mistake in writing snapshots must not hide itself here.
     let made = Bug::ALL.iter().copied().find(|bug| bugs::on(*bug));
     bugs::switch(None);
     let (here, there) = (parts(state), parts(other_state));
@@ -35,8 +35,8 @@ pub(super) fn between((one, state): (u64, &State), (other, other_state): (u64, &
     told
 }
 
-/// What an entry did otherwise on two servers that had the same state after it: in another order,
-/// or to what no state keeps.
+/// Lists the differences in an entry's effects on two servers whose states are equal after it:
+/// another order, or effects that the state doesn't keep.
 pub(super) fn of_entries((one, here): (u64, &Entry), (other, there): (u64, &Entry)) -> Vec<String> {
     let claims = |claims: &[(String, u64, u64)]| {
         let claims = claims.iter().map(|(name, _, token)| format!("{name} {token}"));
@@ -64,12 +64,12 @@ pub(super) fn of_entries((one, here): (u64, &Entry), (other, there): (u64, &Entr
     told
 }
 
-/// A state taken apart: what each part is, and what it holds.
+/// Splits a state into named parts, each with its contents as text.
 fn parts(state: &State) -> BTreeMap<String, String> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let mut parts = BTreeMap::new();
     let mut add = |part: String, holds: String| drop(parts.insert(part, holds));
-    // What can't be read back isn't compared.
+    // Unreadable records aren't compared.
     for record in state.records().map_while(Result::ok) {
         match record {
             Record::Header(header) => {
@@ -96,7 +96,7 @@ fn parts(state: &State) -> BTreeMap<String, String> {
                 add(part, if claim.granted_wall_ms > 0 { "owns it" } else { "waits" }.to_owned());
             }
             Record::Trailer(_) => {}
-            // In its own words: what the core learns to keep is compared, too.
+            // This also compares kinds of records that the core adds later.
             other => add(format!("{other:?}"), "there".to_owned()),
         }
     }

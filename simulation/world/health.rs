@@ -10,7 +10,7 @@ use ringfence_server::server::Server;
 use super::World;
 use crate::history::Health;
 
-/// The checker `agreement` allows for this much.
+/// The checker `agreement` allows for this interval.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 impl World {
@@ -37,7 +37,7 @@ impl World {
         self.recorder().health(Health { server: id, ..Health::default() });
     }
 
-    /// Whether a server runs, and last reported an alarm of this kind.
+    /// Returns true if a server runs, and last reported an alarm of this kind.
     #[must_use]
     pub fn has_alarm(&self, id: u64, kind: AlarmKind) -> bool {
         self.recorder().read(|history| {

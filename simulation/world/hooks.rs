@@ -14,20 +14,20 @@ const PART_BYTES: usize = 220;
 const PART_GAP: Duration = Duration::from_millis(2);
 
 /// Holds the world weakly, so that the hooks don't keep it alive.
-struct Ear(Weak<Shared>);
+struct WorldHooks(Weak<Shared>);
 
 /// Routes the hooks' reports and queries to this world from now on.
 pub(super) fn listen(world: &World) {
-    hooks::listen(Some(Rc::new(Ear(std::sync::Arc::downgrade(&world.shared)))));
+    hooks::listen(Some(Rc::new(WorldHooks(std::sync::Arc::downgrade(&world.shared)))));
 }
 
-impl Ear {
+impl WorldHooks {
     fn world(&self) -> Option<World> {
         self.0.upgrade().map(|shared| World { shared })
     }
 }
 
-impl hooks::World for Ear {
+impl hooks::World for WorldHooks {
     fn happened(&self, happening: Happening) {
         let Some(world) = self.world() else { return };
         let Some(Machine::Server(id)) = here() else { return };
@@ -124,14 +124,14 @@ impl hooks::World for Ear {
 }
 
 impl World {
-    /// A client did something that concerns the leader, if there is one.
+    /// Reports a client's event as one of the leader, if there is a leader.
     pub(crate) fn tell_of_leader(&self, happening: Happening) {
         if let Some(leader) = self.leader() {
             self.tell(leader, happening);
         }
     }
 
-    /// Something happened on a server.
+    /// Reports an event on a server.
     pub(crate) fn tell(&self, id: u64, happening: Happening) {
         let now = self.recorder().now();
         let mut inner = self.inner();

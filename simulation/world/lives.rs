@@ -1,4 +1,5 @@
-//! A server from its start to its end, and again from its disk.
+//! Starts, stops, kills and restarts servers. A **life** is a server's time from one start to its
+//! end.
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,16 +31,16 @@ pub(super) struct Machinery {
     life: u32,
     up: bool,
     paused: bool,
-    /// It has no power: nobody is told that its connections have ended.
+    /// The machine has no power, so its peers don't learn that their connections have ended.
     pub(super) off: bool,
     join: bool,
-    /// Asks the running life to stop in good order.
+    /// Asks the running server to stop gracefully.
     stop: Option<oneshot::Sender<oneshot::Sender<()>>>,
-    /// Why its last life ended, if it ended by itself.
+    /// The error with which its last life ended, if any.
     failure: Option<String>,
     /// Its disk failed or was full in this life.
     excused: bool,
-    /// A record of its log has rotted.
+    /// A record of its log is corrupt.
     rotten: bool,
     /// A part of its files is deleted, and no life has started from the rest.
     pub(super) damaged: bool,
@@ -49,11 +50,11 @@ pub(super) struct Machinery {
     pub(super) setup: Setup,
     /// The newest feature level that its next life understands.
     level: u32,
-    /// What the doors of its life stand on, once they are open.
+    /// Its service, once it serves.
     pub(super) service: Option<Service>,
-    /// The raft side of its life, once it serves.
+    /// Its Raft node, once it serves.
     pub(super) node: Option<Node>,
-    /// The state of its life, once it serves.
+    /// Its replica, once it serves.
     pub(super) replica: Option<Arc<Replica>>,
 }
 
@@ -99,7 +100,7 @@ impl World {
         self.inner().servers.get(&id).map(|server| server.level)
     }
 
-    /// Whether a rolling change of versions has not reached all servers.
+    /// Returns true if a rolling upgrade has not reached all servers.
     #[must_use]
     pub fn levels_differ(&self) -> bool {
         let newest = self.newest_level();
@@ -108,14 +109,14 @@ impl World {
         there.any(|(_, server)| server.level < newest)
     }
 
-    /// From its next start on this server is of a version that understands this level.
+    /// Makes a server support this feature level from its next start on.
     pub fn upgrade(&self, id: u64, level: u32) {
         if let Some(server) = self.inner().servers.get_mut(&id) {
             server.level = server.level.max(level);
         }
     }
 
-    /// A fresh machine, whose server waits to be added to the cluster. Its id.
+    /// Starts a new server that waits to be added to the cluster, and returns its id.
     #[must_use]
     pub fn new_server(&self) -> u64 {
         let id = {
@@ -127,19 +128,18 @@ impl World {
         id
     }
 
-    /// It runs. A server that ended by a failure doesn't; one that is paused does.
+    /// Returns true if the server runs or is paused.
     #[must_use]
     pub fn is_up(&self, id: u64) -> bool {
         self.inner().servers.get(&id).is_some_and(|server| server.up)
     }
 
-    /// It is paused.
     #[must_use]
     pub fn is_paused(&self, id: u64) -> bool {
         self.inner().servers.get(&id).is_some_and(|server| server.paused)
     }
 
-    /// Why its last life ended, if it ended by itself.
+    /// Returns the error with which the server's last life ended, if any.
     #[must_use]
     pub fn failure(&self, id: u64) -> Option<String> {
         self.inner().servers.get(&id).and_then(|server| server.failure.clone())
@@ -159,8 +159,8 @@ impl World {
         member(id)
     }
 
-    /// Power cut: what was not synced is lost but for `kept`, and the server is gone in the middle
-    /// of whatever it did. False if it was down.
+    /// Cuts a server's power. Unsynced writes are lost, except for `kept`. Returns false if it was
+    /// down.
     pub fn kill(&self, id: u64, kept: Kept) -> bool {
         let Some((disk, up)) = self.inner().servers.get(&id).map(|server| (server.disk.clone(), server.up)) else {
             return false;
@@ -188,15 +188,15 @@ impl World {
         true
     }
 
-    /// Syncs of its disk fail, or its disk is full, or did or was in this life: it may end by
-    /// itself.
+    /// Allows a server to exit during this life, because its disk fails or is full.
     pub fn excuse(&self, id: u64) {
         if let Some(server) = self.inner().servers.get_mut(&id) {
             server.excused = true;
         }
     }
 
-    /// Lets a record of its log rot: it may refuse to start. False if there is no such record.
+    /// Corrupts a record of a server's log, so that it may refuse to start. Returns false if there
+    /// is no such record.
     pub fn rot(&self, id: u64, index: u64) -> bool {
         let mut inner = self.inner();
         let Some(server) = inner.servers.get_mut(&id) else { return false };
@@ -205,7 +205,7 @@ impl World {
         rotten
     }
 
-    /// Starts it again, from its disk. False if it runs, or is retired.
+    /// Starts a server from its disk. Returns false if it runs or is retired.
     pub fn boot(&self, id: u64) -> bool {
         let (node, life, settings, stopped) = {
             let mut inner = self.inner();
@@ -236,12 +236,12 @@ impl World {
         true
     }
 
-    /// Stops all of its tasks where they are. Messages wait for it. False if it is down or paused.
+    /// Pauses all tasks of a server. Its messages wait. Returns false if it is down or paused.
     pub fn pause(&self, id: u64) -> bool {
         self.set_paused(id, true)
     }
 
-    /// Lets it go on. False if it wasn't paused.
+    /// Resumes a server. Returns false if it wasn't paused.
     pub fn resume(&self, id: u64) -> bool {
         self.set_paused(id, false)
     }
@@ -259,21 +259,22 @@ impl World {
         true
     }
 
-    /// Stops a client's machine where it is, or lets it go on. False if there is none.
+    /// Pauses or resumes a client's machine. Returns false if there is no such machine.
     pub fn pause_client(&self, client: u32, paused: bool) -> bool {
         let machine = Machine::Client(client);
         let node = self.inner().machines.get(&machine).copied();
         node.map(|node| self.halt(machine, node, paused)).is_some()
     }
 
-    /// A client's machine is on.
+    /// Returns true if a client's machine is on.
     #[must_use]
     pub fn is_client_on(&self, client: u32) -> bool {
         let node = self.inner().machines.get(&Machine::Client(client)).copied();
         node.is_some_and(|node| !self.shared.handle.is_exit(node))
     }
 
-    /// Switches a client's machine off, or on again with nothing on it. False if it was so already.
+    /// Switches a client's machine off, or on again without its state. Returns false if nothing
+    /// changed.
     pub fn switch_client(&self, client: u32, on: bool) -> bool {
         let machine = Machine::Client(client);
         let Some(node) = self.inner().machines.get(&machine).copied() else { return false };
@@ -296,7 +297,7 @@ impl World {
         self.recorder().condition(if paused { Condition::Paused(machine) } else { Condition::Up(machine) });
     }
 
-    /// Stops it in good order. False if it is down or paused. It is given half a minute.
+    /// Stops a server gracefully, and waits up to 30 s. Returns false if it is down or paused.
     pub async fn stop(&self, id: u64) -> bool {
         let stop = {
             let mut inner = self.inner();
@@ -312,8 +313,7 @@ impl World {
         true
     }
 
-    /// The end of the world: all machines are switched off, so that their tasks, which hold the
-    /// world that holds them, let go of it.
+    /// Switches all machines off. Their tasks hold the world, so it couldn't be freed otherwise.
     pub async fn end(&self) {
         let machines: Vec<_> = self.inner().machines.values().copied().collect();
         for node in machines {
@@ -328,13 +328,13 @@ impl World {
         drop(servers);
     }
 
-    /// It left for ever.
+    /// Returns true if the server has left for good.
     #[must_use]
     pub fn is_retired(&self, id: u64) -> bool {
         self.inner().gone.contains(&id)
     }
 
-    /// Its disk is lost, and it never comes back.
+    /// Kills a server for good. Returns false if it is unknown or already retired.
     pub fn retire(&self, id: u64) -> bool {
         let known = self.inner().servers.contains_key(&id);
         let first = known && self.inner().gone.insert(id);
@@ -342,7 +342,7 @@ impl World {
         first
     }
 
-    /// Its disk is lost. Its next life finds an empty one.
+    /// Kills a server, and replaces its disk by an empty one.
     pub fn lose_disk(&self, id: u64) {
         self.kill(id, Kept::Nothing);
         let disk = MemoryDisk::new();
@@ -354,14 +354,14 @@ impl World {
         self.recorder().lost_disk(id);
     }
 
-    /// It runs, and nothing keeps it from taking part in votes and the log.
+    /// Returns true if the server runs, and may vote and acknowledge entries.
     #[must_use]
     pub fn takes_part(&self, id: u64) -> bool {
         let node = self.inner().servers.get(&id).and_then(|server| server.node.clone());
         node.is_some_and(|node| node.status().waits_for.is_none())
     }
 
-    /// A life is over: the machine holds nothing of it any more.
+    /// Cleans up after a server's life.
     fn ended(&self, id: u64, failure: Option<String>) {
         let (node, _held) = {
             let mut inner = self.inner();
@@ -403,7 +403,7 @@ impl World {
     }
 }
 
-/// One life, on the server's own machine.
+/// Runs one life of a server, on its own machine.
 async fn live(world: World, id: u64, life: u32, settings: Settings, stop: oneshot::Receiver<oneshot::Sender<()>>) {
     let replica = Replica::new();
     let is_foreign = world.inner().servers.get(&id).is_some_and(|server| server.setup != Setup::Member);
@@ -438,7 +438,7 @@ async fn live(world: World, id: u64, life: u32, settings: Settings, stop: onesho
     }
 }
 
-/// Tells whenever the server begins to lead.
+/// Records each time that the server begins to lead.
 async fn watch_leadership(world: &World, id: u64, server: &Server) {
     let mut seen = server.node().leadership();
     loop {
@@ -466,7 +466,7 @@ async fn watch_leadership(world: &World, id: u64, server: &Server) {
 }
 
 impl World {
-    /// The process ended, and the machine is still on: what was written is still there.
+    /// Handles a process that exited while its machine stays on, so that unsynced writes survive.
     fn ended_by_itself(&self, id: u64, failure: Option<String>) {
         info!(server = id, failure, "ended");
         if let Some(why) = &failure {

@@ -1,4 +1,4 @@
-//! What stands in the servers' logs, as it is on their disks.
+//! Samples the servers' logs from their disks.
 
 use std::collections::BTreeMap;
 
@@ -8,21 +8,19 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{Setup, World};
 use crate::history::{self, Log};
 
-/// Terms of records that were read before: most of a log is the same the next time, and on the next
-/// disk.
+/// A cache of the records' terms. Most records recur in the next sample and on the next disk.
 #[derive(Default)]
 pub(super) struct Terms(BTreeMap<(u64, u64), u64>);
 
 impl World {
-    /// Writes down what is durable on every disk now.
+    /// Records the durable contents of every disk.
     pub fn record_logs(&self) {
         for id in self.servers() {
             self.record_log(id);
         }
     }
 
-    /// Writes down what is durable on a server's disk now. A damaged disk says nothing, and neither
-    /// does another cluster's.
+    /// Records the durable contents of a server's disk, unless it is damaged or another cluster's.
     pub fn record_log(&self, id: u64) {
         let counts =
             self.inner().servers.get(&id).is_some_and(|server| !server.damaged && server.setup == Setup::Member);
@@ -33,7 +31,7 @@ impl World {
         for (index, record) in records {
             let hash = xxh3_64(&record);
             let known = inner.terms.0.get(&(index, hash)).copied();
-            // A disk on which a record rots says nothing.
+            // A disk with a corrupt record is skipped.
             let read = || read_log::leadership(index, &record).map(|(raft, node)| history::term(raft, node));
             let Some(term) = known.or_else(read) else { return };
             inner.terms.0.insert((index, hash), term);

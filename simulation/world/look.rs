@@ -1,4 +1,4 @@
-//! Clients, and waits for what they see.
+//! Creates clients, and polls for conditions that they can observe.
 
 use std::time::Duration;
 
@@ -6,41 +6,41 @@ use ringfence_client::{Client, MemberStatus};
 
 use super::{CLIENT_PORT, address};
 
-/// How often a wait looks again, in simulated time.
+/// The interval between two polls.
 const POLL: Duration = Duration::from_millis(50);
-/// How long a wait may take, in simulated time.
+/// The timeout of a wait, in simulated time.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Where clients find a server.
+/// Returns a server's client URL.
 #[must_use]
 pub fn endpoint(id: u64) -> String {
     format!("http://{}", address(id, CLIENT_PORT))
 }
 
-/// A client that knows these servers. On a machine of its own only: see
+/// Creates a client that knows these servers. Call it only on a client's machine; see
 /// [`super::World::spawn_on_client`].
 ///
 /// # Errors
-/// If the client can't be made.
+/// The client can't be built.
 pub fn client(servers: &[u64], deadline: Duration) -> Result<Client, String> {
     let endpoints = servers.iter().map(|id| endpoint(*id));
     Client::builder(endpoints).deadline(deadline).build().map_err(|error| error.to_string())
 }
 
-/// What a server says of itself.
+/// Asks a server for its status.
 ///
 /// # Errors
-/// If it doesn't answer.
+/// The server doesn't answer.
 pub async fn status(id: u64) -> Result<MemberStatus, String> {
     let asked = client(&[id], Duration::from_secs(2))?.cluster().status(true).await;
     let status = asked.map_err(|error| error.to_string())?;
     status.members.into_iter().next().ok_or_else(|| "a status without a member".to_owned())
 }
 
-/// Looks again and again, until `look` gives something.
+/// Polls until `look` succeeds.
 ///
 /// # Errors
-/// After a minute of simulated time, with what the last look said.
+/// After a minute of simulated time, with the last error.
 pub async fn until<T, F>(what: &str, mut look: impl FnMut() -> F) -> Result<T, String>
 where
     F: Future<Output = Result<T, String>>,

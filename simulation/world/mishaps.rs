@@ -12,7 +12,7 @@ use ringfence_server::config::Settings;
 
 use super::{Kept, World, address, lives::Machinery};
 
-/// Nobody connects to these ports.
+/// No client or member connects to these ports.
 const UNKNOWN_CLIENT_PORT: u16 = 7701;
 const UNKNOWN_PEER_PORT: u16 = 7711;
 const POLL: Duration = Duration::from_millis(250);
@@ -25,7 +25,7 @@ pub enum Setup {
     /// It belongs to the world's cluster.
     #[default]
     Member,
-    /// It is the only founder of a cluster of the same name, and nobody reaches it.
+    /// It is the only founder of an unreachable cluster of the same name.
     HiddenTwin,
     /// The same, but the first cluster's members reach it.
     Twin {
@@ -89,7 +89,7 @@ impl World {
         matches!(setup, Some(Setup::HiddenTwin | Setup::Twin { .. }))
     }
 
-    /// Whether every server has applied the cluster's instance id.
+    /// Returns true if every server has applied the cluster's instance id.
     #[must_use]
     pub fn all_know_instance(&self) -> bool {
         let servers = self.servers();
@@ -100,8 +100,8 @@ impl World {
         })
     }
 
-    /// Empties a server's disk, and has it found a cluster of its own where nobody reaches it.
-    /// Returns true once that cluster has its instance id, and false if the caller `gives_up`.
+    /// Empties a server's disk, and makes it found an unreachable cluster. Returns true once that
+    /// cluster has its instance id, and false if the caller `gives_up`.
     pub async fn found_twin(&self, id: u64, gives_up: impl Fn() -> bool) -> bool {
         self.lose_disk(id);
         self.reconfigure(id, Setup::HiddenTwin);
@@ -146,7 +146,7 @@ impl World {
         }
     }
 
-    /// Whether a server has refused to start from its damaged disk.
+    /// Returns true if a server has refused to start from its damaged disk.
     #[must_use]
     pub fn refuses_disk(&self, id: u64) -> bool {
         self.failure(id).is_some() && self.inner().servers.get(&id).is_some_and(|server| server.damaged)

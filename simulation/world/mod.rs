@@ -1,14 +1,14 @@
 //! Servers with their disks and clocks, machines for clients, and the links between them.
 //!
-//! - [`lives`]: a server from start to end, and again from its disk.
+//! - [`lives`]: starts, stops, kills and restarts servers.
 //! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
 //! - `health`: records each server's readiness and alarms.
-//! - [`net`]: links that are cut or slow, and the fates of messages.
-//! - [`connections`]: the same for connections that carry bytes.
-//! - [`observer`]: tells the recorder what replicas apply.
-//! - `door`: client requests that the public API doesn't offer.
+//! - [`net`]: cut and slow links, and the fates of messages.
+//! - [`connections`]: the same for TCP connections.
+//! - [`observer`]: records the entries that replicas apply.
+//! - `direct_calls`: client requests that the public API doesn't offer.
 //! - `hooks`: internal events that servers and clients report, and their queries to the world.
-//! - [`look`]: clients, and waits for what they see.
+//! - [`look`]: creates clients, and polls for conditions.
 //!
 //! All of it runs on one thread. A [`World`] is cheap to clone; clones are the same world.
 
@@ -35,7 +35,7 @@ use crate::{
 
 pub mod connections;
 mod difference;
-mod door;
+mod direct_calls;
 mod health;
 mod hooks;
 pub mod lives;
@@ -48,7 +48,7 @@ mod requests;
 
 pub use crate::{history::Machine, schedule::Kept};
 pub use connections::Trouble;
-pub use door::Unanswered;
+pub use direct_calls::Unanswered;
 pub use look::{client, endpoint, status, until};
 pub use mishaps::Setup;
 pub use net::{MessageFaults, Odds};
@@ -59,18 +59,17 @@ use net::Net;
 const CLIENT_PORT: u16 = 7601;
 const PEER_PORT: u16 = 7611;
 const ZOOKEEPER_PORT: u16 = 7621;
-/// How often the logs on the disks are written down.
+/// The interval at which the logs on the disks are sampled.
 const LOGS_EVERY: Duration = Duration::from_secs(5);
-/// How much faster or slower a clock may run: the allowance of leases is a hundredth of the TTL,
-/// shared by two clocks.
+/// Maximum drift of a clock. Leases allow for a hundredth of the TTL, shared by two clocks.
 pub const DRIFT_ALLOWANCE_PPM: u64 = 5_000;
 
 /// The configuration of a world.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Servers that found the cluster, 1 and up.
+    /// The number of founders. Their ids count from 1.
     pub servers: u8,
-    /// The feature level that they understand at first.
+    /// The feature level that they support at first.
     pub level: u32,
     /// Machines for clients, numbered from 1.
     pub clients: u8,
@@ -80,13 +79,13 @@ pub struct Plan {
     pub snapshot_entries: u64,
     /// Entries kept before a snapshot.
     pub keep_entries: u64,
-    /// How often a leader is heard, in milliseconds.
+    /// The interval of a leader's heartbeats.
     pub heartbeat_ms: u64,
-    /// Shortest silence before an election, in milliseconds.
+    /// The shortest election timeout.
     pub election_timeout_ms_min: u64,
-    /// Longest one.
+    /// The longest election timeout.
     pub election_timeout_ms_max: u64,
-    /// How long a sync of a healthy disk takes; 0: none at all.
+    /// The duration of a sync on a healthy disk.
     pub sync_time: Duration,
     /// Real sled keeps the logs in a system directory instead of on simulated disks. All written
     /// data survives a kill, and the history doesn't record the disks' contents.
@@ -100,7 +99,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Whether the world may use this technique.
+    /// Returns true if the world may use this technique.
     #[must_use]
     pub fn allows(&self, technique: Technique) -> bool {
         self.without != Some(technique)
@@ -128,7 +127,6 @@ impl Default for Plan {
     }
 }
 
-/// The world.
 #[derive(Clone)]
 pub struct World {
     shared: Arc<Shared>,
@@ -136,7 +134,7 @@ pub struct World {
 
 struct Shared {
     plan: Plan,
-    /// Where real disks are; it goes with the world.
+    /// The directory for real disks, which is deleted with the world.
     directory: Option<TempDir>,
     handle: Handle,
     recorder: Recorder,
@@ -151,7 +149,7 @@ struct Inner {
     drift: BTreeMap<Machine, Drift>,
     net: Net,
     listeners: Vec<mpsc::UnboundedSender<(Time, u64, Happening)>>,
-    /// How often each thing happened.
+    /// The count of each kind of event.
     happened: BTreeMap<Happening, u64>,
     terms: logs::Terms,
     states: observer::States,
@@ -160,11 +158,11 @@ struct Inner {
     gone: BTreeSet<u64>,
 }
 
-/// How a machine's clock runs.
+/// The rate and offset of a machine's clock.
 #[derive(Clone, Copy, Debug)]
 struct Drift {
     ppm: i64,
-    /// True time at which it began to run like this.
+    /// The true time at which this rate began.
     since: Time,
     /// The clock's reading at that time, in nanoseconds.
     local: u64,
@@ -183,7 +181,7 @@ thread_local! {
     static MACHINES: RefCell<BTreeMap<NodeId, Machine>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// The machine on which the current task runs. Only inside of madsim's runtime.
+/// Returns the machine of the current task. Must run inside madsim's runtime.
 #[must_use]
 pub fn here() -> Option<Machine> {
     machine(madsim::plugin::node())
@@ -194,7 +192,7 @@ fn machine(node: NodeId) -> Option<Machine> {
 }
 
 impl World {
-    /// Starts all servers of the first cluster. Only inside of madsim's runtime.
+    /// Starts all servers of the first cluster. Must run inside madsim's runtime.
     #[must_use]
     pub fn start(plan: &Plan, recorder: Recorder) -> Self {
         let handle = Handle::current();
@@ -238,7 +236,7 @@ impl World {
     fn machine(&self, machine: Machine, name: String, ip: Ipv4Addr) -> NodeId {
         let node = self.shared.handle.create_node().name(name).ip(ip.into()).build().id();
         let mut inner = self.inner();
-        // A clock says how long, not when: no two begin at the same reading.
+        // Each clock starts at another reading, so that code can't compare clocks.
         let begin = Drift { ppm: 0, since: self.recorder().now(), local: clock_begins(self.shared.plan.seed, machine) };
         inner.drift.insert(machine, begin);
         inner.machines.insert(machine, node);
@@ -263,25 +261,23 @@ impl World {
         (1..=u32::from(self.shared.plan.clients)).collect()
     }
 
-    /// Clients on this machine reach servers over links, and not over gRPC alone: most do.
+    /// Returns true if clients on this machine use links besides gRPC. Most do.
     #[must_use]
     pub fn has_links(&self, machine: Machine) -> bool {
         !drawn(self.shared.plan.seed, "links", machine).is_multiple_of(3)
     }
 
-    /// The world's configuration.
     #[must_use]
     pub fn plan(&self) -> &Plan {
         &self.shared.plan
     }
 
-    /// The recorder of the world's history.
     #[must_use]
     pub fn recorder(&self) -> &Recorder {
         &self.shared.recorder
     }
 
-    /// From now on, everything that happens inside of servers, with moment and server.
+    /// Subscribes to the servers' internal events, each with its time and server.
     #[must_use]
     pub fn on_happening(&self) -> mpsc::UnboundedReceiver<(Time, u64, Happening)> {
         let (sender, receiver) = mpsc::unbounded_channel();
@@ -289,7 +285,7 @@ impl World {
         receiver
     }
 
-    /// How often each thing happened so far.
+    /// Returns the count of each kind of event so far.
     #[must_use]
     pub fn happened(&self) -> BTreeMap<Happening, u64> {
         self.inner().happened.clone()
@@ -305,11 +301,11 @@ impl World {
         inner.drift.insert(machine, Drift { ppm, since: now, local });
     }
 
-    /// A client that knows these servers. Make it and use it on a machine of its own only: see
+    /// Creates a client that knows these servers. Create and use it only on a client's machine; see
     /// [`World::spawn_on_client`].
     ///
     /// # Errors
-    /// If the client can't be made.
+    /// The client can't be built.
     pub fn client(&self, servers: &[u64], deadline: Duration) -> Result<Client, String> {
         client(servers, deadline)
     }
@@ -331,10 +327,10 @@ impl World {
         node.spawn(work)
     }
 
-    /// Runs something on a client's machine, and waits for it.
+    /// Runs `work` on a client's machine, and waits for it.
     ///
     /// # Errors
-    /// Its own, and if it panics.
+    /// The work failed or panicked.
     pub async fn on_client<F, T>(&self, machine: u32, work: F) -> Result<T, String>
     where
         F: Future<Output = Result<T, String>> + Send + 'static,
@@ -343,7 +339,7 @@ impl World {
         self.spawn_on_client(machine, work).await.map_err(|error| error.to_string())?
     }
 
-    /// Lets the state grow by so many bytes from its present size. `None` lifts the bound.
+    /// Lets the state grow by at most `room` bytes from its present size. `None` lifts the limit.
     pub fn bound_state(&self, room: Option<u64>) {
         let mut inner = self.inner();
         inner.state_bytes_max = room.map(|room| inner.states.newest_bytes() + room);
@@ -362,7 +358,7 @@ fn clock_begins(seed: u64, machine: Machine) -> u64 {
     drawn(seed, "", machine) % YEAR
 }
 
-/// A number that a machine has in each world of a seed.
+/// Returns a number that depends only on the seed, the purpose and the machine.
 fn drawn(seed: u64, purpose: &str, machine: Machine) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(format!("{purpose}{machine:?}").as_bytes(), seed)
 }

@@ -12,7 +12,7 @@ use ringfence_probes::hooks::{Fate, Message};
 use super::{Machine, World, connections::Disturbance};
 use crate::history::Condition;
 
-/// How likely each fate of a message is; the rest arrives.
+/// The probability of each fault of a message. Other messages arrive normally.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Odds {
     /// It arrives late, up to [`Odds::late_max`].
@@ -43,16 +43,16 @@ pub(super) struct Net {
     pub(super) chance: SmallRng,
     pub(super) faults: MessageFaults,
     pub(super) slow: BTreeMap<(Machine, Machine), Duration>,
-    /// How long syncs of disks take: an entry waits for them as for a link.
+    /// The duration of each server's syncs, which delay entries as links do.
     syncs: BTreeMap<u64, Duration>,
-    /// How long servers take before they apply what is committed.
+    /// Each server's delay before it applies committed entries.
     pub(super) applies: BTreeMap<u64, Duration>,
-    /// How long servers take to learn that a read is confirmed.
+    /// Each server's delay in learning that a read is confirmed.
     pub(super) confirmations: BTreeMap<u64, Duration>,
     pub(super) cut: BTreeSet<(Machine, Machine)>,
     /// The active faults of connections.
     pub(super) disturbances: Vec<Disturbance>,
-    /// How many messages had another fate than to arrive at once.
+    /// The number of messages that each kind of fault affected.
     pub(super) troubled: BTreeMap<&'static str, u64>,
 }
 
@@ -72,7 +72,7 @@ impl Net {
         }
     }
 
-    /// How entries come through between servers.
+    /// Returns the longest delay between servers, and true if messages get lost.
     fn weather(&self) -> (Duration, bool) {
         let links =
             self.slow.iter().filter(|((from, to), _)| matches!((from, to), (Machine::Server(_), Machine::Server(_))));
@@ -98,7 +98,7 @@ impl Net {
             }
         }
         let odds = if message.from == 0 { self.faults.clients } else { self.faults.servers };
-        // Nothing between members but raft itself is made for duplicates, and TCP makes none.
+        // Between members, only Raft's own messages tolerate duplicates. TCP creates none.
         let fate = match self.draw(&odds) {
             Fate::Twice(late) if !matches!(message.kind, "vote" | "append") => Fate::Delay(late),
             fate => fate,
@@ -141,7 +141,7 @@ impl Net {
 }
 
 impl World {
-    /// Cuts or mends one direction of a link. False if it was so already.
+    /// Cuts or repairs one direction of a link. Returns false if nothing changed.
     pub fn link(&self, from: Machine, to: Machine, up: bool) -> bool {
         let mut inner = self.inner();
         let (Some(one), Some(other)) = (inner.machines.get(&from).copied(), inner.machines.get(&to).copied()) else {
@@ -161,7 +161,7 @@ impl World {
         changed
     }
 
-    /// Makes messages in one direction late by so much; zero makes it a good link again.
+    /// Delays the messages in one direction. Zero ends the delay.
     pub fn slow_link(&self, from: Machine, to: Machine, late: Duration) -> bool {
         let before = {
             let slow = &mut self.inner().net.slow;
@@ -171,7 +171,7 @@ impl World {
         before.unwrap_or_default() != late
     }
 
-    /// Syncs of a server's disk take this long. False if there is no such server.
+    /// Sets the duration of a server's syncs. Returns false if there is no such server.
     pub fn sync_time(&self, id: u64, time: Duration) -> bool {
         let Some(disk) = self.disk(id) else { return false };
         disk.set_sync_time(time);
@@ -180,14 +180,14 @@ impl World {
         true
     }
 
-    /// A server takes so long before it applies what is committed. False if that changes nothing.
+    /// Sets a server's delay before it applies committed entries. Returns false if nothing changed.
     pub fn apply_time(&self, id: u64, time: Duration) -> bool {
         let before = self.inner().net.applies.insert(id, time);
         self.note_weather();
         before.unwrap_or_default() != time
     }
 
-    /// A server takes so long to learn that a read is confirmed.
+    /// Sets a server's delay in learning that a read is confirmed.
     pub fn confirm_time(&self, id: u64, time: Duration) {
         self.inner().net.confirmations.insert(id, time);
     }
@@ -205,13 +205,13 @@ impl World {
         self.note_weather();
     }
 
-    /// How many messages had another fate than to arrive at once, by fate.
+    /// Returns the number of messages that each kind of fault affected.
     #[must_use]
     pub fn troubled(&self) -> BTreeMap<&'static str, u64> {
         self.inner().net.troubled.clone()
     }
 
-    /// Links of one direction that are cut now.
+    /// Returns the number of directed links that are cut now.
     #[must_use]
     pub fn cuts(&self) -> usize {
         self.inner().net.cut.len()

@@ -1,4 +1,4 @@
-//! Tells the recorder what replicas apply.
+//! Records the entries that replicas apply.
 
 use std::{collections::BTreeMap, sync::Weak};
 
@@ -101,7 +101,7 @@ impl Observer for Follower {
         let effects = effects::take();
         let voters = ringfence_probes::voters::take();
         if index == 0 && !outcome.replies.is_empty() {
-            // A mistake that is made on purpose: nothing was applied yet.
+            // A planted mistake reports an entry before it is applied.
             return;
         }
         let state = self.replica.upgrade().map(|replica| replica.state().1).unwrap_or_default();
@@ -144,7 +144,7 @@ fn entry(outcome: &Outcome, effects: Effects) -> Entry {
     let advanced = replies().filter_map(|reply| match reply {
         Reply::RevisionAdvanced { revision } => Some(*revision),
         Reply::Tree(reply) => Some(reply.revision),
-        // It makes the first revision, if nobody has.
+        // Raising the level creates revision 1, if that doesn't exist yet.
         Reply::LevelRaised { level: LEVEL_DOORS.. } => Some(1),
         _ => None,
     });

@@ -1,4 +1,4 @@
-//! What servers receive of clients, for the report of what no workload uses.
+//! Inspects the requests that servers receive, for the report of unused parts of the API.
 
 use std::any::Any;
 
@@ -7,10 +7,10 @@ use prost::Message;
 use super::World;
 use crate::report::api::Api;
 
-/// Reads a request as the bytes that it is on a real connection.
+/// Encodes a request as it would be on a real connection.
 type Encode = fn(&dyn Any) -> Option<Vec<u8>>;
 
-/// Each call's path, and how its requests are read.
+/// Each call's path, and the encoder of its requests.
 const CALLS: &[(&str, Encode)] = include!(concat!(env!("OUT_DIR"), "/requests.rs"));
 
 fn encoded<M: Message + 'static>(message: &dyn Any) -> Option<Vec<u8>> {
@@ -18,8 +18,7 @@ fn encoded<M: Message + 'static>(message: &dyn Any) -> Option<Vec<u8>> {
 }
 
 impl World {
-    /// A server received a message of this call. Those of other packages than the public API's
-    /// aren't looked at.
+    /// Records the parts of the API that a request uses. Ignores calls outside the public API.
     pub(super) fn received(&self, path: &str, message: &dyn Any) {
         let call = CALLS.iter().find(|(call, _)| *call == path);
         if let Some(request) = call.and_then(|(_, encode)| encode(message)) {

@@ -1,14 +1,13 @@
-//! Tests that compare worlds have a process of their own. Beside worlds that other tests ran on
-//! other threads, two tasks were sometimes woken in the other order; what of the process reaches
-//! into a world is not known yet.
+//! Runs a test that compares worlds in its own process. Beside other tests' worlds on other
+//! threads, two tasks sometimes wake in another order, for an unknown reason.
 
 use std::process::Command;
 
-/// Says so to the process that is started.
+/// The environment variable that marks the child process.
 const ALONE: &str = "RINGFENCE_TEST_ALONE";
 
-/// True in a process that runs this test alone. Elsewhere starts that process, waits for it, and
-/// gives false.
+/// Returns true in a process that runs only this test. Otherwise starts such a process, waits for
+/// it, and returns false.
 ///
 /// # Panics
 /// If the test fails there.

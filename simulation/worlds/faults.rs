@@ -1,5 +1,4 @@
-//! A world under all of its own faults: what it records holds together, and the same seed is the
-//! same world.
+//! Tests of a world under faults: its history is consistent, and a seed repeats exactly.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -15,8 +14,8 @@ use crate::alone::alone;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Runs a story in a world of its own; its history, and the trace's hash.
-fn world<F, S>(seed: u64, plan: Plan, story: S) -> (History, u64)
+/// Runs `script` in its own world, and returns the history and the trace's hash.
+fn world<F, S>(seed: u64, plan: Plan, script: S) -> (History, u64)
 where
     F: Future<Output = ()>,
     S: FnOnce(World) -> F + Send + 'static,
@@ -26,7 +25,7 @@ where
         let history = tracing::subscriber::with_default(trace.clone(), || {
             Runtime::with_seed_and_config(seed, Config::default()).block_on(async {
                 let world = World::start(&Plan { seed, ..plan }, Recorder::simulated());
-                story(world.clone()).await;
+                script(world.clone()).await;
                 world.record_logs();
                 world.recorder().finish()
             })
@@ -36,7 +35,7 @@ where
     std::thread::spawn(run).join().expect("the world doesn't panic")
 }
 
-/// Writes all the time, on every client's machine.
+/// Starts a writer on every client's machine.
 fn writers(world: &World) {
     for machine in world.clients() {
         let servers = world.servers();
@@ -125,7 +124,7 @@ fn the_same_seed_is_the_same_world() {
 
 #[test]
 fn a_server_whose_disk_fails_is_down_and_a_new_one_takes_its_place() {
-    let story = |world: World| async move {
+    let script = |world: World| async move {
         writers(&world);
         tokio::time::sleep(3 * SECOND).await;
         let broken = 2;
@@ -149,6 +148,6 @@ fn a_server_whose_disk_fails_is_down_and_a_new_one_takes_its_place() {
         added.await.expect("a fourth member");
         tokio::time::sleep(5 * SECOND).await;
     };
-    let (history, _) = world(3, plan(), story);
+    let (history, _) = world(3, plan(), script);
     assert!(history.applied.iter().any(|applied| applied.server == 4), "it follows");
 }

@@ -1,6 +1,5 @@
-//! The program as a person runs it; and worlds as a library's user makes them: with their own
-//! faults, with work alone, and with a known course. In a program of its own, since tests within
-//! the library would have all of it compiled once more.
+//! Tests of the program, of worlds with and without faults, and of the scenarios. They are a
+//! separate target, because tests inside the library would compile all of it again.
 
 #[cfg(madsim)]
 mod alone;

@@ -1,9 +1,9 @@
-//! Stories with a known course end as they should, and the manual tells of each.
+//! Tests that all scenarios pass, and that the manual lists them.
 
 use ringfence_simulation::scenarios::ALL;
 
 #[test]
-fn all_of_them_end_well() {
+fn all_scenarios_pass() {
     for scenario in ALL {
         for seed in 1..=3 {
             scenario.run(seed, None).unwrap_or_else(|why| panic!("{}, seed {seed}: {why:?}", scenario.name));
@@ -12,9 +12,9 @@ fn all_of_them_end_well() {
 }
 
 #[test]
-fn the_manual_has_all_of_them() {
-    let manual = include_str!("../../docs/testing.md");
+fn the_manual_lists_each_one() {
+    let manual = include_str!("../../docs/simulation.md");
     let missing: Vec<&str> =
         ALL.iter().map(|scenario| scenario.name).filter(|name| !manual.contains(&format!("| `{name}` | "))).collect();
-    assert_eq!(missing, [""; 0], "docs/testing.md tells of each");
+    assert_eq!(missing, [""; 0], "docs/simulation.md must describe each scenario");
 }

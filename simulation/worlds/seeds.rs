@@ -1,5 +1,5 @@
-//! The program as a person runs it: seeds that pass, the same trace in another process, kept
-//! schedules, and what it says where it can't simulate.
+//! Tests of the program `simulation`: passing seeds, determinism across processes, kept schedules,
+//! and its message in a build without madsim.
 
 use std::process::{Command, Output};
 
@@ -44,7 +44,7 @@ mod simulated {
         }
     }
 
-    /// Each was a failure once.
+    /// Each of these schedules once showed a bug.
     #[test]
     fn kept_schedules_pass() {
         let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/regressions");
@@ -59,7 +59,7 @@ mod simulated {
 
 #[cfg(not(madsim))]
 #[test]
-fn without_the_simulated_world_it_says_how_to_run_it() {
+fn a_build_without_madsim_says_how_to_run_the_simulation() {
     let output = simulation(&["--seed", "7"]);
     assert_eq!(output.status.code(), Some(2));
     let words = String::from_utf8_lossy(&output.stderr).into_owned();

@@ -1,4 +1,4 @@
-//! A world without faults: all kinds of work are done, and hardly any of it fails.
+//! Tests of a world without faults: every kind of work runs, and hardly any call fails.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -134,7 +134,7 @@ fn without_faults_all_kinds_of_work_are_done() {
         Told::Failed(error) => Some(error.as_str()),
         _ => None,
     });
-    // Some are given hardly any time to begin, and others are cancelled.
+    // Some watches have very short deadlines, and others are cancelled.
     let failures: Vec<&str> = failures.filter(|error| !["unavailable", "Requested"].contains(error)).collect();
     assert!(failures.is_empty(), "{failures:?}");
     assert!(!history.last.is_empty());
@@ -156,7 +156,7 @@ fn plain_calls_take_locks_and_lead() {
 }
 
 #[test]
-fn worlds_with_drawn_weights_come_to_their_ends() {
+fn worlds_with_drawn_weights_finish() {
     for seed in 1..=6 {
         let weights = Weights::draw(&mut SmallRng::seed_from_u64(seed));
         let history = quiet(seed, &weights, 15);

@@ -16,8 +16,23 @@ pub type Cycle = (&'static str, &'static [&'static str]);
 /// In most of the folders, `mod.rs` both calls its files and defines a type that they share. Moving
 /// that type into a file of its own removes the cycle.
 pub const KNOWN: &[Cycle] = &[
-    // The whole crate: most of its folders have a cycle.
-    ("simulation/", &[""]),
+    // A target's special faults use the injector's context.
+    ("simulation/", &["schedule/inject.rs", "schedule/target.rs"]),
+    // `World` holds the state of its parts, and their methods take the world.
+    (
+        "simulation/",
+        &[
+            "world/connections.rs",
+            "world/hooks.rs",
+            "world/lives.rs",
+            "world/logs.rs",
+            "world/look.rs",
+            "world/mishaps.rs",
+            "world/mod.rs",
+            "world/net.rs",
+            "world/observer.rs",
+        ],
+    ),
     ("src/common/listen/", &["http/"]),
     ("src/common/metrics/", &["lib.rs", "requests.rs"]),
     ("src/common/tls/", &["group.rs", "material.rs", "reasons.rs", "verifiers.rs"]),

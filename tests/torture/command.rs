@@ -13,7 +13,7 @@ use clap::Parser;
 use ringfence_cluster::binary;
 use ringfence_simulation::{
     report::{
-        Totals, failure_story, jsonl,
+        Totals, failure_details, jsonl,
         text::{duration, section},
     },
     schedule::Fault,
@@ -255,7 +255,7 @@ impl Torture<'_> {
             keep::keep(outcome, plan, to)?;
         }
         if let Some(to) = to.filter(|_| !run.passed) {
-            say(&failure_story(&outcome.history, seed, &outcome.verdict));
+            say(&failure_details(&outcome.history, seed, &outcome.verdict));
             say(&format!("\nThe same faults again:     scripts/torture --seed {seed} --rounds 1\n"));
             say(&format!("History, time line, logs:  {}\n", to.display()));
         }
@@ -278,7 +278,7 @@ impl Torture<'_> {
             row("faults with an effect", figures.all_faults().to_string()),
             row("packets dropped", self.packets.to_string()),
         ];
-        print!("{}{}", section("Torture", &rows), totals.story_text());
+        print!("{}{}", section("Torture", &rows), totals.body_text());
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, Result};
 use ringfence_simulation::{
     history::{History, Time},
-    report::{failure_story, html::seed_page},
+    report::{failure_details, html::seed_page},
 };
 
 use crate::round::{Outcome, Plan};
@@ -27,7 +27,7 @@ pub fn keep(outcome: &Outcome, plan: &Plan, directory: &Path) -> Result<()> {
     };
     let seed = plan.schedule.seed;
     write("faults.txt", &plan.schedule.to_string())?;
-    write("failure.txt", &failure_story(&outcome.history, seed, &outcome.verdict))?;
+    write("failure.txt", &failure_details(&outcome.history, seed, &outcome.verdict))?;
     let command = format!("scripts/torture --seed {seed} --rounds 1");
     let figures = &outcome.run.figures;
     write("seed.html", &seed_page(&outcome.history, seed, &outcome.verdict, figures, &command))?;

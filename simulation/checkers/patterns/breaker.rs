@@ -8,7 +8,7 @@ use crate::{
     history::patterns::{Note, Noted},
 };
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let notes = &facts.history.patterns;
     let living = notes.iter().filter(|noted| matches!(noted.note, Note::FinalBreaker { .. })).count();
     let mut failing = BTreeSet::new();

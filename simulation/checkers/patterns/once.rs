@@ -9,7 +9,7 @@ use crate::{
 
 const MARK_SUFFIX: &str = "~once";
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut done_at = BTreeMap::new();
     for (index, version) in &facts.versions {
         let (Some(run), Some(value)) = (version.key.strip_suffix(MARK_SUFFIX), &version.value) else { continue };

@@ -11,7 +11,7 @@ use crate::{
 
 const SECOND: u64 = 1_000_000_000;
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     // Of all periods that end now, this one is furthest above the rate.
     let (mut since, mut calls) = (0, 0);
     for Noted { at, process, note, .. } in &facts.history.patterns {

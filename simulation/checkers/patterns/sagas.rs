@@ -20,12 +20,12 @@ struct Run<'a> {
     recorded: Option<Time>,
     /// The number of steps whose results are recorded.
     results: usize,
-    /// When it ended, and whether it was done or undone.
+    /// The time of its end, and true if it was done rather than undone.
     ended: Option<(Time, bool)>,
     effects: Vec<(Time, &'a StepCall)>,
 }
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut runs = recorded(facts, findings);
     for noted in &facts.history.patterns {
         match &noted.note {

@@ -5,7 +5,7 @@ use crate::{
     history::patterns::{Note, Noted},
 };
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let (mut owned, mut end) = (Vec::new(), None);
     for Noted { at, process, note, .. } in &facts.history.patterns {
         match note {

@@ -21,7 +21,7 @@ enum Handled {
     Parked(u64),
 }
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let prefix = format!("{NAME}~stream/");
     let json = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_default();
     let data = |event: &Value| event["data"].as_u64().unwrap_or_default();

@@ -8,7 +8,7 @@ use crate::{
     history::patterns::{Note, Noted, VIEWED},
 };
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut reached = BTreeMap::new();
     for Noted { at, process, note, .. } in &facts.history.patterns {
         let Note::Viewed { revision, awaited, values } = note else { continue };

@@ -117,7 +117,8 @@ fn late_leader(
     })
 }
 
-/// Whether a fault struck the caller, its links or its only server between its call and `due`.
+/// Returns true if a fault struck the caller, its links or its only server between its call and
+/// `due`.
 fn is_excused(history: &History, wait: &Wait, due: Time) -> bool {
     let (client, server) = (Machine::Client(wait.client), wait.server.map(Machine::Server));
     let matters = |ends: [Machine; 2]| match server {
@@ -138,7 +139,7 @@ fn is_excused(history: &History, wait: &Wait, due: Time) -> bool {
     is_ever_on(conditions, wait.from, due) || is_ever_on(trouble, wait.from, due)
 }
 
-/// Whether a switch with these changes is on at some time between two moments.
+/// Returns true if a switch with these changes is on at some time in the interval.
 fn is_ever_on(changes: impl Iterator<Item = (Time, bool)>, from: Time, to: Time) -> bool {
     let mut is_on = false;
     for (at, next) in changes.take_while(|(at, _)| *at <= to) {

@@ -9,7 +9,7 @@ mod model;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ringfence_core::{KeyVersion, Op, Txn, TxnReply};
+use ringfence_core::{Op, Txn, TxnReply};
 
 use super::{
     Findings,
@@ -18,7 +18,7 @@ use super::{
 use crate::history::{Action, Answer, Call, Ended};
 use model::{Model, Written, plain};
 
-/// Keys and values that a transaction may write, with those in it.
+/// Returns the keys and values that a transaction may write, including nested ones.
 pub(super) fn puts(txn: &Txn) -> Vec<(&str, &str)> {
     let mut all = Vec::new();
     for op in txn.then.iter().chain(&txn.otherwise) {
@@ -35,7 +35,7 @@ fn text(bytes: &Bytes) -> &str {
     std::str::from_utf8(bytes).unwrap_or_default()
 }
 
-/// A transaction, as far as it is known what became of it.
+/// A transaction with its reply, if any.
 struct Asked<'a> {
     call: &'a Call,
     txn: &'a Txn,
@@ -77,7 +77,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             model.level = level;
         }
         model.ends.clock_ms = facts.history.entries.get(&index).and_then(|entry| entry.clock_ms).unwrap_or_default();
-        // A value that was there before is one that a later transaction has kept.
+        // A later transaction can keep an old value, so only a value's first appearance counts.
         let new = written.values().flatten().filter_map(|version| by_value.remove(text(&version.value)));
         let unanswered = new.collect::<Vec<_>>().first().copied();
         let asked = made.remove(&revision).or(unanswered);
@@ -108,9 +108,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// What each revision of the log wrote.
+/// Returns the writes of each revision in the log.
 fn revisions(facts: &Facts<'_>) -> BTreeMap<u64, Written> {
-    // Before the first there is nothing.
+    // Revision 0 is empty.
     let mut revisions = BTreeMap::from([(0, Written::new())]);
     for entry in facts.history.entries.values() {
         for gone in entry.changes.iter().filter(|version| version.value.is_none()) {
@@ -124,7 +124,7 @@ fn revisions(facts: &Facts<'_>) -> BTreeMap<u64, Written> {
     revisions
 }
 
-/// Holds a transaction against the state before it, and what its revision wrote.
+/// Checks a transaction against the state before it and the writes of its revision.
 fn judge(
     facts: &Facts<'_>,
     asked: &Asked<'_>,
@@ -140,17 +140,6 @@ fn judge(
         Ok(ends) => before.ends = ends,
         Err(wrong) => findings.broken(at, format!("{wrong}: {}", say(call))),
     }
-}
-
-/// A version in words.
-fn tell(version: Option<&KeyVersion>) -> String {
-    let Some(version) = version else { return "nothing".to_owned() };
-    let KeyVersion { key, value, create_revision, mod_revision, version, session, claim, .. } = version;
-    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    let session = session.map(|session| format!(", of session {}", session.0)).unwrap_or_default();
-    let claim = if *claim { ", a claim" } else { "" };
-    let (key, value) = (text(key), text(value));
-    format!("{key}={value} (version {version}, made in {create_revision}, written in {mod_revision}{session}{claim})")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What a transaction does to a plain map.
+//! A model of transactions on a plain map.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use ringfence_core::{
     query::{Range, RangeAnswer, Select, Sort},
 };
 
-use super::{ends::Ends, tell};
+use super::ends::Ends;
 
 /// All keys.
 pub(super) type Keys = BTreeMap<Bytes, KeyVersion>;
@@ -25,7 +25,7 @@ pub(super) struct Model {
     pub level: u32,
 }
 
-/// A version without the time of day, of which nobody promises anything.
+/// Removes the wall-clock time from a version, since no guarantee covers it.
 pub(super) fn plain(version: &KeyVersion) -> KeyVersion {
     KeyVersion { wall_ms: 0, ..version.clone() }
 }
@@ -58,13 +58,13 @@ pub(super) fn follow(
 }
 
 struct Doing<'a> {
-    /// What comparisons see.
+    /// The state that comparisons see.
     before: &'a Model,
     now: Keys,
     ends: Ends,
     done: Written,
     revision: u64,
-    /// What the log has, for names that end with a number.
+    /// The log's writes, which supply the numbers of sequential names.
     written: &'a Written,
 }
 
@@ -198,12 +198,12 @@ fn holds(Model { keys, ends, .. }: &Model, compare: &Compare) -> bool {
         Target::End(end_ms) => relates(*relation, &ends.get(&version.key).unwrap_or(0), end_ms),
         Target::Clock(clock_ms) => relates(*relation, &ends.clock_ms, clock_ms),
         Target::Session(id) => relates(*relation, &version.session.map_or(0, |id| id.0), id),
-        // Those are held against the log where locks are.
+        // The checker `fenced_register` judges these comparisons.
         Target::Holds(_) => false,
     })
 }
 
-/// What lies directly below a path: keys, and of deeper ones the path down to there.
+/// Lists the children of a path. A deeper key appears as its first path segment.
 fn children(keys: &Keys, path: &Bytes) -> Vec<KeyVersion> {
     let mut found = Keys::new();
     for key in keys.keys() {
@@ -268,4 +268,15 @@ fn range(keys: &Keys, asked: &Range, answer: &RangeAnswer, level: u32) -> Result
         "a range has [{all}] of {count}, more: {more}; and it was told [{said}] of {}, more: {}",
         answer.count, answer.more
     ))
+}
+
+/// Describes a version for a report.
+fn tell(version: Option<&KeyVersion>) -> String {
+    let Some(version) = version else { return "nothing".to_owned() };
+    let KeyVersion { key, value, create_revision, mod_revision, version, session, claim, .. } = version;
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    let session = session.map(|session| format!(", of session {}", session.0)).unwrap_or_default();
+    let claim = if *claim { ", a claim" } else { "" };
+    let (key, value) = (text(key), text(value));
+    format!("{key}={value} (version {version}, made in {create_revision}, written in {mod_revision}{session}{claim})")
 }

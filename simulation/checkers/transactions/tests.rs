@@ -24,8 +24,8 @@ fn entry(versions: &[KeyVersion]) -> Entry {
     Entry { changes: changes.collect(), versions: versions.to_vec(), ..Entry::default() }
 }
 
-/// Revision 1 writes `a` and `b`; then this is asked for and answered, and the second revision has
-/// this.
+/// Revision 1 writes `a` and `b`. The transaction follows, and revision 2 has the versions
+/// `second`.
 fn asked(txn: Txn, ended: Ended, second: &[KeyVersion]) -> History {
     let mut history = calls(vec![call(1, 15, 25, Action::Txn { txn }, ended)]);
     let first = [kept("a", "x", 1, 1, 1), kept("b", "y", 1, 1, 1)];
@@ -70,7 +70,7 @@ fn all_comparisons_see_the_state_before_any_write() {
 }
 
 #[test]
-fn a_value_that_is_kept_is_of_the_transaction_that_wrote_it() {
+fn a_kept_value_belongs_to_the_transaction_that_wrote_it() {
     let put_a = Txn { then: vec![put("a", "z")], ..Txn::default() };
     let mut history = asked(put_a, Ended::Unknown, &[kept("a", "z", 1, 2, 2)]);
     let again = [kept("a", "z", 1, 3, 3), kept("b", "new", 1, 3, 2)];
@@ -79,7 +79,7 @@ fn a_value_that_is_kept_is_of_the_transaction_that_wrote_it() {
 }
 
 #[test]
-fn a_key_that_begins_anew_is_made_by_its_revision() {
+fn a_recreated_key_has_a_new_creation_revision() {
     let anew = || Txn { then: vec![Op::Put(Put { anew: true, ..Put::new("a", "z") })], ..Txn::default() };
     let answered = || Ended::Ok(Answer::Txn(reply(true, 2, vec![told("a")])));
     accepts(check, &asked(anew(), answered(), &[kept("a", "z", 2, 2, 1)]));
@@ -134,7 +134,7 @@ fn a_path_has_its_children_once_and_nothing_deeper() {
 }
 
 #[test]
-fn what_changed_nothing_is_held_against_its_revision() {
+fn a_transaction_without_writes_is_checked_at_its_revision() {
     let delete = || Txn { then: vec![Op::Delete(Delete::new(Span::Key("c".into())))], ..Txn::default() };
     let told = |deleted| OpReply::Delete { deleted, prev: Vec::new() };
     let answered = |revision, deleted| Ended::Ok(Answer::Txn(reply(true, revision, vec![told(deleted)])));

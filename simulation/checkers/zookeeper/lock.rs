@@ -9,7 +9,7 @@ use crate::{
     history::zookeeper::Message,
 };
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let tree = Tree::of(facts);
     let messages = facts.history.zookeeper.iter().flat_map(|connection| &connection.messages);
     let owners = messages.filter_map(|(at, message)| match message {

@@ -10,7 +10,7 @@ use crate::{
     history::zookeeper::{Answer, Change, ReadKind, Request, parent},
 };
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let tree = Tree::of(facts);
     for calls in calls::by_session(facts.history) {
         let mut written = 0;
@@ -46,7 +46,7 @@ fn read(tree: &Tree<'_>, kind: ReadKind, path: &str, revision: u64) -> Answer {
     Answer::Node { data: (kind == ReadKind::Data).then(|| node.data.to_owned()), stat: tree.stat(path, node, revision) }
 }
 
-/// Whether a read of `path` can show the change. Other changes may overtake the read.
+/// Returns true if a read of `path` can show the change. Other changes may overtake the read.
 fn affects(change: &Change, path: &str) -> bool {
     change.path() == path || (parent(change.path()) == path && !matches!(change, Change::Set { .. }))
 }

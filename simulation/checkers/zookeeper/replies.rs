@@ -7,7 +7,7 @@ use crate::{
     history::zookeeper::Message,
 };
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for connection in &facts.history.zookeeper {
         let mut waiting = VecDeque::new();
         for (at, message) in &connection.messages {

@@ -32,7 +32,7 @@ struct Sent {
     thirds: u64,
 }
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut sessions: BTreeMap<u64, (Time, Vec<Sent>)> = BTreeMap::new();
     for connection in &facts.history.zookeeper {
         let (_, sent) = sessions.entry(connection.session).or_insert((connection.timeout_ms * MS, Vec::new()));
@@ -78,7 +78,7 @@ fn messages(connection: &Connection) -> Vec<Sent> {
     std::iter::once(handshake).chain(pings).chain(requests).collect()
 }
 
-/// Whether the servers and the links between them worked all this time.
+/// Returns true if the servers and the links between them worked throughout the interval.
 fn is_calm(facts: &Facts<'_>, weather: &Weather, from: Time, to: Time) -> bool {
     let mut broken = BTreeMap::new();
     for changed in facts.history.conditions.iter().take_while(|changed| changed.at <= to) {

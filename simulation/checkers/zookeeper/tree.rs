@@ -15,7 +15,7 @@ pub(super) struct Node<'a> {
     pub data: &'a str,
     pub czxid: u64,
     pub mzxid: u64,
-    /// How often its data was set.
+    /// The number of times that its data was set.
     version: u64,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Event<'a> {
 pub(super) struct Tree<'a> {
     /// The versions of each path, by revision. `None` is a deletion.
     versions: BTreeMap<&'a str, BTreeMap<u64, Option<Node<'a>>>>,
-    /// The revisions that wrote each data.
+    /// The revisions that wrote each value.
     written: BTreeMap<&'a str, Vec<u64>>,
     events: Vec<Event<'a>>,
     /// The leader's wall clock at each revision that wrote a key, in milliseconds.
@@ -131,7 +131,8 @@ impl<'a> Tree<'a> {
     }
 }
 
-/// The sessions that asked for ephemeral nodes, by the nodes' data. No client sets that data anew.
+/// Returns the sessions that asked for ephemeral nodes, by the nodes' data. That data never
+/// changes.
 fn owners(history: &History) -> BTreeMap<&str, u64> {
     let mut owners = BTreeMap::new();
     for connection in &history.zookeeper {

@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let tree = Tree::of(facts);
     for connection in &facts.history.zookeeper {
         if let Err((at, what)) = follow(facts, &tree, connection) {

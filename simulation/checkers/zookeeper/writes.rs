@@ -10,7 +10,7 @@ use crate::{
     history::zookeeper::{Answer, Change, EventKind, parent},
 };
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let tree = Tree::of(facts);
     for calls in calls::by_session(facts.history) {
         let mut last = 0;
@@ -57,7 +57,7 @@ fn judge(tree: &Tree<'_>, call: &Call<'_>, last: u64) -> Result<Option<u64>, Str
     if has_cause { Ok(None) } else { Err(format!("no revision from {from} to {zxid} explains the error")) }
 }
 
-/// Whether a change can get this error at a revision.
+/// Returns true if a change can get this error at a revision.
 fn fails(tree: &Tree<'_>, change: &Change, error: &Answer, revision: u64) -> bool {
     let exists = |path: &str| path.is_empty() || tree.node(path, revision).is_some();
     match (error, change) {

@@ -7,7 +7,7 @@ use crate::{
     history::zookeeper::Request,
 };
 
-pub(in crate::checkers) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for connection in &facts.history.zookeeper {
         let mut seen = connection.last_zxid;
         for call in calls::of_connection(connection) {

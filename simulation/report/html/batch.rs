@@ -8,20 +8,20 @@ use crate::report::{
 
 /// Width of a bar chart.
 const WIDTH: f64 = 560.0;
-/// Where the bars begin.
+/// The left edge of the bars.
 const NAMES: f64 = 190.0;
-/// What is left for numbers behind the longest bar.
+/// The space for numbers after the longest bar.
 const NUMBERS: f64 = 80.0;
-/// Height of a bar with what is between it and the next.
+/// The distance from one bar to the next.
 const STEP: f64 = 22.0;
 /// Bars of the chart of durations.
 const DURATION_BARS: usize = 40;
 
-/// A part of a bar: how much, in which colour, and what it is.
+/// A segment of a bar: its value, colour and label.
 type Part<'a> = (u64, &'a str, &'a str);
 
-/// The page of a set of seeds. `all_marks`: those that a good set hits; `options`: those of the
-/// command line.
+/// Renders the page for a set of seeds. `all_marks` are the required marks, and `options` the
+/// command line's.
 #[must_use]
 pub fn batch_page(totals: &Totals, all_marks: &[&str], options: &str) -> String {
     let figures = &totals.figures;
@@ -138,7 +138,7 @@ fn chart(title: &str, mut bars: Vec<(String, Vec<Part<'_>>)>) -> String {
     svg
 }
 
-/// How many seeds took how long.
+/// Draws a histogram of the seeds' durations.
 #[expect(
     clippy::cast_precision_loss,
     clippy::cast_possible_truncation,

@@ -1,10 +1,9 @@
-//! Pages to look at: one file each, without anything from elsewhere and without scripts, in light
-//! and in dark.
+//! HTML reports. Each is one self-contained file without scripts, with a light and a dark theme.
 //!
 //! - [`seed_page`]: the time line of one seed.
-//! - [`batch_page`]: charts of many.
-//! - `spans`: a history as stretches of time.
-//! - `timeline`: those stretches as a picture.
+//! - [`batch_page`]: charts of many seeds.
+//! - `spans`: turns a history into intervals.
+//! - `timeline`: draws those intervals.
 
 mod batch;
 mod spans;
@@ -16,7 +15,7 @@ mod tests;
 pub use batch::batch_page;
 pub use timeline::seed_page;
 
-/// What stands between text and markup.
+/// Escapes text for HTML.
 pub(super) fn escape(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -26,7 +25,7 @@ pub(super) fn escape(text: &str) -> String {
             '>' => safe.push_str("&gt;"),
             '"' => safe.push_str("&quot;"),
             '\'' => safe.push_str("&#39;"),
-            // Not allowed in a document, whatever it stands for.
+            // HTML doesn't allow control characters.
             control if control.is_control() && control != '\n' => safe.push('\u{fffd}'),
             other => safe.push(other),
         }

@@ -1,4 +1,4 @@
-//! A history as stretches of time: what a server was, who could talk to whom, who owned what.
+//! Turns a history into intervals: servers' conditions, partitions, and owners of locks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,27 +7,22 @@ use crate::{
     report::events::{first_applied, machine},
 };
 
-/// What a server was during a stretch of time.
+/// A machine's condition during an interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Was {
-    /// It ran.
     Up,
-    /// It stood still.
     Paused,
 }
 
-/// A stretch of time with something about it.
+/// An interval with a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span<T> {
-    /// From when.
     pub from: Time,
-    /// Until when.
     pub until: Time,
-    /// What.
     pub what: T,
 }
 
-/// When a machine ran and when it stood still; it was down for the rest.
+/// Returns the intervals in which a machine ran or was paused. It was down in between.
 #[must_use]
 pub fn lives(history: &History, of: Machine) -> Vec<Span<Was>> {
     let mut spans: Vec<Span<Was>> = Vec::new();
@@ -50,7 +45,7 @@ pub fn lives(history: &History, of: Machine) -> Vec<Span<Was>> {
     spans
 }
 
-/// How a machine was connected.
+/// A machine's connectivity during an interval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Connected {
     /// The side of a partition of the servers that it was on, counted from 0; `None` where there is
@@ -60,7 +55,7 @@ pub struct Connected {
     pub cut: Vec<String>,
 }
 
-/// The stretches in which links of a machine were cut, or the servers were parted.
+/// Returns the intervals in which a machine's links were cut, or the servers were partitioned.
 #[must_use]
 pub fn connections(history: &History, servers: &[Server], of: Machine) -> Vec<Span<Connected>> {
     let mut spans: Vec<Span<Connected>> = Vec::new();
@@ -111,20 +106,18 @@ fn connected(cut: &BTreeSet<(Machine, Machine)>, servers: &[Server], of: Machine
     Connected { side, cut: cut_links }
 }
 
-/// A time as owner of a lock.
+/// The owner of a lock during an interval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// The client, if it is known whose session it was.
+    /// The session's client, if it is known.
     pub client: Option<u32>,
-    /// The session.
     pub session: u64,
-    /// The token.
     pub token: u64,
-    /// From when to when the client was seen to believe in it.
+    /// The first and last time at which the client believed that it owned the lock.
     pub believed: Option<(Time, Time)>,
 }
 
-/// Whose session each is, as their clients were told.
+/// Returns the client of each session, according to the calls.
 #[must_use]
 pub fn sessions_clients(history: &History) -> BTreeMap<u64, u32> {
     let whose = |call: &Call| match (&call.action, &call.ended) {
@@ -167,7 +160,7 @@ pub fn owners(history: &History) -> BTreeMap<String, Vec<Span<Owner>>> {
     locks
 }
 
-/// Sessions with the client whose it is, and whether each expired.
+/// Returns the sessions, each with its client and true if it expired.
 #[must_use]
 pub fn sessions(history: &History) -> Vec<Span<(u64, Option<u32>, bool)>> {
     let applied = first_applied(history);
@@ -196,13 +189,13 @@ pub fn sessions(history: &History) -> Vec<Span<(u64, Option<u32>, bool)>> {
     open.into_values().collect()
 }
 
-/// When an entry was applied first; if nobody applied it by itself, when the next one was.
+/// Returns when an entry was first applied, or else when the next one was.
 fn time_of(applied: &BTreeMap<u64, Time>, index: u64, end: Time) -> Time {
     applied.range(index..).next().map_or(end, |(_, at)| *at)
 }
 
-/// Puts each span into the first row where nothing is in its way. Rows by place, and how many there
-/// are.
+/// Puts each span into the first row with room for it. Returns each span's row, and the number of
+/// rows.
 #[must_use]
 pub fn rows<T>(spans: &[Span<T>]) -> (Vec<usize>, usize) {
     let mut ends: Vec<Time> = Vec::new();

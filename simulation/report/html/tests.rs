@@ -19,7 +19,7 @@ fn batch() -> String {
     batch_page(&totals, &["a leader fell", "a disk was full"], "--profile disk")
 }
 
-/// Every element that is opened is closed, in order.
+/// Asserts that all elements are closed in order.
 fn assert_well_formed(html: &str) {
     let mut open: Vec<&str> = Vec::new();
     for tag in html.split('<').skip(1).filter_map(|rest| rest.split_once('>')).map(|(tag, _)| tag) {
@@ -34,7 +34,7 @@ fn assert_well_formed(html: &str) {
 }
 
 #[test]
-fn what_is_markup_is_escaped() {
+fn markup_is_escaped() {
     assert_eq!(escape("<a href='x'>\"&\u{1}"), "&lt;a href=&#39;x&#39;&gt;&quot;&amp;\u{fffd}");
     let html = seed();
     assert!(html.contains("server 1 &amp; nobody &lt;else&gt;") && !html.contains("<else>"));

@@ -1,5 +1,4 @@
-//! The time line of one seed: machines, locks, clients and watches as lanes, so that one sees a
-//! partition, and the lock moving.
+//! Draws one seed's time line, with lanes for machines, locks, clients and watches.
 
 use super::{
     escape, page,
@@ -18,7 +17,6 @@ const NAMES: u32 = 130;
 const SECOND_WIDTH: f64 = 40.0;
 /// Bounds of the width of the picture.
 const WIDTH_MIN: f64 = 1000.0;
-/// See [`WIDTH_MIN`].
 const WIDTH_MAX: f64 = 8000.0;
 /// Height of the axis.
 const AXIS: f64 = 26.0;
@@ -26,10 +24,10 @@ const AXIS: f64 = 26.0;
 const LANE: f64 = 30.0;
 /// Height of each row of bars in a lane.
 const ROW: f64 = 17.0;
-/// So many locks, and so many watches, are drawn at most; a page has to open.
+/// Maximum number of locks, and of watches, so that a browser can open the page.
 const LANES_MAX: usize = 60;
 
-/// Lanes in the making.
+/// The lanes drawn so far.
 struct Picture<'a> {
     history: &'a History,
     scale: f64,
@@ -39,7 +37,7 @@ struct Picture<'a> {
     lanes: String,
 }
 
-/// The page of one seed. `command` runs it again.
+/// Renders one seed's page. `command` repeats the seed.
 #[must_use]
 pub fn seed_page(history: &History, seed: u64, verdict: &Verdict, figures: &Figures, command: &str) -> String {
     let mut body = format!("<h1>Seed {seed}</h1>\n");
@@ -143,7 +141,7 @@ impl Picture<'_> {
         ));
     }
 
-    /// Words in a bar, if it is wide enough for them.
+    /// Labels a bar, if it is wide enough.
     fn label(&mut self, (from, until): (Time, Time), y: f64, words: &str) {
         let x = self.x(from);
         let room = self.x(until) - x;
@@ -228,13 +226,13 @@ impl Picture<'_> {
         }
     }
 
-    /// The strip that says on which side a machine was.
+    /// Draws the strip that shows a machine's side of each partition.
     fn cuts(&mut self, servers: &[u64], machine: Machine, y: f64) {
         for span in connections(self.history, servers, machine) {
             let cut =
                 if span.what.cut.is_empty() { String::new() } else { format!("; cut: {}", span.what.cut.join(" ")) };
             let (fill, title) = match span.what.side {
-                // Far from each other on the colour circle, and none of them the warning's.
+                // The colours differ clearly from each other and from the warning colour.
                 Some(side) => (format!("hsl({} 70% 55%)", (215 + side * 165) % 360), format!("side {}{cut}", side + 1)),
                 None => ("var(--warn)".to_owned(), cut.trim_start_matches("; ").to_owned()),
             };
@@ -355,7 +353,7 @@ fn counted(name: &str, count: usize) -> String {
     if count > LANES_MAX { format!("{name}: {LANES_MAX} of {count}") } else { name.to_owned() }
 }
 
-/// Its beginning, if it is too long.
+/// Truncates a long name.
 pub(super) fn shortened(name: &str, letters: usize) -> String {
     if name.chars().count() <= letters {
         return name.to_owned();

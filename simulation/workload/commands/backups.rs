@@ -1,4 +1,4 @@
-//! Backups that are taken while everybody works, and the clusters that are restored from them.
+//! Takes backups under load, and restores clusters from them.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -18,14 +18,13 @@ use crate::{
     workload::worker::Worker,
 };
 
-/// Revisions that a new cluster leaves out after a restore.
+/// The number of revisions that a restored cluster skips.
 const JUMP: u64 = 1_000;
 /// A backup that takes longer is given up.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 type Failure = Box<dyn std::error::Error>;
 
-/// A worker that takes backups.
 pub(in crate::workload) async fn archivist(mut worker: Worker) {
     while !worker.stopped() {
         let pause = worker.time(300.0, 15_000.0);

@@ -1,5 +1,5 @@
-//! Locks taken and released by transactions, as clients of other protocols do it: a key bound to
-//! one's lease is the claim, and the oldest owns.
+//! Takes and releases locks by transactions, as clients of other protocols do. A key bound to the
+//! client's lease is its claim, and the oldest key owns the lock.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub(in crate::workload) async fn claimer(mut worker: Worker) {
     while !worker.stopped() {
         if let Some(session) = worker.open_session().await {
             for _ in 0..worker.below(8) + 1 {
-                // What may still delete the claim's key would take the next claim, too.
+                // A pending request that may still delete the key would also delete the next claim.
                 if worker.stopped() || !session.is_valid() || !one_turn(&mut worker, &session).await {
                     break;
                 }
@@ -36,18 +36,18 @@ pub(in crate::workload) async fn claimer(mut worker: Worker) {
     }
 }
 
-/// A lock that somebody wants, and the claim's key.
+/// A lock to take, and the key of its claim.
 struct Wanted<'a> {
     lock: String,
     key: Bytes,
     session: &'a Session,
 }
 
-/// Takes a lock and gives it back. False if its claim may still be there.
+/// Takes and releases a lock. Returns false if its claim may still exist.
 async fn one_turn(worker: &mut Worker, session: &Session) -> bool {
     let number = worker.common.weights.locks.len();
     let lock = locks::name(worker.below(number));
-    // Go's client leaves zeros out.
+    // Go's client omits leading zeros.
     let wanted = Wanted { key: format!("{lock}/{:x}", session.id()).into(), lock, session };
     let action = Action::Acquire {
         lock: wanted.lock.clone(),
@@ -69,15 +69,15 @@ async fn one_turn(worker: &mut Worker, session: &Session) -> bool {
         }
         Err(ended) => {
             open.end(ended);
-            // Perhaps it is there.
+            // The claim may exist.
             drop(worker.propose(delete(&wanted)).await);
             false
         }
     }
 }
 
-/// Claims the lock, unless one's claim is there already; gives its token. Reads who owns it, too,
-/// as such clients do.
+/// Creates the claim unless it exists, and returns its token. Also reads the owner, as such clients
+/// do.
 async fn join(worker: &mut Worker, wanted: &Wanted<'_>) -> Asked<u64> {
     let Wanted { lock, key, session } = wanted;
     let below = Select::Span(Span::Prefix(format!("{lock}/").into()));
@@ -113,7 +113,7 @@ async fn granted(worker: &mut Worker, wanted: &Wanted<'_>, token: u64) -> bool {
     false
 }
 
-/// Holds a lock for a while, for as long as it is owned, and writes what it protects.
+/// Holds a lock for a while unless it is lost, and makes fenced writes.
 pub(in crate::workload) async fn hold(worker: &mut Worker, lock: &str, token: u64, owns: impl Fn() -> bool) {
     let longest = worker.common.weights.hold_ms_max;
     let until = tokio::time::Instant::now() + worker.time(1.0, longest);

@@ -15,7 +15,7 @@ use crate::{
 
 /// Connections last longer than the shortest sessions do.
 const TTL_MS_MIN: u64 = 2_000;
-/// Between two attempts.
+/// The pause between two attempts.
 const AGAIN_AFTER: Duration = Duration::from_millis(30);
 
 /// A session, and the connection that it has.
@@ -28,7 +28,6 @@ struct Connected {
     next: u64,
 }
 
-/// A worker that writes over connections.
 pub(in crate::workload) async fn connected(mut worker: Worker) {
     while !worker.stopped() {
         if let Some(mut connected) = open(&mut worker).await {
@@ -70,7 +69,7 @@ async fn open(worker: &mut Worker) -> Option<Connected> {
     is_open.then_some(Connected { id, password, ttl_ms, connection, next: 1 })
 }
 
-/// Renews the session; false if it is over, or nobody knows.
+/// Renews the session. Returns false if it has ended, or the outcome is unknown.
 async fn renewed(worker: &mut Worker, connected: &Connected) -> bool {
     let (id, sent) = (connected.id, worker.recorder().now());
     let renewed = worker.asking().ask(move |service| async move { service.renew_attached(id).await }).await;

@@ -38,7 +38,7 @@ type Asked<T> = Result<T, Ended>;
 struct Asking {
     world: World,
     server: Server,
-    /// Empty for nobody in particular.
+    /// Empty for the anonymous user.
     principal: &'static str,
     patience: Duration,
 }
@@ -61,7 +61,7 @@ impl Asking {
         }
     }
 
-    /// Has the state do something.
+    /// Proposes a command.
     async fn write(&self, command: Command, id: Option<RequestId>) -> Asked<Reply> {
         self.ask(move |service| {
             let command = command.clone();
@@ -70,7 +70,7 @@ impl Asking {
         .await
     }
 
-    /// The same, as a connection's next group of writes.
+    /// Proposes a connection's next group of writes.
     async fn write_in_order(&self, commands: Vec<Command>, first: RequestId, connection: u64) -> Asked<InOrder> {
         self.ask(move |service| {
             let commands = commands.clone();
@@ -113,7 +113,7 @@ fn strange<T>(_: T) -> Ended {
     Ended::Unknown
 }
 
-/// The end of a call whose transaction only writes.
+/// Converts the reply to a transaction that only writes.
 fn written(reply: Asked<Reply>) -> Ended {
     match reply {
         Ok(Reply::Txn(reply)) => Ended::Ok(Answer::Wrote { revision: reply.revision }),

@@ -1,6 +1,5 @@
-//! Watches as a server tells them: our client drops what comes twice or is too old, so that nobody
-//! behind it sees such mistakes. A stream has several, and one of them may be cancelled while the
-//! others go on.
+//! Reads watch streams without our client, which would hide duplicate and outdated events. Each
+//! stream has several watches, and one may be cancelled while the others continue.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -27,10 +26,9 @@ struct Reading {
     over: bool,
 }
 
-/// What is asked of a stream, and when.
+/// The requests to send on a stream, each with its delay.
 type Asked = Vec<(Duration, Request)>;
 
-/// A worker that reads streams of watches.
 pub(in crate::workload) async fn raw_watcher(mut worker: Worker) {
     while !worker.stopped() {
         let server = worker.any_server().unwrap_or(1);
@@ -64,7 +62,7 @@ fn create(worker: &mut Worker, watch_id: u64) -> (WatchCreate, OpenWatch) {
         _ => (seen.saturating_sub(draw::count(&mut worker.rng, 1, 300)).max(1), false),
     };
     let wants = [Wants::All, Wants::All, Wants::Puts, Wants::Deletions][worker.below(4)];
-    // A prefix can be said as a range, too.
+    // A prefix can also be written as a range.
     let range_end = Span::end_of_prefix(prefix.as_bytes()).filter(|_| worker.chance(0.3));
     let create = WatchCreate {
         watch_id,
@@ -82,7 +80,7 @@ fn create(worker: &mut Worker, watch_id: u64) -> (WatchCreate, OpenWatch) {
     (create, worker.recorder().watch(worker.me(), prefix, from, snapshot).wanting(wants))
 }
 
-/// Writes down all that a server says, to its end.
+/// Records all messages of a stream until it ends.
 async fn follow(worker: &Worker, server: u64, asked: Asked, readings: &mut BTreeMap<u64, Reading>) {
     let ended = match said(worker, server, asked, readings).await {
         Ok(()) => "the stream ended".to_owned(),
@@ -105,7 +103,7 @@ async fn said(
         tokio::time::sleep(after).await;
         WatchRequest { request: Some(request) }
     });
-    // The end of the requests would be the end of the watches.
+    // Ending the request stream would end the watches.
     let requests = Box::pin(requests.chain(stream::pending()));
     let mut answers = WatchClient::new(channel).watch(requests).await?.into_inner();
     while let Some(WatchResponse { watch_id, response, .. }) = answers.message().await? {
@@ -143,7 +141,7 @@ impl Reading {
     }
 }
 
-/// The version before an event is what a read just before it would have seen.
+/// Records an event's previous version as a read just before the event.
 fn before(worker: &Worker, event: &Event) {
     let (Some(kv), Some(prev)) = (&event.kv, &event.prev_kv) else { return };
     let found = seen(prev);

@@ -1,4 +1,4 @@
-//! Rules that change while writes are on their way.
+//! Changes the access rules while writes are in flight.
 
 use ringfence_client::Session;
 use ringfence_core::{
@@ -16,7 +16,7 @@ use crate::{
 pub(super) const WRITER: &str = "writer";
 /// A user who may always write below `x/`.
 pub(super) const INTRUDER: &str = "intruder";
-/// The role of callers without a name, who may do everything.
+/// The anonymous user's role, which allows everything.
 const EVERYBODY: &str = "everybody";
 pub(super) const KEYS: usize = 3;
 
@@ -39,8 +39,8 @@ fn writes_below(name: &str, prefix: &'static str, write: bool) -> AccessChange {
     )
 }
 
-/// The changes that set the rules up, each with whether the writer may write from then on, if it
-/// decides that. A worker that restarts on its machine repeats them.
+/// Returns the changes that set up the rules. Each comes with the writer's resulting permission, if
+/// it changes that. A restarted worker repeats them.
 fn first() -> Vec<(AccessChange, Option<bool>)> {
     let all = Rights { read: true, write: true, lock: true, admin: true };
     vec![
@@ -54,7 +54,6 @@ fn first() -> Vec<(AccessChange, Option<bool>)> {
     ]
 }
 
-/// A worker that changes the rules.
 pub(in crate::workload) async fn ruler(mut worker: Worker) {
     let mut first = first().into_iter().peekable();
     while !worker.stopped() {
@@ -80,7 +79,7 @@ pub(in crate::workload) async fn ruler(mut worker: Worker) {
     }
 }
 
-/// A worker that writes by rules, some of it with numbers.
+/// A worker whose writes depend on the rules. Some of them are numbered.
 pub(in crate::workload) async fn ruled(mut worker: Worker) {
     let mut session: Option<(Session, u64)> = None;
     while !worker.stopped() {
@@ -94,7 +93,7 @@ pub(in crate::workload) async fn ruled(mut worker: Worker) {
         let (key, value) = (format!("r/{}", worker.below(KEYS)), worker.value());
         let put = Put::new(key.clone(), value.clone());
         let command = Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() });
-        // The session was opened without a name, and such callers may do everything.
+        // The anonymous user opened the session, and may do everything.
         let asking = match id {
             Some(_) => worker.asking(),
             None => Asking { principal: WRITER, ..worker.asking() },
@@ -105,7 +104,7 @@ pub(in crate::workload) async fn ruled(mut worker: Worker) {
         };
         let call = worker.recorder().call(worker.me(), action);
         call.end(written(asking.write(command, id).await));
-        // Some are on their way whenever the rules change.
+        // Keep some writes in flight whenever the rules change.
         if worker.chance(0.3) {
             worker.pause().await;
         }

@@ -1,5 +1,5 @@
-//! What operators and imports do to the state: permits that are set, also below the number of
-//! owners, and revisions that are passed over.
+//! Changes the state as operators and imports do: sets permits, also below the number of owners,
+//! and skips revisions.
 
 use ringfence_core::{Command, Reply};
 
@@ -9,11 +9,9 @@ use crate::{
     workload::{Sharing, ended, locks, worker::Worker},
 };
 
-/// Jumps of the revision: to the next one, by a little, by what an import takes, and nearly to the
-/// end of all numbers.
+/// The sizes of the jumps: to the next revision, small ones, an import's, and a huge one.
 const JUMPS: [u64; 6] = [0, 0, 1, 50, 1_000_000, 1 << 40];
 
-/// A worker that sets permits and advances the revision.
 pub(in crate::workload) async fn operator(mut worker: Worker) {
     let semaphores = worker.common.weights.locks.iter().enumerate();
     let semaphores = semaphores.filter(|(_, sharing)| matches!(sharing, Sharing::Permits(_)));
@@ -54,7 +52,7 @@ async fn advance(worker: &mut Worker) {
     call.end(match worker.propose(Command::AdvanceRevision { to }).await {
         Ok(Reply::RevisionAdvanced { revision }) => {
             worker.saw(revision);
-            // It may have been there already.
+            // The state may have had that revision already.
             Ended::Ok(Answer::Unchanged { revision })
         }
         Ok(other) => strange(other),

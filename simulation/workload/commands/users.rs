@@ -25,7 +25,7 @@ fn asking_as(worker: &mut Worker, principal: &'static str) -> Asking {
 
 /// A worker that repeats each of its numbered writes, as if the first answer were lost.
 pub(in crate::workload) async fn repeater(mut worker: Worker) {
-    // Sessions that are opened before have no owner.
+    // Sessions that are opened earlier have no owner.
     worker.stop().or(worker.common.enforced.wait()).await;
     while !worker.stopped() {
         let asking = asking_as(&mut worker, WRITER);
@@ -43,7 +43,7 @@ pub(in crate::workload) async fn repeater(mut worker: Worker) {
     }
 }
 
-/// Returns whether the session still lives.
+/// Returns true if the session still lives.
 async fn write_twice(worker: &mut Worker, id: RequestId) -> bool {
     let (key, value) = (format!("r/{}", worker.below(KEYS)), worker.value());
     let command = Command::Txn(Txn { then: vec![Op::Put(Put::new(key.clone(), value.clone()))], ..Txn::default() });

@@ -14,7 +14,7 @@ const LOCK: &str = "m/0";
 
 pub(super) async fn run(mut worker: Worker) {
     while worker.rests(100.0, 1_000.0).await {
-        // A session that ends would take a forgotten claim along.
+        // The end of a session would also remove a forgotten claim.
         let Some(session) = worker.open_long_session().await else { continue };
         while worker.rests(1_000.0, 4_000.0).await && session.is_valid() {
             worker.common.testbed.tell_of_leader(Happening::LockAsked);
@@ -35,7 +35,7 @@ async fn take_and_release(worker: &Worker, session: &Session) {
         suffix: String::new(),
         only_if_free: true,
     };
-    let taken = worker.desk.client.lock(LOCK).session(session).try_acquire();
+    let taken = worker.shared.client.lock(LOCK).session(session).try_acquire();
     let taken = worker.call(action, taken, |guard| Answer::Token { token: guard.token() }, |_| Ended::Unknown).await;
     if let Ok(guard) = taken {
         let action = Action::Release { lock, session: id, token: guard.token() };

@@ -20,7 +20,6 @@ use crate::techniques::Technique;
 /// The TTL of sessions that must outlive the faults.
 const LONG_TTL: Duration = Duration::from_secs(20);
 
-/// A kind of worker.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Kind {
     BriefLocks,
@@ -83,7 +82,7 @@ impl Worker {
     }
 
     async fn open_long_session(&self) -> Option<Session> {
-        self.desk.client.open_session(SessionOptions::new().ttl(LONG_TTL)).await.ok()
+        self.shared.client.open_session(SessionOptions::new().ttl(LONG_TTL)).await.ok()
     }
 
     /// Any server but the leader.

@@ -46,7 +46,6 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Starts the processes.
     #[must_use]
     pub fn start(world: &World, pattern: Pattern) -> Self {
         let surroundings =
@@ -96,7 +95,7 @@ async fn supervise(surroundings: Arc<Surroundings>, machine: ClientId, pattern: 
     }
 }
 
-/// Waits for the end of the faults, and returns whether all these servers were replaced. A process
+/// Waits for the end of the faults, and returns true if all these servers were replaced. A process
 /// that was away meanwhile can't find the cluster, so an operator restarts it with new endpoints.
 async fn outdated(surroundings: &Surroundings, servers: Vec<u64>) -> bool {
     surroundings.calm.wait().await;

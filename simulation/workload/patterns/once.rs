@@ -34,7 +34,7 @@ pub(super) async fn run(process: Process) {
     }
 }
 
-/// Returns whether the run has succeeded.
+/// Returns true if the run has succeeded.
 async fn call(process: &Process, run: String) -> Result<bool, Error> {
     let once = process.client.once(&run).keep(KEEP);
     let guard = process.client.lock(&run).ttl(process.ttl()).wait(WAIT).acquire().await?;

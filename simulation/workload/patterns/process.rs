@@ -46,7 +46,7 @@ impl Surroundings {
         xxh3_64_with_seed(purpose.as_bytes(), self.world.plan().seed) % end
     }
 
-    /// Returns true once in so many calls, and never after the faults.
+    /// Returns true once in `once_in` calls on average, and never after the faults.
     pub fn mishap(&self, once_in: u64) -> bool {
         !self.calm.stopped() && self.draw(once_in) == 0
     }

@@ -26,7 +26,7 @@ pub(super) struct Services {
 
 #[derive(Default)]
 struct Ledger {
-    /// Whether the first call with each key was accepted.
+    /// The answer to the first call with each key: true if it was accepted.
     answers: BTreeMap<String, bool>,
     /// The keys of steps whose undo has arrived.
     undone: BTreeSet<String>,

@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use ringfence_etcd_proto::etcdserverpb::{
+    Compare,
+    compare::{CompareResult, CompareTarget, TargetUnion},
+};
 use ringfence_probes::callers::Caller;
 use tonic::{
     Request, Response, Status,
@@ -10,7 +15,7 @@ use tonic::{
 
 use crate::world;
 
-/// The server that a caller asks, and how long it waits.
+/// The server that a caller asks, and the caller's timeout.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::workload) struct Asking {
     pub(in crate::workload) server: u64,
@@ -18,13 +23,13 @@ pub(in crate::workload) struct Asking {
 }
 
 impl Asking {
-    /// A connection to the server, which is made with the first call.
+    /// Returns a channel that connects at its first call.
     pub(in crate::workload) fn channel(self) -> Result<Channel, Status> {
         let unavailable = |error: tonic::transport::Error| Status::unavailable(error.to_string());
         Ok(Endpoint::from_shared(world::endpoint(self.server)).map_err(unavailable)?.connect_lazy())
     }
 
-    /// Makes a call. Dropped, or out of time, it is given up, and the server learns of that.
+    /// Makes a call. If it is dropped or times out, the server learns of the cancellation.
     pub(in crate::workload) async fn ask<Q, A, F>(
         self,
         question: Q,
@@ -39,5 +44,16 @@ impl Asking {
         request.extensions_mut().insert(line);
         let answer = tokio::time::timeout(self.patience, caller.waits_for(call(channel, request))).await;
         Ok(answer.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner())
+    }
+}
+
+/// Compares the revision in which a key was created; 0 means that it is absent.
+pub(super) fn created_in(key: Bytes, revision: i64) -> Compare {
+    Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Create.into(),
+        key,
+        target_union: Some(TargetUnion::CreateRevision(revision)),
+        ..Compare::default()
     }
 }

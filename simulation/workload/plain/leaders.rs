@@ -8,7 +8,7 @@ use ringfence_etcd_proto::{
 use ringfence_proto::v1::{ElectionObserveRequest, election_client::ElectionClient};
 use tonic::Status;
 
-use super::{calls::Asking, queues::created_in};
+use super::calls::{Asking, created_in};
 use crate::{
     history::{Action, Answer, Awaited, Ended, Observed},
     workload::{elections, worker::Worker},

@@ -21,7 +21,7 @@ use tonic::Status;
 use super::calls::Asking;
 use crate::{testbed::Testbed, workload::worker::Worker};
 
-/// The allowance for clocks that run at different rates: one part of so many.
+/// The allowance for clock drift is one part in this many.
 const ALLOWANCE_SHARE: u32 = 100;
 
 /// The API of a call. Each call may use either, regardless of earlier ones.
@@ -39,12 +39,12 @@ impl Api {
 
 pub(super) struct Lease {
     pub(super) id: u64,
-    /// By the clock of the client's machine, in nanoseconds.
+    /// The lease's end by the client's clock, in nanoseconds.
     until: Arc<AtomicU64>,
     renewing: tokio::task::JoinHandle<()>,
 }
 
-/// When a renewal was sent.
+/// The time at which a renewal was sent.
 struct Sent {
     true_ns: u64,
     local_ns: u64,
@@ -55,7 +55,7 @@ impl Sent {
         Self { true_ns: testbed.recorder().now(), local_ns: hooks::local_ns() }
     }
 
-    /// The answer is there: until when the lease surely goes on.
+    /// Records the acknowledgement, and returns the lease's new end by the client's clock.
     fn answered(&self, lease: u64, ttl: Duration) -> u64 {
         hooks::renewed(lease, ttl, self.true_ns);
         self.local_ns + u64::try_from((ttl - ttl / ALLOWANCE_SHARE).as_nanos()).unwrap_or(u64::MAX)
@@ -63,7 +63,7 @@ impl Sent {
 }
 
 impl Lease {
-    /// Asks for one of so many seconds.
+    /// Requests a lease with this TTL.
     pub(super) async fn grant(worker: &mut Worker, seconds: u64) -> Result<Self, Status> {
         let testbed = worker.common.testbed.clone();
         let (api, asking, sent) = (Api::any(worker), worker.asking_plainly(), Sent::now(&testbed));
@@ -81,7 +81,7 @@ impl Lease {
         hooks::local_ns() < self.until.load(Ordering::Relaxed)
     }
 
-    /// Ends it in the cluster.
+    /// Ends the lease in the cluster.
     pub(super) async fn revoke(self, api: Api, asking: Asking) -> Result<(), Status> {
         match api {
             Api::Etcd => asking.revoke(self.id).await,
@@ -96,7 +96,7 @@ impl Drop for Lease {
     }
 }
 
-/// Renews it at any of the servers, for as long as it goes on, by either API in turn.
+/// Renews the lease until it ends, at all servers and through both APIs in turn.
 async fn renew(testbed: Testbed, id: u64, ttl: Duration, until: Arc<AtomicU64>, first: usize) {
     let mut pause = ttl / 3;
     for turn in first.. {
@@ -129,9 +129,10 @@ impl Asking {
         Ok((granted.id.unsigned_abs(), Duration::from_secs(granted.ttl.unsigned_abs())))
     }
 
-    /// Whether it goes on, if that was answered.
+    /// Renews a lease. Returns whether it is alive, or `None` if the stream ended without an
+    /// answer.
     async fn keep_alive(self, id: u64) -> Result<Option<bool>, Status> {
-        // Its end would be the end of the answers.
+        // Ending the request stream would end the answers.
         let requests = stream::once(future::ready(LeaseKeepAliveRequest { id: id.cast_signed() }));
         let requests = requests.chain(stream::pending());
         let answered = self.ask(requests, |channel, request| async move {

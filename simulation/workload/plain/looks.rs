@@ -1,5 +1,5 @@
-//! Looking at locks, sessions and members, as operators' pages and monitors do: lists page by page,
-//! and what is in them.
+//! Lists and describes locks, sessions and members page by page, as operators' pages and monitors
+//! do.
 
 use std::future::Future;
 
@@ -19,7 +19,7 @@ use crate::{
     workload::worker::Worker,
 };
 
-/// A worker that looks at all that there is.
+/// A worker that inspects locks, sessions and members.
 pub(in crate::workload) async fn looker(mut worker: Worker) {
     while !worker.stopped() {
         match worker.below(5) {
@@ -31,7 +31,7 @@ pub(in crate::workload) async fn looker(mut worker: Worker) {
     }
 }
 
-/// Lists them, and asks of some whether their owner still owns them.
+/// Lists locks, and validates some of their owners' tokens.
 async fn locks(worker: &mut Worker) {
     let (prefix, limit) = (["", "l/", "e/"][worker.below(3)].to_owned(), worker.below(3) + 1);
     let (mut after, mut goes_on) = (String::new(), true);
@@ -48,7 +48,7 @@ async fn locks(worker: &mut Worker) {
     }
 }
 
-/// Lists them, and asks some for their keys.
+/// Lists sessions, and reads the keys of some.
 async fn sessions(worker: &mut Worker) {
     let limit = worker.below(4) + 1;
     let (mut after, mut goes_on) = (0, true);
@@ -64,7 +64,7 @@ async fn sessions(worker: &mut Worker) {
     }
 }
 
-/// Asks a server, or all by one of them, for their accounts.
+/// Asks one server for its own status, or for that of all members.
 async fn members(worker: &mut Worker) {
     let question = ClusterStatusRequest { local: worker.chance(0.5) };
     let asking = worker.asking_plainly();
@@ -83,7 +83,7 @@ async fn members(worker: &mut Worker) {
     }
 }
 
-/// How fresh an answer must be, as requests say it.
+/// The request fields that set a read's freshness.
 #[derive(Clone, Copy)]
 struct Fresh {
     consistency: i32,
@@ -99,7 +99,7 @@ impl From<Read> for Fresh {
     }
 }
 
-/// A page of a list, or what is shown of one thing.
+/// A page of a list, or the description of one item.
 struct Page<T> {
     revision: u64,
     lines: Vec<String>,
@@ -115,7 +115,7 @@ impl<T> Page<T> {
     }
 }
 
-/// Looks, and writes down what is shown.
+/// Makes a query, and records its answer.
 async fn shown<T, F>(worker: &mut Worker, look: Look, ask: impl FnOnce(Asking, Fresh) -> F) -> Option<Page<T>>
 where
     F: Future<Output = Result<Page<T>, Status>>,
@@ -144,7 +144,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 impl Asking {
-    /// Their names, with the tokens of their oldest owners.
+    /// Lists locks, each with the token of its oldest owner.
     async fn locks(
         self,
         prefix: String,
@@ -177,7 +177,7 @@ impl Asking {
         Ok(Page::new(told.header, vec![((), looks::owner(told.owner, told.current_token))], false))
     }
 
-    /// Their ids.
+    /// Lists the ids of sessions.
     async fn sessions(
         self,
         after: u64,

@@ -12,13 +12,13 @@ use tonic::Status;
 
 use super::calls::Asking;
 
-/// What tells the claims of one session on one name apart.
+/// Distinguishes the claims of one session on one name.
 const SUFFIX: Bytes = Bytes::from_static(b"plain");
-/// What people read beside a claim.
+/// The claims' value.
 const VALUE: Bytes = Bytes::from_static(b"by plain calls");
 
 impl Asking {
-    /// Opens a session, and gives its id and its TTL.
+    /// Opens a session, and returns its id and TTL.
     pub(super) async fn open(self, ttl: Duration) -> Result<(u64, Duration), Status> {
         let question = SessionOpenRequest { ttl_ms: ttl.as_millis() as u64, owner: "plain".to_owned(), claim: None };
         let opened =
@@ -26,7 +26,7 @@ impl Asking {
         opened.await.map(|opened| (opened.session_id, Duration::from_millis(opened.ttl_ms)))
     }
 
-    /// Whether it goes on, if that was answered.
+    /// Renews a session. Returns whether it is alive, or `None` if the answer doesn't mention it.
     pub(super) async fn renew_once(self, session: u64) -> Result<Option<bool>, Status> {
         let question = SessionRenewRequest { session_ids: vec![session], request: 0 };
         let renewed =
@@ -41,7 +41,7 @@ impl Asking {
         Ok(())
     }
 
-    /// Waits for a lock as long as there is patience, and gives its token.
+    /// Waits for a lock until the timeout, and returns its token.
     pub(super) async fn acquire(self, name: Bytes, session_id: u64) -> Result<u64, Status> {
         let question = LockAcquireRequest {
             name,
@@ -72,7 +72,7 @@ impl Asking {
         token(taken.await?.claim)
     }
 
-    /// Gives a lock back: by its token, or by what the claim is called.
+    /// Releases a lock by its token, or else by its suffix.
     pub(super) async fn release(self, name: Bytes, session_id: u64, token: Option<u64>) -> Result<(), Status> {
         let (token, suffix) = token.map_or((0, SUFFIX), |token| (token, Bytes::new()));
         let question = LockReleaseRequest { name, session_id, token, suffix };
@@ -80,7 +80,7 @@ impl Asking {
         Ok(())
     }
 
-    /// Stands in an election as long as there is patience, and gives the leader's token.
+    /// Campaigns until the timeout, and returns the leader's token.
     pub(super) async fn campaign(self, name: Bytes, session_id: u64) -> Result<u64, Status> {
         let wait_ms = self.wait_ms();
         let question = ElectionCampaignRequest { name, session_id, suffix: SUFFIX, value: VALUE, wait_ms, attempt: 0 };
@@ -96,7 +96,7 @@ impl Asking {
         Ok(())
     }
 
-    /// The server gives up a little before the caller does, so that both ways of that are seen.
+    /// The server's timeout is a little shorter than the caller's, so that both occur.
     fn wait_ms(self) -> u64 {
         (self.patience.as_millis() as u64 * 9 / 10).max(1)
     }

@@ -6,12 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringfence_etcd_proto::{
     etcdserverpb::{
-        Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
-        compare::{CompareResult, CompareTarget, TargetUnion},
-        kv_client::KvClient,
-        range_request::SortOrder,
-        request_op::Request,
-        response_op::Response,
+        DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, kv_client::KvClient,
+        range_request::SortOrder, request_op::Request, response_op::Response,
     },
     mvccpb::KeyValue,
     v3electionpb::{CampaignRequest, LeaderKey, ResignRequest, election_client::ElectionClient},
@@ -20,7 +16,7 @@ use ringfence_etcd_proto::{
 use tonic::{Code, Status};
 
 use super::{
-    calls::Asking,
+    calls::{Asking, created_in},
     leaders::proclaim,
     lease::{Api, Lease},
     predecessor::end_of_queue,
@@ -31,7 +27,7 @@ use crate::{
     workload::{commands::claims, elections, locks, weights::TTL_MS_MIN, worker::Worker},
 };
 
-/// How a place in a queue is asked for and given up.
+/// The API through which a worker joins and leaves a queue.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Way {
     LockService,
@@ -144,7 +140,7 @@ async fn revoke(worker: &mut Worker, lease: Lease) {
     }
 }
 
-/// Takes a lock or leads, and gives it back. False if its claim may still be there.
+/// Takes and releases a lock or a leadership. Returns false if its claim may still exist.
 async fn one_turn(worker: &mut Worker, lease: &Lease) -> bool {
     let way = match WAYS[worker.below(WAYS.len())] {
         Way::Predecessor if !worker.common.testbed.plan().allows(Technique::Predecessors) => Way::Transactions,
@@ -249,17 +245,6 @@ async fn wait(worker: &Worker, asking: Asking, way: Way, place: Place, lease: &L
     Ok(Place { token: token.unsigned_abs(), ..place })
 }
 
-/// Compares the revision in which a key was created; 0 means that it is absent.
-pub(super) fn created_in(key: Bytes, revision: i64) -> Compare {
-    Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Create.into(),
-        key,
-        target_union: Some(TargetUnion::CreateRevision(revision)),
-        ..Compare::default()
-    }
-}
-
 impl Asking {
     /// Reads the revision in which a claim was created.
     async fn creation(self, key: Bytes) -> Result<i64, Status> {
@@ -274,7 +259,7 @@ impl Asking {
         Ok(found.kvs.into_iter().next())
     }
 
-    /// Creates a key, unless it is there, and gives the revision in which it was created.
+    /// Creates a key unless it exists, and returns its creation revision.
     async fn create(self, key: &str, lease: i64) -> Result<i64, Status> {
         let is_absent = created_in(key.to_owned().into(), 0);
         let put = PutRequest { key: key.to_owned().into(), lease, ..PutRequest::default() };
@@ -295,7 +280,7 @@ impl Asking {
     }
 }
 
-/// Gives it back. False if that may not have been done.
+/// Releases a claim. Returns false if it may still exist.
 async fn give_back(worker: &mut Worker, asking: Asking, way: Way, place: &Place, lease: &Lease) -> bool {
     let action = Action::Release { lock: place.name.clone(), session: lease.id, token: place.token };
     let open = worker.recorder().call(worker.me(), action);
@@ -316,7 +301,7 @@ async fn give_back(worker: &mut Worker, asking: Asking, way: Way, place: &Place,
             open.end(ended);
             true
         }
-        // These don't tell whether there was anything to give back.
+        // These calls don't report whether the claim existed.
         Way::LockService if by_service => {
             let question = UnlockRequest { key };
             asking

@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{marks, pipeline::GROUP, wire};
+use super::{marks, wire};
 use crate::{
     history::{
         ClientId, Recorder, Server,
@@ -28,6 +28,8 @@ use crate::{
     world::zookeeper_address,
 };
 
+/// A node whose children are ephemeral. Only the ends of their sessions delete them.
+pub(super) const GROUP: &str = "/group";
 const TIMEOUT_MS: u64 = 4_500;
 const PING_AFTER: Duration = Duration::from_millis(TIMEOUT_MS / 3);
 const SILENCE_MAX: Duration = Duration::from_millis(TIMEOUT_MS * 2 / 3);

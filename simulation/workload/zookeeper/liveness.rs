@@ -17,7 +17,8 @@ use crate::{
 const MACHINE: ClientId = 1;
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Has a new client write at each voter within `bound`, unless faults have broken off the upgrade.
+/// Makes a new client write at each voter within `bound`, unless faults have broken off the
+/// upgrade.
 pub async fn liveness(world: &World, bound: Duration) {
     let recorder = world.recorder();
     if !recorder.read(|history| history.entries.values().any(|entry| entry.level >= Some(LEVEL_TREE))) {

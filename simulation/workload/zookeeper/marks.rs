@@ -9,5 +9,4 @@ pub(super) const UNANSWERED: &str = "ZooKeeper connection ended with writes in f
 pub(super) const EXPIRED: &str = "ZooKeeper client learned that its session had expired";
 pub(super) const OWNED: &str = "ZooKeeper lock recipe got an owner";
 
-/// All of them.
 pub const ALL: &[&str] = &[REPLIED, EVENT, MISSED_EVENT, MISSED_EPHEMERAL, MOVED, UNANSWERED, EXPIRED, OWNED];

@@ -1,14 +1,12 @@
 //! A worker that sends bursts of reads, writes and watches without waiting for replies.
 
-use super::client::{Client, Session};
+use super::client::{Client, GROUP, Session};
 use crate::{
     history::zookeeper::{Change, ReadKind, Request, WatchKind},
     workload::worker::Worker,
 };
 
 const PARENT: &str = "/app";
-/// Its children are ephemeral, and only the ends of their sessions delete them.
-pub(super) const GROUP: &str = "/group";
 /// So few that requests and watches meet.
 const CHILDREN: usize = 3;
 

@@ -1,19 +1,20 @@
-//! The bug bank's switches: mistakes that real systems made, each a single mutation of our sources.
+//! Switches for planted mistakes. Each is one small change to our sources, of a kind that real
+//! systems have shipped.
 
 use std::cell::Cell;
 
-/// Makes the enum and its table from one list.
+/// Generates the enum, its list and its names.
 macro_rules! bank {
     ($($(#[$doc:meta])* $bug:ident = $name:literal,)*) => {
-        /// A mistake.
+        /// A planted mistake.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Bug { $($(#[$doc])* $bug,)* }
 
         impl Bug {
-            /// All of them.
+            /// All mistakes.
             pub const ALL: &[Bug] = &[$(Bug::$bug,)*];
 
-            /// Its name, as `--bug` takes it.
+            /// Returns the name that `--bug` accepts.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Bug::$bug => $name,)* }
@@ -77,41 +78,41 @@ bank! {
     ReaderOvertakesWriter = "reader-overtakes-writer",
     /// On a link, the answer to a call that was given up goes to another one.
     ReplyToAnotherCall = "reply-to-another-call",
-    /// Calls that were sent on a link before it broke are taken for unsent, and made again.
+    /// After a link breaks, the client treats its sent calls as unsent, and repeats them.
     RepeatedAfterBreak = "repeated-after-break",
-    /// A client that hears that a member is closing makes again at once what is still open there.
+    /// When a member announces that it is closing, the client repeats its open calls at once.
     LeftWhenClosing = "left-when-closing",
-    /// A message on a link is read twice if the next one has come in part.
+    /// A link reads a message twice if only a part of the next one has arrived.
     FrameReadTwice = "frame-read-twice",
-    /// The feature level is raised although a member didn't say what it understands.
+    /// The leader raises the feature level although a member hasn't reported its own.
     LevelRaisedTooEarly = "level-raised-too-early",
-    /// A write is checked by what this member's version understands, not by what the cluster does.
+    /// A member checks a write against its own feature level instead of the cluster's.
     LevelNotAsked = "level-not-asked",
-    /// A key that begins anew keeps its creation.
+    /// A key that one command deletes and creates again keeps its creation revision.
     AnewKeepsCreation = "anew-keeps-creation",
     /// A comparison over a range looks at the first key alone.
     FirstKeyCompared = "first-key-compared",
-    /// A claim that a transaction deletes has no heir.
+    /// When a transaction deletes a claim, the next waiter gets no grant.
     DeletedClaimHasNoHeir = "deleted-claim-has-no-heir",
-    /// More permits let nobody in who waits.
+    /// Raising a semaphore's permits grants nothing to its waiters.
     PermitsGrantNobody = "permits-grant-nobody",
     /// A snapshot forgets the permits that were set.
     PermitsMissingInSnapshot = "permits-missing-in-snapshot",
-    /// A write isn't held against the rules again when it is done.
+    /// The state doesn't check the access rules again when it applies a write.
     RulesNotLookedAtAgain = "rules-not-looked-at-again",
     /// A write of a connection doesn't wait for the one before it.
     WriteOvertakesPredecessor = "write-overtakes-predecessor",
     /// A session's former connection still writes.
     FormerConnectionWrites = "former-connection-writes",
-    /// A snapshot forgets the number that names end with.
+    /// A snapshot forgets the counter for sequential names.
     NamesResetBySnapshot = "names-reset-by-snapshot",
     /// The client doesn't see that its lock was released by force.
     ForcedReleaseUnseen = "forced-release-unseen",
     /// Watchers are sent changes twice, which our own client hides.
     ChangeSentTwice = "change-sent-twice",
-    /// A backup is taken of what a member has, however old that is.
+    /// A member takes a backup from its local state without catching up.
     BackupOfTheStale = "backup-of-the-stale",
-    /// A watch that leaves deletions out is told of them.
+    /// A watch that excludes deletions receives them.
     DeletionsForAll = "deletions-for-all",
     /// A page of locks begins with the last one of the page before.
     PageBeginsWithLast = "page-begins-with-last",
@@ -119,10 +120,9 @@ bank! {
     PathListedTwice = "path-listed-twice",
     /// A founder whose disk is empty founds the cluster without asking the others.
     BlankFounds = "blank-founds",
-    /// A member whose disk is empty votes, and acknowledges entries, before it has everything
-    /// again.
+    /// A member with an empty disk votes and acknowledges entries before it has caught up.
     BlankVotes = "blank-votes",
-    /// A member whose disk is empty takes part with a snapshot that the leader had already.
+    /// A member with an empty disk votes again after a snapshot that is older than its loss.
     ReadmittedWithoutBarrier = "readmitted-without-barrier",
     /// A process works on a share before the cluster has granted its lock.
     ShareBeforeGrant = "share-before-grant",
@@ -166,7 +166,7 @@ bank! {
     NestedSessionUnchecked = "nested-session-unchecked",
     /// A full state gives several refusals of one entry to the wrong requests.
     RefusalsMisplaced = "refusals-misplaced",
-    /// The mark of a finished run goes with its caller.
+    /// The record of a finished run is deleted with its caller's session.
     OnceMarkNotKept = "once-mark-not-kept",
     /// A snapshot drops the events that a watch hasn't delivered yet.
     SnapshotDropsEvents = "snapshot-drops-events",
@@ -208,7 +208,7 @@ bank! {
     InstanceNotCompared = "instance-not-compared",
     /// A founder with an empty disk founds a cluster, although a leader has called it.
     CalledFounderFounds = "called-founder-founds",
-    /// Members take each other for equal, whatever their hashes are.
+    /// Members don't compare their state hashes.
     HashesNotCompared = "hashes-not-compared",
     /// A Redis command reads the state's clock without waiting for a new entry.
     RedisOldClock = "redis-old-clock",
@@ -230,13 +230,13 @@ thread_local! {
     static SWITCHED_ON: Cell<Option<Bug>> = const { Cell::new(None) };
 }
 
-/// Whether this mistake is made in this world.
+/// Returns true if this mistake is enabled on this thread.
 #[must_use]
 pub fn on(bug: Bug) -> bool {
     SWITCHED_ON.get() == Some(bug)
 }
 
-/// Switches one mistake on, or none.
+/// Enables one mistake on this thread, or none.
 pub fn switch(bug: Option<Bug>) {
     SWITCHED_ON.set(bug);
 }

@@ -1,5 +1,5 @@
-//! A call takes its caller along, so that whoever answers it learns when nobody waits any more: on
-//! a real connection the caller's stream is reset then, which the simulated transport doesn't tell.
+//! Tells a simulated server when a caller has cancelled its call. A real connection resets the
+//! caller's stream, but the simulated transport doesn't.
 
 use std::{future::Future, time::Duration};
 
@@ -12,30 +12,30 @@ use tokio::sync::oneshot;
 
 use crate::hooks::{Fate, Message, fate};
 
-/// A caller that waits for an answer. Dropped before the answer is there, it has given its call up.
+/// A caller that waits for an answer. Dropping it before the answer cancels the call.
 #[derive(Debug)]
 pub struct Caller {
     to: u64,
     gone: Option<oneshot::Sender<Farewell>>,
 }
 
-/// What goes with a call, and learns what becomes of its caller. Clones are the same.
+/// The server's handle to a [`Caller`]. It travels with the request, and clones share it.
 #[derive(Clone, Debug)]
 pub struct Line(Shared<BoxFuture<'static, Farewell>>);
 
-/// How the server learns that a caller has gone.
+/// The way in which the server learns that a caller has gone.
 #[derive(Clone, Copy, Debug)]
 enum Farewell {
-    /// The stream's end arrives so much later.
+    /// The reset arrives after this delay.
     After(Duration),
-    /// It is lost with the connection: the server finds out when that doesn't answer.
+    /// The reset is lost. The server notices when the connection stops answering.
     Silent,
-    /// The call was answered; there is nothing to learn.
+    /// The caller got its answer.
     Answered,
 }
 
 impl Caller {
-    /// Somebody who is about to call this server, and what goes with the request.
+    /// Creates a caller of this server, and the handle to send with its request.
     #[must_use]
     pub fn to(server: u64) -> (Self, Line) {
         let (gone, told) = oneshot::channel();
@@ -43,7 +43,8 @@ impl Caller {
         (Self { to: server, gone: Some(gone) }, Line(line.boxed().shared()))
     }
 
-    /// Waits for an answer. A failure may be the caller's own time that is over.
+    /// Waits for the answer. An error counts as a cancellation, since it may be the caller's
+    /// timeout.
     pub async fn waits_for<T, E>(mut self, call: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let answer = call.await;
         if answer.is_ok() {
@@ -54,7 +55,7 @@ impl Caller {
 
     fn tell(&mut self, farewell: Farewell) {
         if let Some(gone) = self.gone.take() {
-            // Fails if nobody took the line: the call was never made.
+            // Sending fails if the call was never made.
             let _ = gone.send(farewell);
         }
     }
@@ -73,9 +74,8 @@ impl Drop for Caller {
 }
 
 impl Line {
-    /// Answers a call for as long as somebody waits for it, and then no longer; `silence_max` is
-    /// how long a server takes at most to find that a connection has died. `None`: the caller has
-    /// gone.
+    /// Computes the answer, or returns `None` as soon as the caller has gone. A server needs at
+    /// most `silence_max` to notice a dead connection.
     pub async fn attend<T>(self, silence_max: Duration, answer: impl Future<Output = T>) -> Option<T> {
         let gone = async {
             match self.0.await {

@@ -5,31 +5,30 @@ use std::{any::Any, cell::RefCell, rc::Rc, time::Duration};
 #[cfg(madsim)]
 use madsim::task::NodeId;
 
-/// A message of raft, or a client's call, that is about to leave.
+/// A Raft message or a client's call that is about to be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The kind: `append`, `stream` (appends in order), `vote`, `snapshot`, `transfer`, `forward`,
     /// `knock`, `call`, or `reset` (the end of a cancelled call).
     pub kind: &'static str,
-    /// 1 if a server sends it, 0 for a client; which one is known by where it happens.
+    /// 1 if a server sends it, 0 if a client does. The current node identifies the sender.
     pub from: u64,
-    /// The server that is to get it; 0 where the sender doesn't know.
+    /// The receiving server, or 0 if the sender doesn't know it.
     pub to: u64,
 }
 
 /// The fate of a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fate {
-    /// It arrives.
     #[default]
     Deliver,
-    /// It arrives so much later; later ones may overtake it.
+    /// It arrives after this delay. Later messages may overtake it.
     Delay(Duration),
-    /// It arrives twice, the second time so much later.
+    /// It arrives twice, the second time after this delay.
     Twice(Duration),
     /// It never arrives; the sender learns that at once.
     Lose,
-    /// It arrives and is done, and its answer never comes.
+    /// The receiver handles it, but the answer is lost.
     LoseAnswer,
     /// It never arrives, and the sender waits until its own deadline.
     Hang,
@@ -38,13 +37,12 @@ pub enum Fate {
 /// The fate of a segment of a connection's bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transit {
-    /// It arrives so much later, behind all before it.
+    /// It arrives after this delay, and after all earlier segments.
     Arrives(Duration),
-    /// Nothing comes through now. It is sent again.
+    /// It is lost, and will be retransmitted.
     Stalls,
     /// The connection breaks after a delay, and delivers a part of the segment as its last bytes.
     Breaks {
-        /// The delay.
         late: Duration,
         /// The part delivered, in thousandths of the segment.
         permille: u16,
@@ -57,14 +55,14 @@ impl Default for Transit {
     }
 }
 
-/// Something to which a fault may be tied.
+/// An event that can trigger a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Happening {
     /// A vote was written, and is not yet synced.
     VoteWritten,
     /// Entries were written, and are not yet synced.
     EntriesWritten,
-    /// Entries were synced, and nobody was told yet.
+    /// Entries were synced, and are not yet acknowledged.
     EntriesSynced,
     /// A lock was granted.
     Granted,
@@ -87,58 +85,57 @@ pub enum Happening {
     WatchHeldUp,
     /// A part of a revision was sent, and the next is about to follow.
     PartSent,
-    /// An attempt of a numbered write ended without an answer. Told of the leader.
+    /// An attempt of a numbered write ended without an answer. Reported for the leader.
     AnswerLost,
-    /// A client sends a numbered write, and will wait long for it. Told of the leader.
+    /// A client sends a numbered write with a long deadline. Reported for the leader.
     NumberedWriteSent,
     /// A session is about to expire.
     SessionNearEnd,
     /// A client is about to write, and to read on this member as soon as it has the answer.
     ReadFollowsWrite,
-    /// A client is about to ask for a lock that it releases at once. Told of the leader.
+    /// A client is about to ask for a lock that it releases at once. Reported for the leader.
     LockAsked,
-    /// A client is about to send several writes at once. Told of the leader.
+    /// A client is about to send several writes at once. Reported for the leader.
     BurstBegun,
 }
 
-/// The world that listens.
+/// The simulation's side of the hooks.
 pub trait World {
-    /// Something happened on the current node.
+    /// Reports an event on the current node.
     fn happened(&self, happening: Happening);
-    /// A message is about to leave the current node.
+    /// Decides the fate of a message that the current node is about to send.
     fn fate(&self, message: Message) -> Fate;
-    /// A segment of a connection is about to leave one node for the other.
+    /// Decides the fate of a TCP segment between two nodes.
     #[cfg(madsim)]
     fn transit(&self, from: NodeId, to: NodeId) -> Transit;
-    /// The clients on the current node may have links.
+    /// Returns true if the clients on the current node may use links.
     fn links(&self) -> bool;
-    /// How long the current node, a server, takes before it applies what is committed.
+    /// Returns the current server's delay before it applies committed entries.
     fn apply_time(&self) -> Duration {
         Duration::ZERO
     }
-    /// The current node, a server, is about to apply entries.
+    /// Reports that the current server is about to apply entries.
     fn applies(&self);
-    /// How long the current node, a server, takes to learn that a read is confirmed.
+    /// Returns the delay with which the current server learns that a read is confirmed.
     fn confirm_time(&self) -> Duration;
-    /// The size of a part of a revision, if it is smaller than the protocol's.
+    /// Returns the size of a part of a revision, if the world lowers the protocol's.
     fn part_bytes(&self) -> Option<usize>;
-    /// How long a server pauses between two parts of a revision.
+    /// Returns the pause between two parts of a revision.
     fn part_gap(&self) -> Duration;
-    /// The bound of the state's memory, if there is one now.
+    /// Returns the current limit of the state's memory, if any.
     fn state_bytes_max(&self) -> Option<u64>;
-    /// An attempt of a numbered put in this session ended without an answer.
+    /// Reports that an attempt of a numbered put in this session ended without an answer.
     fn unanswered(&self, session: u64);
-    /// How fast the current node's clock runs, in parts per million more than true time (negative:
-    /// slower).
+    /// Returns the drift of the current node's clock, in parts per million. Negative is slow.
     fn drift_ppm(&self) -> i64;
-    /// The time since the world began by the current node's clock, in nanoseconds.
+    /// Returns the reading of the current node's clock, in nanoseconds.
     fn local_ns(&self) -> u64;
-    /// The client on the current node received the acknowledgement of this session's renewal. It
-    /// sent the renewal at `sent_ns`, in nanoseconds of true time since the world began.
+    /// Reports that a client received the acknowledgement of a session's renewal. It sent the
+    /// renewal at `sent_ns`, in nanoseconds of true time.
     fn renewed(&self, session: u64, ttl: Duration, sent_ns: u64);
-    /// The current node is about to answer that it votes for this candidate in this term of raft.
+    /// Reports that the current server is about to grant its vote in this Raft term.
     fn voted(&self, term: u64, candidate: u64);
-    /// The current node, a server, received a message of this call (`/package.Service/Method`).
+    /// Reports that the current server received a message of this call (`/package.Service/Method`).
     fn received(&self, _path: &str, _message: &dyn Any) {}
 }
 
@@ -146,7 +143,7 @@ thread_local! {
     static WORLD: RefCell<Option<Rc<dyn World>>> = const { RefCell::new(None) };
 }
 
-/// Puts a world in its place on this thread, or takes it away.
+/// Installs the world of this thread, or removes it.
 pub fn listen(world: Option<Rc<dyn World>>) {
     WORLD.set(world);
 }

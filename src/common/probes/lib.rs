@@ -1,15 +1,12 @@
-//! What the sources of server, core and client tell the simulation, and what it tells them.
+//! The interface between the simulation and the code of servers and clients.
 //!
-//! Linked under `--cfg madsim` alone: no program that serves anybody knows it. Three things pass
-//! here:
+//! Only builds with `--cfg madsim` link these probes into a server or client.
 //!
-//! - [`bugs`]: mistakes that can be switched on, one at a time, to prove that the checkers find
-//!   them.
-//! - [`marks`]: states that a good run must reach at some time, counted where they are reached.
-//! - [`hooks`]: what happens inside a server or client (applied entries, messages about to be sent,
-//!   disk operations), told to the world that runs it, which may answer with a fault.
+//! - [`bugs`]: planted mistakes, which prove that the checkers find such faults.
+//! - [`marks`]: counters of rare states that a good set of seeds must reach.
+//! - [`hooks`]: reports of internal events, which the simulation may answer with a fault.
 //!
-//! Everything is per thread, since each world has a thread of its own.
+//! All state is per thread, since each simulated world has its own thread.
 
 pub mod bugs;
 #[cfg(madsim)]

@@ -1,13 +1,13 @@
-//! States that a good set of runs must reach at some time.
+//! Counters of rare states that a good set of seeds must reach.
 
 use std::{cell::RefCell, collections::BTreeMap};
 
-/// Makes the constants and their table from one list.
+/// Generates the constants and their list.
 macro_rules! marks {
     ($($(#[$doc:meta])* $mark:ident = $name:literal,)*) => {
         $($(#[$doc])* pub const $mark: &str = $name;)*
 
-        /// All of them: one that is never hit in many runs shows that the runs don't try enough.
+        /// All required marks. If many seeds miss one, the faults are too mild.
         pub const ALL: &[&str] = &[$($mark,)*];
     };
 }
@@ -17,23 +17,19 @@ marks! {
     LEADER_LOST_POWER = "leader lost power between append and sync",
     /// Entries or a vote were written, and the power was cut before they were synced.
     WRITES_LOST = "power was cut before a sync",
-    /// A write or a sync failed.
     DISK_FAILED = "disk failed under the log",
-    /// A follower gave up entries that another leader has otherwise.
+    /// A follower removed entries that conflict with the leader's.
     LOG_TRUNCATED = "follower truncated its log",
-    /// The log was purged behind a snapshot.
     LOG_PURGED = "log was purged after a snapshot",
-    /// A snapshot was begun.
     SNAPSHOT_BUILT = "snapshot was built",
     /// A snapshot from the leader replaced a state that was in use.
     SNAPSHOT_INSTALLED = "snapshot was installed over a running state",
-    /// A version that had left memory was wanted again.
+    /// A read needed a version that had left memory.
     HISTORY_READ_BACK = "history was read back into memory",
-    /// A server started with a snapshot of its own.
     STARTED_WITH_SNAPSHOT = "server started from its snapshot",
-    /// All members were changed for ones that understand more, and the cluster began to use it.
+    /// All members were upgraded, and the cluster raised its feature level.
     LEVEL_RAISED = "feature level was raised",
-    /// A write was let through by rules that had changed by the time that it was to be done.
+    /// The access rules changed between a write's admission and its application.
     RULES_CHANGED = "rules changed while a write was on its way",
     /// A write of a connection came before its predecessor.
     PREDECESSOR_MISSING = "write of a connection overtook the one before it",
@@ -41,25 +37,22 @@ marks! {
     ATTACHED_ELSEWHERE = "write came over a connection that was left",
     /// A semaphore was given fewer permits than it had owners.
     OWNERS_ABOVE_PERMITS = "permits were made fewer than owners",
-    /// A vote was refused.
     VOTE_REFUSED = "vote was refused",
-    /// A joint configuration was applied.
     JOINT_CONFIGURATION = "joint configuration was applied",
-    /// A leader finished a change of voters that somebody else had begun.
+    /// A leader finished a change of voters that its predecessor had begun.
     CHANGE_FINISHED = "joint configuration left behind was left",
     /// Leadership was handed over on demand.
     LEADERSHIP_TRANSFERRED = "leadership was transferred",
-    /// A leader took over a clock that sessions live by.
+    /// A new leader took over the clock while sessions existed.
     SESSIONS_TAKEN_OVER = "new leader took over sessions",
-    /// A leader was paused, and left the time out.
+    /// A leader noticed its own pause, and left that time out of the state's clock.
     LEADER_PAUSED = "leader noticed that it was paused",
-    /// A leader that had lost its quorum, or its office, was asked for a linearizable read.
+    /// A former leader, or one without a quorum, was asked for a linearizable read.
     READ_ON_FORMER_LEADER = "linearizable read refused by a former leader",
     /// A leader noticed that no majority answered it any more.
     QUORUM_LOST = "leader noticed that it was cut off",
     /// A leader proposed a write and no quorum answered.
     WRITE_WITHOUT_QUORUM = "write ended without an answer of a quorum",
-    /// A write went over another member.
     WRITE_FORWARDED = "write was forwarded",
     /// A request came again, and got the first answer.
     RETRY_REMEMBERED = "retry was answered from the remembered replies",
@@ -67,35 +60,35 @@ marks! {
     STALE_READ_WAITED = "stale read waited for its smallest revision",
     /// A session expired, and a waiter was granted what it held.
     WAITER_GRANTED_AFTER_EXPIRY = "waiter was granted after an expiry",
-    /// A session was to be renewed that was over.
+    /// A client tried to renew an expired session.
     RENEWAL_AFTER_EXPIRY = "renewal arrived after expiry",
     /// A client's own count of a lease ran out.
     LEASE_LAPSED = "lease ran out where its client counts it",
     /// A session expired in the cluster while its client was cut off from all servers.
     EXPIRED_WHILE_CUT_OFF = "session expired while its owner was cut off",
-    /// A claim was released that was gone.
+    /// A client released a claim that had already ended.
     RELEASED_TOO_LATE = "claim was released after its end",
     /// A write was refused since its token wasn't an owner's any more.
     FENCED_WRITE_REFUSED = "write was refused for its token",
-    /// A wait was given up, and its claim taken back.
+    /// A waiter gave up, and its claim was withdrawn.
     CLAIM_WITHDRAWN = "waiter's claim was withdrawn",
-    /// A claim went while its waiter waited.
+    /// A claim ended while its caller waited.
     CLAIM_LOST_WAITING = "claim was lost while it waited",
     /// A client's short call, or its wait, was answered on a link.
     CALL_ON_LINK = "call went over a link",
-    /// The same over gRPC.
+    /// A client's short call, or its wait, was answered over gRPC.
     CALL_OVER_GRPC = "call went over gRPC",
     /// A watch was opened on a link.
     WATCH_ON_LINK = "watch went over a link",
-    /// The same over gRPC.
+    /// A watch was opened over gRPC.
     WATCH_OVER_GRPC = "watch went over gRPC",
-    /// A link broke, and nobody knows whether what was sent on it was done.
+    /// A link broke while calls were in flight.
     LINK_BROKE = "link broke under calls",
-    /// A watch went on at another member or on another stream.
+    /// A watch continued at another member or on another stream.
     WATCH_RESUMED = "watch was resumed",
-    /// A watch lived through the replacement of the state below it.
+    /// A snapshot replaced the state under an open watch.
     WATCHED_THROUGH_SNAPSHOT = "watch fell back to history",
-    /// A watch asked for what was compacted away.
+    /// A watch asked for a compacted revision.
     WATCH_COMPACTED = "watch was told that its past is compacted",
     /// A client waited for a lock by watching the claim before its own.
     PREDECESSOR_AWAITED = "claim's predecessor was awaited",
@@ -134,13 +127,12 @@ thread_local! {
     static HITS: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Counts that a run reached a state. The name describes the state: one of [`ALL`], or any other
-/// that is worth counting.
+/// Counts that a run reached a state. `mark` is one of [`ALL`], or any other name worth counting.
 pub fn hit(mark: &'static str) {
     HITS.with_borrow_mut(|hits| *hits.entry(mark).or_default() += 1);
 }
 
-/// Takes what was counted on this thread, and begins anew.
+/// Returns this thread's counts, and resets them.
 pub fn take() -> BTreeMap<&'static str, u64> {
     HITS.with_borrow_mut(std::mem::take)
 }

@@ -58,7 +58,7 @@ pub async fn pass_in_order(kind: &'static str, to: u64) -> bool {
     }
 }
 
-/// Waits for as long as the current node takes before it applies what is committed.
+/// Waits out the current server's delay before it applies committed entries.
 pub async fn wait_to_apply() {
     let time = apply_time();
     if !time.is_zero() {
@@ -84,14 +84,14 @@ pub async fn wait_between_parts() {
     }
 }
 
-/// Whether a message to this address arrives, and its answer comes back.
+/// Returns true if a message to this address arrives, and its answer comes back.
 #[must_use]
 pub fn reaches(kind: &'static str, address: &str) -> bool {
     !matches!(fate(Message { kind, from: 1, to: server_at(address) }), Fate::Lose | Fate::LoseAnswer | Fate::Hang)
 }
 
-/// The server at a simulated address (`http://10.0.0.<id>:<port>`, with or without the scheme); 0
-/// for any other address.
+/// Returns the server at a simulated address (`http://10.0.0.<id>:<port>`, with or without the
+/// scheme), or 0 for any other address.
 #[must_use]
 pub fn server_at(address: &str) -> u64 {
     let host = address.rsplit('/').next().and_then(|host| host.split(':').next());

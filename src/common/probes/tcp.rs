@@ -1,8 +1,7 @@
-//! TCP between simulated machines: bytes in order, a bound on what nobody has read, and connections
-//! that end, stall and break.
+//! Simulated TCP with ordered bytes, a bounded window, and connections that end, stall and break.
 //!
-//! madsim's own take everything at once and never break. What becomes of each segment is said by
-//! the world; see [`Transit`].
+//! madsim's own streams accept any amount of data and never break. Here the world decides the fate
+//! of each segment; see [`Transit`].
 
 use std::{
     cell::RefCell,
@@ -31,17 +30,17 @@ use tokio::{
 
 use crate::hooks::{Transit, transit};
 
-/// Bytes on their way in one direction, with those that came and weren't read. So few that a side
-/// that doesn't read is felt by the other.
+/// Maximum bytes in flight or unread in one direction. It is small, so that a slow reader soon
+/// blocks the writer.
 const WINDOW_BYTES: usize = 16 << 10;
-/// How soon a system sends again what wasn't acknowledged, and how seldom later on.
+/// The first retransmission timeout. It doubles up to `AGAIN_MAX`.
 const AGAIN_MIN: Duration = Duration::from_millis(200);
 const AGAIN_MAX: Duration = Duration::from_secs(10);
-/// One segment of so many comes in two pieces.
+/// One segment in this many arrives in two pieces.
 const SPLIT: u8 = 16;
 
 thread_local! {
-    /// Ports that are or were open, and where.
+    /// All ports that were ever opened, by address.
     static PORTS: RefCell<BTreeMap<SocketAddr, Port>> = const { RefCell::new(BTreeMap::new()) };
 }
 
@@ -55,17 +54,14 @@ fn port(address: SocketAddr) -> io::Result<Port> {
     PORTS.with_borrow(|ports| ports.get(&address).cloned()).ok_or_else(|| io::ErrorKind::ConnectionRefused.into())
 }
 
-/// As tokio's.
+/// A stand-in for tokio's `TcpListener`.
 pub struct TcpListener {
     address: SocketAddr,
     connections: Mutex<mpsc::UnboundedReceiver<TcpStream>>,
 }
 
 impl TcpListener {
-    /// Opens a port of the current machine. It is closed with this value.
-    ///
-    /// # Errors
-    /// None.
+    /// Opens a port on the current machine until the listener is dropped. Never fails.
     #[allow(clippy::unused_async, reason = "as tokio's")]
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         let (sender, connections) = mpsc::unbounded_channel();
@@ -73,18 +69,12 @@ impl TcpListener {
         Ok(Self { address, connections: Mutex::new(connections) })
     }
 
-    /// Where it listens.
-    ///
-    /// # Errors
-    /// None.
+    /// Returns the listening address. Never fails.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(self.address)
     }
 
-    /// The next connection. Cancel safe.
-    ///
-    /// # Errors
-    /// None.
+    /// Waits for the next connection. Cancel safe, and never fails.
     pub async fn accept(&self) -> io::Result<TcpStream> {
         match poll_fn(|context| self.connections.lock().poll_recv(context)).await {
             Some(stream) => Ok(stream),
@@ -93,17 +83,17 @@ impl TcpListener {
     }
 }
 
-/// As tokio's.
+/// A stand-in for tokio's `TcpStream`.
 pub struct TcpStream {
     incoming: Arc<Pipe>,
     outgoing: Arc<Pipe>,
 }
 
 impl TcpStream {
-    /// Connects to an address as people write it.
+    /// Connects to `IP:PORT`.
     ///
     /// # Errors
-    /// Nobody listens there.
+    /// The address is malformed, or no server listens there.
     pub async fn connect(address: impl AsRef<str>) -> io::Result<Self> {
         let address = address.as_ref().parse().map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
         let (here, there) = (node(), port(address)?.node);
@@ -121,7 +111,7 @@ impl TcpStream {
         let pipe = |from, to| Arc::new(Pipe { from, to, state: Mutex::default() });
         let (question, answer) = (pipe(here, there), pipe(there, here));
         let accepted = Self { incoming: question.clone(), outgoing: answer.clone() };
-        // What is refused is dropped, and tells nobody.
+        // A closed port drops the connection.
         let refused = port(address)?.connections.send(accepted).is_err();
         if refused {
             Err(io::ErrorKind::ConnectionRefused.into())
@@ -130,20 +120,17 @@ impl TcpStream {
         }
     }
 
-    /// There is no delay for small writes here.
-    ///
-    /// # Errors
-    /// None.
+    /// Does nothing, since the simulation doesn't delay small writes.
     pub fn set_nodelay(&self, _nodelay: bool) -> io::Result<()> {
         Ok(())
     }
 
-    /// From now on the connection ends when something sent isn't acknowledged for so long.
+    /// Makes the connection break when sent data stays unacknowledged for this long.
     pub fn set_user_timeout(&self, silence: Duration) {
         self.outgoing.state.lock().silence_max = Some(silence);
     }
 
-    /// Reads, and leaves what was read where it is. Cancel safe.
+    /// Reads without consuming the bytes. Cancel safe.
     ///
     /// # Errors
     /// The connection broke.
@@ -151,7 +138,7 @@ impl TcpStream {
         poll_fn(|context| Poll::Ready(ready!(self.poll_arrived(context)).copy(buffer))).await
     }
 
-    /// Waits until the first of what is on its way has arrived.
+    /// Waits until the oldest segment in flight has arrived.
     fn poll_arrived(&self, context: &mut Context<'_>) -> Poll<parking_lot::MutexGuard<'_, State>> {
         let pipe = &*self.incoming;
         let mut state = pipe.state.lock();
@@ -187,7 +174,7 @@ impl TcpStream {
         }
     }
 
-    /// Sends bytes, or without any the end.
+    /// Sends bytes. An empty segment ends the stream.
     fn send(&self, mut bytes: Bytes) {
         let now = Instant::now();
         let mut state = self.outgoing.state.lock();
@@ -225,7 +212,7 @@ impl AsyncWrite for TcpStream {
                 return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
             }
             if state.deaf {
-                // Nobody has said so yet.
+                // The writer doesn't know yet that the reader has gone.
                 return Poll::Ready(Ok(bytes.len()));
             }
             let room = WINDOW_BYTES.saturating_sub(state.unread);
@@ -268,7 +255,7 @@ impl Drop for TcpStream {
     }
 }
 
-/// One direction.
+/// One direction of a connection.
 struct Pipe {
     from: NodeId,
     to: NodeId,
@@ -282,20 +269,20 @@ struct State {
     reader: Option<Waker>,
     writer: Option<Waker>,
     alarm: Alarm,
-    /// Nothing is said after the last of the segments.
+    /// The last segment ends the stream.
     ended: bool,
-    /// Nobody reads any more.
+    /// The reader has gone.
     deaf: bool,
     silence_max: Option<Duration>,
 }
 
 struct Segment {
-    /// Without any, the end; `None`: the connection broke.
+    /// Empty at the end of the stream; `None` if the connection broke.
     bytes: Option<Bytes>,
     sent: Instant,
-    /// When it arrives, or is sent again.
+    /// The time of its arrival, or of its next retransmission.
     due: Instant,
-    /// The pause after that, as long as nothing comes through.
+    /// The next retransmission timeout, while the segment is stalled.
     again: Option<Duration>,
 }
 
@@ -311,7 +298,7 @@ impl State {
         self.reader.take().into_iter().for_each(Waker::wake);
     }
 
-    /// Copies what has arrived, as much as there is room for.
+    /// Copies as many arrived bytes as fit.
     fn copy(&self, to: &mut [u8]) -> io::Result<usize> {
         let first = self.segments.front().and_then(|segment| segment.bytes.as_ref());
         let arrived = first.ok_or(io::ErrorKind::ConnectionReset)?;
@@ -319,7 +306,7 @@ impl State {
         Ok(arrived.len().min(to.len()))
     }
 
-    /// So many bytes were read. The end stays.
+    /// Consumes this many bytes. The segment that ends the stream stays.
     fn forget(&mut self, length: usize) {
         let first = self.segments.front_mut().and_then(|segment| segment.bytes.as_mut());
         if let Some(bytes) = first.filter(|_| length > 0) {
@@ -333,7 +320,7 @@ impl State {
     }
 }
 
-/// Wakes a task at a moment, without a new timer for each look at it.
+/// Wakes a task at a given time, without creating a timer for each poll.
 #[derive(Default)]
 struct Alarm(Option<(Instant, Waker)>);
 

@@ -6,13 +6,12 @@ thread_local! {
     static CHANGED: RefCell<Option<Vec<Vec<u64>>>> = const { RefCell::new(None) };
 }
 
-/// The entry that is about to be applied changes the voters to these: one group, or two while they
-/// are being changed.
+/// Records the voters that the next applied entry sets: one group, or two during a change.
 pub fn note(groups: Vec<Vec<u64>>) {
     CHANGED.with_borrow_mut(|changed| *changed = Some(groups));
 }
 
-/// Takes what was noted since the last time.
+/// Takes the voters recorded since the last call.
 #[must_use]
 pub fn take() -> Option<Vec<Vec<u64>>> {
     CHANGED.with_borrow_mut(Option::take)

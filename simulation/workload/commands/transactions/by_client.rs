@@ -1,4 +1,4 @@
-//! By our own client, over links and gRPC.
+//! Runs transactions through our own client, over links and gRPC.
 
 use ringfence_client::{
     Compare, DeleteOptions, GetOptions, KeyValue, Op, OpResult, PutOptions, RangeResult, SortBy, Txn, TxnResult,
@@ -11,7 +11,7 @@ use ringfence_core::{
 use super::super::{Asked, strange};
 use crate::workload::{ended, worker::Worker};
 
-/// Reads, as a transaction with that alone would.
+/// Reads a range, and returns the reply that a transaction with only this read would get.
 pub(super) async fn read(worker: &mut Worker, range: Range) -> Asked<TxnReply> {
     let found = worker.client().kv().get_with(options(range)).await;
     let found = found.map_err(|error| ended::read(&error))?;

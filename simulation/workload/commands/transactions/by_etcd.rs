@@ -1,4 +1,4 @@
-//! By etcd's API.
+//! Runs transactions through etcd's API.
 
 use bytes::Bytes;
 use ringfence_core::{
@@ -21,7 +21,7 @@ use tonic::Code;
 use super::super::{Asked, strange};
 use crate::{history::Ended, workload::worker::Worker};
 
-/// The end of a range that has none.
+/// The `range_end` of an unbounded range.
 const NO_END: &[u8] = b"\0";
 
 pub(super) async fn ask(worker: &mut Worker, txn: Txn) -> Asked<TxnReply> {
@@ -47,7 +47,7 @@ fn asked(Txn { compare, then, otherwise }: Txn) -> pb::TxnRequest {
     }
 }
 
-/// A first key, and the end.
+/// Converts a span to etcd's `key` and `range_end`.
 fn keys(span: Span) -> (Bytes, Bytes) {
     match span {
         Span::Key(key) => (key, Bytes::new()),
@@ -76,7 +76,7 @@ fn comparison(Compare { span, relation, target, .. }: Compare) -> pb::Compare {
         Target::ModRevision(revision) => (CompareTarget::Mod, Some(TargetUnion::ModRevision(revision.cast_signed()))),
         Target::Version(version) => (CompareTarget::Version, Some(TargetUnion::Version(version.cast_signed()))),
         Target::Session(session) => (CompareTarget::Lease, Some(TargetUnion::Lease(session.cast_signed()))),
-        // etcd has no such thing; none is drawn.
+        // etcd has no such comparison, so none is drawn for it.
         Target::Holds(_) => (CompareTarget::Version, None),
     };
     let (key, range_end) = keys(span);
@@ -105,7 +105,7 @@ fn op(op: Op) -> Request {
     }
 }
 
-/// 0 is none.
+/// Converts a bound on revisions, where 0 means none.
 fn bound(revision: u64) -> i64 {
     i64::try_from(revision).unwrap_or_default()
 }
@@ -139,7 +139,7 @@ fn read(range: Range) -> pb::RangeRequest {
     }
 }
 
-/// Of a transaction in another, etcd doesn't tell the revision, and of a put not the key.
+/// Converts etcd's response. It lacks the revision of a nested transaction and the key of a put.
 fn answered(done: pb::TxnResponse, revision: u64, txn: &Txn) -> Option<TxnReply> {
     let all = |kvs: Vec<KeyValue>| kvs.into_iter().map(version).collect();
     let result = |(result, op): (pb::ResponseOp, &Op)| {

@@ -1,4 +1,4 @@
-//! What is in a transaction.
+//! Draws the contents of a transaction.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,21 @@ use ringfence_core::{
     query::{Range, Select, Sort},
 };
 
-use super::Way;
 use crate::workload::{draw, worker::Worker};
 
-/// So few that transactions meet; some below others, since paths have children.
+/// The API that runs a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Way {
+    Service,
+    Client,
+    Etcd,
+}
+
+/// So few keys that transactions conflict. Some are nested, so that paths have children.
 const KEYS: [&str; 7] = ["t/0", "t/0/a", "t/0/a/b", "t/1", "t/2/a", "t/2/b", "t/3"];
 /// Paths with children.
 const PATHS: [&str; 3] = ["t", "t/0", "t/2"];
-/// What numbered names begin with.
+/// The prefix of sequential names.
 const NUMBERED: &str = "q/t-";
 
 fn key(number: usize) -> Bytes {
@@ -28,13 +35,14 @@ pub(super) struct Drawing<'a> {
     way: Way,
     session: Option<SessionId>,
     known: &'a BTreeMap<Bytes, KeyVersion>,
-    /// Keys that nothing writes yet.
+    /// Keys that this transaction doesn't write yet.
     free: Vec<Bytes>,
     reads: bool,
 }
 
 impl<'a> Drawing<'a> {
-    /// For whoever has this session, and saw these keys. With `reads` it writes nothing.
+    /// Starts a draw for a client with this session that has seen these keys. With `reads`, the
+    /// transaction writes nothing.
     pub(super) fn new(
         worker: &'a mut Worker,
         way: Way,
@@ -110,7 +118,7 @@ impl<'a> Drawing<'a> {
         let (one, other) = (key(self.worker.below(KEYS.len())), key(self.worker.below(KEYS.len())));
         match self.worker.below(6) {
             0 => Span::Key(one),
-            // Empty, half of the time, which our own API refuses.
+            // Half of these ranges are empty, which our own API refuses.
             1 | 2 if self.way != Way::Client || one < other => Span::Between { start: one, end: other },
             3 => Span::From(one),
             _ => Span::Prefix("t/".into()),
@@ -146,13 +154,13 @@ impl<'a> Drawing<'a> {
         range
     }
 
-    /// One that was there a while ago.
+    /// Draws a recent revision.
     fn revision(&mut self) -> u64 {
         let behind = draw::count(&mut self.worker.rng, 1, 200);
         self.worker.seen().saturating_sub(behind).max(1)
     }
 
-    /// Mostly one that held when somebody looked.
+    /// Draws a comparison that usually held at the last read.
     fn compare(&mut self) -> Compare {
         let known = self.known.len();
         let value_required = match self.way {

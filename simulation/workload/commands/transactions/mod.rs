@@ -1,6 +1,6 @@
-//! Transactions with all that the state can do, [drawn](drawing) at random: nested, over ranges,
-//! with keys that begin anew and names that are numbered. A server's service is asked for them, our
-//! own client, or etcd's API, each for what it has words for.
+//! Runs [random](drawing) transactions with every feature of the core: nesting, ranges, recreated
+//! keys and sequential names. They go through a server's service, our own client or etcd's API,
+//! each with the features that it supports.
 
 mod by_client;
 mod by_etcd;
@@ -12,22 +12,13 @@ use bytes::Bytes;
 use ringfence_client::Session;
 use ringfence_core::{Command, KeyVersion, Op, OpReply, Reply, SessionId, Txn, TxnReply, query::ReadTxn};
 
-use self::drawing::Drawing;
+use self::drawing::{Drawing, Way};
 use super::{Asked, strange};
 use crate::{
     history::{Action, Answer, Ended},
     workload::worker::Worker,
 };
 
-/// The API that runs a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
-    Service,
-    Client,
-    Etcd,
-}
-
-/// A worker that does transactions.
 pub(in crate::workload) async fn transactor(mut worker: Worker) {
     let mut known = BTreeMap::new();
     let mut session: Option<Session> = None;
@@ -85,7 +76,7 @@ async fn by_service(worker: &mut Worker, txn: Txn, reads: bool) -> Asked<TxnRepl
     }
 }
 
-/// Keys as they were read last, so that comparisons have a chance.
+/// Remembers the keys that a reply shows, so that later comparisons can succeed.
 fn learn(reply: &TxnReply, known: &mut BTreeMap<Bytes, KeyVersion>) {
     for result in &reply.results {
         match result {

@@ -1,5 +1,4 @@
-//! A door without a protocol: what clients ask a server's service for that no call of the public
-//! API offers.
+//! Lets clients call a server's service directly, for requests that the public API doesn't offer.
 
 use std::{future::Future, time::Duration};
 
@@ -11,24 +10,24 @@ use ringfence_service::Service;
 
 use super::{Machine, Setup, World};
 
-/// The way of a message to a server or back, at most.
+/// Maximum latency of a message to or from a server.
 const WAY_MAX: Duration = Duration::from_millis(4);
 
-/// Why there is no answer.
+/// The reason for a missing answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unanswered {
-    /// The server is down, or of a version that doesn't have this. Surely nothing was done.
+    /// The server is down or too old, so the request certainly had no effect.
     NotDone,
-    /// What was asked for may be done.
+    /// The request may have taken effect.
     Unknown,
 }
 
 impl World {
-    /// Has a server answer a client, on whose machine this is called. Cancel safe: what was sent
-    /// goes on.
+    /// Runs `question` on a server, for the client on whose machine this is called. Cancel safe: a
+    /// request that was sent continues.
     ///
     /// # Errors
-    /// Why no answer comes.
+    /// No answer arrived.
     pub async fn ask<T, F>(
         &self,
         server: u64,
@@ -51,7 +50,7 @@ impl World {
         pass("call", server, false, Err(Unanswered::Unknown), call).await
     }
 
-    /// The service of a server that runs, if its version has what is asked for here.
+    /// Returns the service of a running server, if its version is new enough.
     fn service(&self, id: u64) -> Option<(NodeHandle, Service)> {
         let inner = self.inner();
         let service = inner.servers.get(&id)?.service.clone()?;
@@ -59,14 +58,14 @@ impl World {
         Some((self.shared.handle.get_node(node)?, service))
     }
 
-    /// A life of a server has begun to serve.
+    /// Registers a server that has begun to serve.
     pub(super) fn serves(&self, id: u64, server: &Server, level: u32) {
         let mut inner = self.inner();
         if let Some(machinery) = inner.servers.get_mut(&id) {
             machinery.node = Some(server.node().clone());
             machinery.replica = Some(server.replica().clone());
-            let has_door = level >= LEVEL_DOORS && machinery.setup == Setup::Member;
-            machinery.service = has_door.then(|| server.service().clone());
+            let is_new_enough = level >= LEVEL_DOORS && machinery.setup == Setup::Member;
+            machinery.service = is_new_enough.then(|| server.service().clone());
         }
     }
 }

@@ -1,0 +1,51 @@
+//! The violations that a checker reports.
+
+use crate::history::Time;
+
+/// A violation of a guarantee.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Broken {
+    pub checker: &'static str,
+    /// The earliest time at which the history shows it.
+    pub at: Time,
+    /// A description of the violation, with the events that show it.
+    pub what: String,
+}
+
+/// The name under which a panic is reported, as if a checker had found it.
+pub const NO_PANIC: &str = "no panic";
+
+/// The name under which a scenario's own checks report, as if they were a checker.
+pub const SCENARIO: &str = "scenario";
+
+impl Broken {
+    /// Returns its sort key for a report: by time, but a panic comes first. A panic cuts the
+    /// history short, so checkers may find false violations.
+    #[must_use]
+    pub fn rank(&self) -> (bool, Time) {
+        (self.checker != NO_PANIC, self.at)
+    }
+}
+
+/// The findings of one checker.
+pub(crate) struct Findings {
+    checker: &'static str,
+    pub broken: Vec<Broken>,
+    pub unknown: Vec<String>,
+}
+
+impl Findings {
+    pub fn of(checker: &'static str) -> Self {
+        Self { checker, broken: Vec::new(), unknown: Vec::new() }
+    }
+
+    /// Reports a violation.
+    pub fn broken(&mut self, at: Time, what: impl Into<String>) {
+        self.broken.push(Broken { checker: self.checker, at, what: what.into() });
+    }
+
+    /// Reports a part that the checker couldn't decide.
+    pub fn unknown(&mut self, why: impl Into<String>) {
+        self.unknown.push(why.into());
+    }
+}

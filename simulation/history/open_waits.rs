@@ -1,0 +1,38 @@
+//! Records callers' waits, and the faults that can excuse them.
+
+use super::{Awaited, ClientId, LostAnswer, Recorder, Server, Wait};
+
+/// A wait that is recorded when it is dropped.
+#[derive(Debug)]
+pub struct OpenWait {
+    recorder: Recorder,
+    wait: Wait,
+}
+
+impl Drop for OpenWait {
+    fn drop(&mut self) {
+        let wait = Wait { until: self.recorder.now(), ..self.wait.clone() };
+        self.recorder.add(|history| history.waits.push(wait));
+    }
+}
+
+impl Recorder {
+    /// Begins a wait.
+    #[must_use]
+    pub fn wait(&self, client: ClientId, server: Option<Server>, awaited: Awaited) -> OpenWait {
+        let now = self.now();
+        OpenWait { recorder: self.clone(), wait: Wait { client, server, from: now, until: now, awaited } }
+    }
+
+    /// Records that an attempt of a numbered put ended without an answer.
+    pub fn lost_answer(&self, session: u64) {
+        let at = self.now();
+        self.add(|history| history.lost_answers.push(LostAnswer { at, session }));
+    }
+
+    /// Records whether clients' messages or connections suffer faults from now on.
+    pub fn client_trouble(&self, has_trouble: bool) {
+        let at = self.now();
+        self.add(|history| history.client_trouble.push((at, has_trouble)));
+    }
+}

@@ -1,0 +1,74 @@
+//! Steps that several scenarios share.
+
+use std::time::Duration;
+
+use ringfence_consensus::AlarmKind;
+
+use crate::world::{World, client, status, until};
+
+/// The deadline of each call.
+pub(super) const DEADLINE: Duration = Duration::from_secs(10);
+/// The machine from which a scenario observes all servers. Its links are never cut.
+pub(super) const ABOVE: u32 = 3;
+
+/// Asks the server `through` to add another one, and to make it a voter.
+pub(super) async fn add_voter(world: &World, through: u64, id: u64) -> Result<(), String> {
+    let member = world.member(id);
+    let add = async move {
+        let cluster = client(&[through], DEADLINE)?.cluster();
+        cluster.add_learner(id, &member.client_address, &member.peer_address).await.map_err(said)?;
+        until("the promotion", || async { cluster.promote(id, false).await.map(drop).map_err(said) }).await
+    };
+    world.on_client(ABOVE, add).await
+}
+
+/// Waits until a condition of the world holds.
+pub(super) async fn until_true(what: &str, holds: impl Fn() -> bool) -> Result<(), String> {
+    until(what, || std::future::ready(holds().then_some(()).ok_or_else(|| "not yet".to_owned()))).await
+}
+
+/// Waits until a server reports an alarm of this kind.
+pub(super) async fn alarm(world: &World, id: u64, kind: AlarmKind) -> Result<(), String> {
+    until_true(&format!("the alarm {} on server {id}", kind.name()), || world.has_alarm(id, kind)).await
+}
+
+/// Waits until these servers follow the same leader, other than `not`, and returns it.
+pub(super) async fn agreed(servers: Vec<u64>, not: u64) -> Result<u64, String> {
+    until("a leader", || one_leader(servers.clone(), not)).await
+}
+
+async fn one_leader(servers: Vec<u64>, not: u64) -> Result<u64, String> {
+    let mut leaders = Vec::new();
+    for id in servers {
+        leaders.push(status(id).await?.leader);
+    }
+    match leaders.first() {
+        Some(Some(leader)) if *leader != not && leaders.iter().all(|other| *other == Some(*leader)) => Ok(*leader),
+        _ => Err(format!("they follow {leaders:?}")),
+    }
+}
+
+/// Waits until all servers have the same applied index, and checks that their states agree.
+pub(super) async fn same_state(servers: Vec<u64>) -> Result<(), String> {
+    let states = until("the same applied index on all", || same_index(servers.clone())).await?;
+    let Some(&(index, hash)) = states.first() else { return Err("there are no servers".to_owned()) };
+    if states.iter().any(|state| *state != (index, hash)) {
+        return Err(format!("states differ after the same entries: {states:?}"));
+    }
+    Ok(())
+}
+
+/// Applied index and hash of each server, once the indexes are the same.
+pub(super) async fn same_index(servers: Vec<u64>) -> Result<Vec<(u64, u64)>, String> {
+    let mut states = Vec::new();
+    for id in servers {
+        let status = status(id).await?;
+        states.push((status.applied_index, status.state_hash));
+    }
+    let same = states.windows(2).all(|pair| pair[0].0 == pair[1].0);
+    if same { Ok(states) } else { Err(format!("{states:?}")) }
+}
+
+pub(super) fn said(error: ringfence_client::Error) -> String {
+    error.to_string()
+}
