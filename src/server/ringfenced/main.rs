@@ -2,6 +2,7 @@
 //! [`Server`](ringfence_server::server::Server) until a signal, and tells by its exit code how it
 //! ended.
 
+mod documents;
 mod logs;
 mod offline;
 mod program;

@@ -27,7 +27,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{logs, offline};
+use crate::{documents, logs, offline};
 
 /// The command line or the configuration is wrong.
 const WRONG_CONFIGURATION: u8 = 2;
@@ -45,11 +45,14 @@ const ROOM_LOOK: Duration = Duration::from_millis(500);
 
 pub fn main() -> ExitCode {
     ringfence_metrics::build_info::set_commit(ringfence_version::COMMIT);
+    let command = || documents::with_commands(flags::command().version(ringfence_version::VERSION));
     // Help, the version and wrong flags end here, with 0 or 2.
-    let matches = flags::command().version(ringfence_version::VERSION).get_matches();
+    let matches = command().get_matches();
     match matches.subcommand() {
         Some(("restore", matches)) => return offline::restore(matches),
         Some(("check", matches)) => return offline::check(matches),
+        Some(("completions", matches)) => return documents::completions(command(), matches),
+        Some(("man-pages", matches)) => return documents::man_pages(command(), matches),
         _ => {}
     }
     let loaded = match flags::load(&matches, typed::variable) {

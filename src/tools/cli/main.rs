@@ -59,6 +59,7 @@ mod waiting;
 mod watch;
 mod zookeeper;
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::CommandFactory;
@@ -95,6 +96,7 @@ fn run(cli: Cli) -> Done {
     let output = Output::new(cli.global.json);
     match &cli.command {
         Command::Completions { shell } => return completions(output, *shell),
+        Command::ManPages { directory } => return man_pages(directory),
         Command::ExitCodes => return exit_codes(output),
         _ => {}
     }
@@ -152,7 +154,7 @@ async fn command(context: &Context, command: Command) -> Done {
         Command::Import(command) => import::run(context, command).await,
         Command::Bench(args) => bench::run(context, args).await,
         // These need no cluster and were done before.
-        Command::Completions { .. } | Command::ExitCodes => Ok(exit::DONE),
+        Command::Completions { .. } | Command::ManPages { .. } | Command::ExitCodes => Ok(exit::DONE),
     }
 }
 
@@ -160,6 +162,13 @@ fn completions(output: Output, shell: clap_complete::Shell) -> Done {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "ringfence", &mut script);
     output.bytes(&script)?;
+    Ok(exit::DONE)
+}
+
+fn man_pages(directory: &Path) -> Done {
+    std::fs::create_dir_all(directory)
+        .and_then(|()| clap_mangen::generate_to(Cli::command(), directory))
+        .map_err(|error| Failure::io(&format!("can't write the man pages to {}", directory.display()), &error))?;
     Ok(exit::DONE)
 }
 

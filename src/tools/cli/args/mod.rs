@@ -2,8 +2,10 @@
 //! too.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use ringfence_client::environment::endpoints::{self, Endpoints};
 
@@ -209,6 +211,15 @@ Examples:
     Completions {
         /// For which shell.
         shell: clap_complete::Shell,
+    },
+    /// Write a man page for each command.
+    #[command(after_help = "\
+Examples:
+  ringfence man-pages /usr/local/share/man/man1")]
+    ManPages {
+        /// The directory for the pages; created if missing.
+        #[arg(value_parser = OsStringValueParser::new().try_map(|name| ringfence_input::typed::file(&name)))]
+        directory: PathBuf,
     },
     /// List the exit codes.
     #[command(after_help = crate::exit::help())]
