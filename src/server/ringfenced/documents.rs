@@ -14,7 +14,7 @@ use clap::{
 use clap_complete::Shell;
 use ringfence_input::typed;
 
-use crate::program::CANNOT_START;
+use crate::exit::CANNOT_START;
 
 /// Adds `completions` and `man-pages` to the command line.
 pub fn with_commands(command: Command) -> Command {

@@ -3,6 +3,7 @@
 //! ended.
 
 mod documents;
+mod exit;
 mod logs;
 mod offline;
 mod program;

@@ -17,7 +17,10 @@ use ringfence_raft::{
 use ringfence_server::config::offline::{self, load_restore};
 use serde_json::{Value, json};
 
-use crate::program::{CANNOT_START, say, wrong_configuration};
+use crate::{
+    exit::CANNOT_START,
+    program::{say, wrong_configuration},
+};
 
 /// `ringfenced restore`.
 pub fn restore(matches: &ArgMatches) -> ExitCode {

@@ -27,14 +27,12 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{documents, logs, offline};
+use crate::{
+    documents,
+    exit::{CANNOT_GO_ON, CANNOT_START, WRONG_CONFIGURATION},
+    logs, offline,
+};
 
-/// The command line or the configuration is wrong.
-const WRONG_CONFIGURATION: u8 = 2;
-/// The server can't start.
-pub const CANNOT_START: u8 = 3;
-/// The server can't go on.
-const CANNOT_GO_ON: u8 = 4;
 /// How long a stop takes at most.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same signal within this time is one request to stop: `timeout` and other wrappers signal
