@@ -3,7 +3,7 @@
 import { Election } from "./election";
 import { call, engine, run, type Handle } from "./engine";
 import { Kv } from "./kv";
-import { acquire, holding, Lock, prepareClose, Session, type Grant } from "./locks";
+import { acquire, clusters, holding, Lock, prepareClose, Session, type Grant } from "./locks";
 import {
   checked,
   splitWork,
@@ -16,10 +16,46 @@ import {
   type Work,
 } from "./options";
 import { follow, toChange, type Change, type NativeChange } from "./streams";
+import { openView, type View, type ViewOptions } from "./view";
+
+/** A holder of a lock. */
+export interface Holder {
+  /** Describes its session. */
+  owner: string;
+  token: number;
+  value: Buffer;
+  session: string;
+  /** True for a shared lock or a semaphore. */
+  shared: boolean;
+  /** The time of the grant, by the leader's clock. */
+  since: Date;
+}
+
+/** Wraps a function, or decorates an `async` method. */
+export interface LockDecorator {
+  <This, Args extends unknown[], T>(
+    work: (this: This, ...args: Args) => T | PromiseLike<T>,
+    context?: unknown,
+  ): (this: This, ...args: Args) => Promise<T>;
+  /** With TypeScript's `experimentalDecorators`. */
+  (prototype: object, name: string | symbol, descriptor: PropertyDescriptor): void;
+}
+
+interface Connected {
+  handle: Handle;
+  settings: { endpoints: string[] };
+}
+
+/** For the package's own use. */
+export let handleOf: (client: Client) => Handle;
 
 /** A client of one cluster. It keeps the process alive only while a call is under way. */
 export class Client {
   private readonly on: Handle;
+
+  static {
+    handleOf = (client) => client.on;
+  }
 
   /** The keys. A write whose answer is lost rejects with `UnknownOutcomeError`. */
   readonly kv: Kv;
@@ -27,7 +63,12 @@ export class Client {
   /** Takes options, or just the endpoints. The client connects at its first call. */
   constructor(options: ClientOptions | string | readonly string[] = {}) {
     const isList = typeof options === "string" || Array.isArray(options);
-    this.on = run<{ handle: Handle }>("connect", isList ? { endpoints: options } : options).handle;
+    const { handle, settings } = run<Connected>(
+      "connect",
+      isList ? { endpoints: options } : options,
+    );
+    this.on = handle;
+    clusters.set(handle, String(settings.endpoints));
     this.kv = new Kv(this.on);
   }
 
@@ -40,6 +81,34 @@ export class Client {
   /** Takes a lock, for `await using` or `release()`. Locks aren't reentrant. */
   lock(name: Data, options: LockOptions = {}): Promise<Lock> {
     return acquire(this.on, name, options);
+  }
+
+  /** Returns a decorator: each call of the function that it wraps runs under this lock. */
+  locked(name: Data, options: LockOptions = {}): LockDecorator {
+    checked(options);
+    const withLock = (work: () => unknown) => this.withLock(name, options, work);
+    return ((first: unknown, _context?: unknown, descriptor?: PropertyDescriptor) => {
+      const work = descriptor ? descriptor.value : first;
+      if (typeof work !== "function" || /Generator/.test(work[Symbol.toStringTag])) {
+        throw new TypeError("`locked` wraps a function or method that isn't a generator");
+      }
+      function locked(this: unknown, ...args: unknown[]) {
+        return withLock(() => work.apply(this, args));
+      }
+      Object.defineProperty(locked, "name", { value: work.name });
+      return descriptor ? { ...descriptor, value: locked } : locked;
+    }) as LockDecorator;
+  }
+
+  /** Returns the holders of a lock, oldest first and 1000 at most. Empty if it is free. */
+  async holders(name: Data): Promise<Holder[]> {
+    const holders = await call<Holder[]>("holders", { on: this.on, name });
+    return holders.map((holder) => ({ ...holder, since: new Date(holder.since) }));
+  }
+
+  /** Loads the keys below a prefix, and keeps them current. Values are text by default. */
+  view<T = string>(prefix: string, options: ViewOptions<T> = {}): Promise<View<T>> {
+    return openView(this.on, prefix, options);
   }
 
   /** Runs `work` with a session, and closes it. Rejects with `SessionLostError` after a loss. */

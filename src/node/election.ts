@@ -2,7 +2,7 @@
 
 import { call, callUntil, type Handle } from "./engine";
 import { LockLostError } from "./errors";
-import { entryOf, Lock, type Grant } from "./locks";
+import { entryOf, Lock, watched, type Grant } from "./locks";
 import {
   checked,
   splitWork,
@@ -54,7 +54,7 @@ export class Election {
     const [options, work] = splitWork(args);
     for await (const term of this.lead(options)) {
       try {
-        await work(term);
+        await watched(term, work);
       } catch (error) {
         if (!isOver(error, term)) throw error;
         if (!isExpected(error, term)) {

@@ -3,7 +3,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 /// <reference types="node" preserve="true" />
 
-export { Client } from "./client";
+export { Client, type Holder, type LockDecorator } from "./client";
 export type { Election, Leader, Term } from "./election";
 export * from "./errors";
 export type { Entry, Key, Kv, PutResult, Txn, TxnResult } from "./kv";
@@ -23,3 +23,4 @@ export type {
 } from "./options";
 export type { Change, Delete, Put, State } from "./streams";
 export * from "./txn";
+export type { View, ViewOptions } from "./view";

@@ -4,12 +4,15 @@ import { addAbortListener, getEventListeners, setMaxListeners } from "node:event
 import { call, engine, exitHooks, inBackground, unwrap, type Handle } from "./engine";
 import { LockLostError, SessionLostError } from "./errors";
 import { Kv } from "./kv";
+import { warnIfNested, within, type Claim } from "./nesting";
 import { checked, splitWork, type ClaimOptions, type Data, type Work } from "./options";
 
 /** The engine's description of a lock or session. */
 export interface Grant {
   handle: Handle;
   token: number;
+  /** Empty for a session. */
+  claims: Claim[];
   /** Names it in errors. */
   subject: string;
   session: string;
@@ -20,6 +23,7 @@ export interface Entry {
   handle: Handle;
   /** Its client and, if it has one, its session. */
   owners: Handle[];
+  claims: Claim[];
   controller: AbortController;
   /** Its error for a loss. */
   lost(cause: string): Error;
@@ -34,6 +38,13 @@ export interface Entry {
 }
 
 const entries = new Map<Handle, Entry>();
+
+/** The endpoints of each client. */
+export const clusters = new WeakMap<Handle, string>();
+
+function clusterOf(owner: Handle): string {
+  return clusters.get(entries.get(owner)?.owners.at(-1) ?? owner) ?? "";
+}
 
 /** Aborts the signals of a client's or session's locks. Those in a block stay until it ends. */
 export function prepareClose(owner: Handle, cause: string): void {
@@ -73,14 +84,22 @@ abstract class Hold {
     owner: Handle,
     stop?: AbortSignal,
   ) {
-    const { handle, token, subject } = grant;
+    const { handle, token, claims, subject } = grant;
     const controller = new AbortController();
     const owners = [owner, ...(entries.get(owner)?.owners ?? [])];
     const lost = (cause: string) =>
       token === 0
         ? new SessionLostError(`${subject} was lost: ${cause}`, "session_lost")
         : new LockLostError(`${subject} was lost: ${cause}`, "not_held");
-    this.#entry = { handle, owners, controller, lost, inBlock: false, isSignalTaken: false };
+    this.#entry = {
+      handle,
+      owners,
+      claims,
+      controller,
+      lost,
+      inBlock: false,
+      isSignalTaken: false,
+    };
     entries.set(handle, this.#entry);
     setMaxListeners(Infinity, controller.signal);
     const listener = stop && addAbortListener(stop, () => controller.abort(stop.reason));
@@ -183,7 +202,23 @@ export class Session extends Hold {
 
 export async function acquire(on: Handle, name: Data, options: ClaimOptions): Promise<Lock> {
   const { signal, ...rest } = checked(options);
+  const isShared = Boolean(rest.shared || rest.permits);
+  if (rest.timeout !== 0) warnIfNested(clusterOf(on), name, isShared);
   return new Lock(await call("lock", { ...rest, on, name }, signal), on);
+}
+
+export function firstClaim(lock: Lock): { name: Buffer; token: number } {
+  const [{ name, token }] = entryOf(lock).claims;
+  return { name, token };
+}
+
+/** Runs `work`, and warns if it waits for a lock that `held` has. */
+export function watched<Held extends Lock | Session, T>(
+  held: Held,
+  work: (held: Held) => T | PromiseLike<T>,
+): Promise<T> {
+  const { handle, claims } = entryOf(held);
+  return within({ cluster: clusterOf(handle), claims, isHeld: () => held.held }, () => work(held));
 }
 
 /** Runs `work`, then releases. A loss wins over the work's own error, which becomes its cause. */
@@ -195,7 +230,7 @@ export async function holding<Held extends Lock | Session, T>(
   entryOf(held).inBlock = true;
   try {
     held.check();
-    result = await work(held);
+    result = await watched(held, work);
   } catch (cause) {
     await held[Symbol.asyncDispose]().catch((loss: Error) => {
       if (!(cause instanceof LockLostError)) throw Object.assign(loss, { cause });

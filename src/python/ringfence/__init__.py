@@ -9,7 +9,8 @@
 from ._client import Client, Election, Lock, Session, Term
 from ._kv import Kv, Stream
 from ._native import VERSION
-from ._types import Change, Delete, Entry, Leader, Put, PutResult, State, TxnResult
+from ._types import Change, Delete, Entry, Holder, Leader, Put, PutResult, State, TxnResult
+from ._view import View
 from .errors import (
     CompactedError,
     ForkedError,
@@ -50,6 +51,7 @@ __all__ = [
     "Election",
     "Entry",
     "ForkedError",
+    "Holder",
     "InvalidArgumentError",
     "Kv",
     "Leader",
@@ -70,6 +72,7 @@ __all__ = [
     "UnavailableError",
     "UnknownOutcomeError",
     "UntrustedError",
+    "View",
     "WaitTimeoutError",
     "absent",
     "create_revision",

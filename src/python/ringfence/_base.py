@@ -7,17 +7,22 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from types import AsyncGeneratorType, GeneratorType
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, Generic, ParamSpec, Self, TypeAlias, TypeVar
+from weakref import WeakValueDictionary
 
-from ._engine import logger, prepare_close, process, run
+from ._engine import logger, prepare_close, process, run, wait
 from ._native import Handle, Interrupted
 from ._types import Seconds
 from .errors import ForkedError, LockLostError, RingfenceError, _unwrap
 
 T = TypeVar("T")
+P = ParamSpec("P")
 File: TypeAlias = str | os.PathLike[str]
 OnLost: TypeAlias = Callable[[RingfenceError], object]
 Target: TypeAlias = Callable[[], Handle]
+
+# The locks of each thread or task, by its id, the cluster and the name.
+_taken: WeakValueDictionary[tuple[int, str, bytes], "BaseHold"] = WeakValueDictionary()
 
 
 class BaseClient:
@@ -42,6 +47,18 @@ class BaseClient:
         opened = run("connect", endpoints=endpoints, timeout=timeout, **paths)
         self._settings = {**opened["settings"], "timeout": timeout}
         self._handles: dict[int, Handle] = {os.getpid(): opened["handle"]}
+
+    @classmethod
+    def _isolated(cls, endpoint: str) -> Self:
+        """A client for the test kit. It ignores the variables, and bears a busy machine."""
+        client = cls.__new__(cls)
+        client._settings = {"endpoints": endpoint, "timeout": 60, "isolated": True}
+        client._handles = {}
+        return client
+
+    def _close_blocking(self) -> None:
+        prepare_close(self)
+        wait("close", on=self._target())
 
     def _target(self) -> Handle:
         """The native client of this process. A forked child makes its own."""
@@ -80,6 +97,7 @@ class BaseHold:
         self._pid: int | None = None
         # The thread that took it, or that runs its block.
         self._thread: threading.Thread | None = None
+        self._taker: object = None
         self._in_block = False
         self._idle_at_exit = False
         # The exception that was being handled when the block began.
@@ -94,17 +112,56 @@ class BaseHold:
         """Raises `LockLostError` or `SessionLostError` unless it is held. Sends no request."""
         _unwrap(self._target().check())
 
-    def _request(self) -> dict[str, object]:
+    def _fresh(self) -> Self:
+        """Returns a lock with the same arguments that hasn't been taken."""
+        return type(self)(
+            self._operation, self._source, self._on_lost, self._interrupts, **self._arguments
+        )
+
+    def _request(self, taker: object) -> dict[str, object]:
+        """Returns the arguments of the wait. `taker` is the thread or task that will wait."""
         if self._pid is not None:
             raise RuntimeError("a lock or session can be taken once; ask the client for another")
         self._pid = os.getpid()
+        if self._arguments.get("timeout") != 0:
+            self._warn_if_nested(taker)
         return {"on": self._source(), **self._arguments}
 
-    def _adopt(self) -> None:
+    def _wanted(self) -> list[tuple[object, bool]]:
+        """The names as the program gave them, each with True if other holders may share it."""
+        is_shared = self._arguments.get("shared") or self._arguments.get("permits")
+        return [(self._arguments.get("name"), bool(is_shared))]
+
+    def _cluster(self) -> str:
+        parent: Any = getattr(self._source, "__self__", None)
+        is_client = isinstance(parent, BaseClient)
+        return str(parent._settings["endpoints"] if is_client else parent._cluster())
+
+    def _warn_if_nested(self, taker: object) -> None:
+        for wanted, is_shared in self._wanted():
+            name = wanted.encode(errors="replace") if isinstance(wanted, str) else wanted
+            if not isinstance(name, bytes):
+                continue
+            outer = _taken.get((id(taker), self._cluster(), name))
+            if outer is None or outer._taker is not taker or not outer.held:
+                continue
+            claims = outer._granted()["claims"]
+            if not is_shared or any(one["exclusive"] for one in claims if one["name"] == name):
+                logger().warning(
+                    "this thread or task waits for the lock %r while it holds it; "
+                    "locks aren't reentrant, so pass the lock on",
+                    wanted,
+                    stack_info=True,
+                )
+
+    def _adopt(self, taker: object) -> None:
         """Tells the engine that work may run from now on. Raises if a close came first."""
         self._thread = threading.current_thread()
         self._target().set_working(None)
         process().holds.add(self)
+        self._taker = taker
+        for claim in self._granted()["claims"]:
+            _taken[id(taker), self._cluster(), claim["name"]] = self
         self.check()
 
     def _begin_block(self) -> None:
@@ -138,6 +195,7 @@ class BaseHold:
         """Starts the release, and doesn't wait for it."""
         if self._grant is not None and self._pid == os.getpid():
             self._target().end(self._succeeded)
+            self._taker = None
             process().holds.discard(self)
 
     def _record_end(self, outcome: list[Any]) -> bool:
@@ -197,6 +255,10 @@ class BaseLock(BaseHold):
         """The fencing token. Raises `LockLostError` once the lock is no longer held."""
         self.check()
         return int(self._granted()["token"])
+
+    def _first_claim(self) -> tuple[bytes, int]:
+        claim = self._granted()["claims"][0]
+        return claim["name"], claim["token"]
 
     def _conclude(self, loss: RingfenceError, error: BaseException | None, ours: bool) -> bool:
         is_exit = not ours and not isinstance(error, Exception | None)
@@ -269,3 +331,16 @@ def takes_lock(job: Callable[..., object]) -> bool:
     except ValueError:
         pass  # Some built-in functions have no signature.
     return False
+
+
+def check_decorated(function: object, is_async: bool) -> None:
+    """Refuses a function whose body would run after its lock was released."""
+    import inspect
+
+    if not callable(function):
+        raise TypeError(f"a lock decorates a function, not {type(function).__name__}")
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise TypeError("a generator runs after its call has returned; use `with` inside it")
+    if inspect.iscoroutinefunction(function) != is_async:
+        client = "ringfence.Client" if is_async else "ringfence.aio.Client"
+        raise TypeError(f"this function needs a lock of {client}")

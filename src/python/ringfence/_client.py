@@ -1,7 +1,8 @@
 """The client, its locks, sessions and elections, for threads."""
 
 from collections.abc import Awaitable, Callable, Generator
-from typing import Self, cast
+from functools import wraps
+from typing import Any, Self, cast, overload
 
 from ._base import (
     BaseClient,
@@ -9,14 +10,18 @@ from ._base import (
     BaseSession,
     BaseTerm,
     OnLost,
+    P,
+    T,
     Target,
+    check_decorated,
     check_ran,
     takes_lock,
 )
-from ._engine import prepare_close, run, wait
+from ._engine import run, wait
 from ._hold import Hold
 from ._kv import Kv, Stream
-from ._types import Change, Data, Leader, Seconds, to_change, to_leader
+from ._types import Change, Data, Holder, Leader, Seconds, to_change, to_holder, to_leader
+from ._view import View
 from .errors import LockLostError
 
 
@@ -41,6 +46,18 @@ class Lock(BaseLock, Hold):
     def sleep(self, duration: Seconds | None = None) -> None:
         """Sleeps, by default without end. Raises `LockLostError` as soon as the lock is gone."""
         wait("sleep", on=self._target(), duration=duration)
+
+    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+        """Decorates a function: each call takes a lock with these arguments."""
+        check_decorated(function, is_async=False)
+
+        @wraps(function)
+        def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
+            with self._fresh():
+                result = function(*arguments, **keywords)
+            return result
+
+        return locked
 
 
 class Term(BaseTerm, Lock):
@@ -177,6 +194,25 @@ class Client(BaseClient):
         """Returns the election with this name."""
         return Election(self._target, name)
 
+    def holders(self, name: Data) -> list[Holder]:
+        """Returns the holders of a lock, oldest first and 1000 at most. Empty if it is free."""
+        return [to_holder(fields) for fields in wait("holders", on=self._target(), name=name)]
+
+    @overload
+    def view(self, prefix: Data) -> View[str]: ...
+    @overload
+    def view(self, prefix: Data, decode: Callable[[bytes], T]) -> View[T]: ...
+    def view(self, prefix: Data, decode: Callable[[bytes], Any] = bytes.decode) -> View[Any]:
+        """Loads the keys below a prefix, and keeps them current. Values are text by default."""
+        view = View(self._target, prefix, decode)
+        try:
+            wait("view_reach", on=view._handle())
+        except BaseException:
+            view.close()
+            raise
+        view.snapshot()
+        return view
+
     def watch(
         self,
         key: Data | None = None,
@@ -231,8 +267,7 @@ class Client(BaseClient):
 
         Blocks that still run lose their locks, and release them when they end.
         """
-        prepare_close(self)
-        wait("close", on=self._target())
+        self._close_blocking()
 
     def __enter__(self) -> Self:
         return self

@@ -28,12 +28,13 @@ class Hold(BaseHold, Block):
     _outer: Sequence["Hold"] = ()
 
     def _take(self) -> bool:
-        request = self._request()
+        taker = threading.current_thread()
+        request = self._request(taker)
         try:
             self._grant = wait(self._operation, **request)
             if self._grant is None:
                 return False
-            self._adopt()
+            self._adopt(taker)
             process().monitor("ended", {"on": self._target()}, self._ended)
         except BaseException:
             self._end()

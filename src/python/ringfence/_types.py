@@ -1,6 +1,6 @@
 """The results of calls."""
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple, TypeAlias
 
 Data: TypeAlias = str | bytes | bytearray | memoryview
@@ -48,6 +48,17 @@ class Leader(NamedTuple):
     value: bytes
     token: int
     owner: str
+
+
+class Holder(NamedTuple):
+    """A holder of a lock. `owner` describes its session, and `since` is the leader's time."""
+
+    owner: str
+    token: int
+    value: bytes
+    session: str
+    shared: bool
+    since: datetime
 
 
 class _State(NamedTuple):
@@ -111,6 +122,11 @@ def to_change(fields: dict[str, Any]) -> Change:
     change = Put(key, fields["value"], revision) if is_put else Delete(key, revision)
     change.claim, change.last = fields["claim"], fields["last"]
     return change
+
+
+def to_holder(fields: dict[str, Any]) -> Holder:
+    since = datetime.fromtimestamp(fields.pop("since") / 1000, UTC)
+    return Holder(**fields, since=since)
 
 
 def to_leader(fields: dict[str, Any] | None) -> Leader | None:

@@ -26,6 +26,8 @@ SHORT = {
     "keys": "created",
     "session": "holding",
     "once": "ran",
+    "view": "rate",
+    "decorated": "held by",
 }
 PYTHON_SERVICES = {
     "web": "gunicorn --preload --workers 2 --timeout 0 --bind unix:web.sock web:application",

@@ -69,8 +69,10 @@ impl Connections {
             credentials: arguments.optional("credentials", file)?,
         };
         let deadline = arguments.optional("timeout", Arguments::positive_duration)?;
+        // The test kit's clients ignore the developer's variables.
+        let is_isolated = arguments.flag("isolated")?;
         arguments.finish()?;
-        let mut settings = given.or_environment().map_err(Error::from)?;
+        let mut settings = if is_isolated { given } else { given.or_environment().map_err(Error::from)? };
         // The client reads these files again, and a daemon may have changed its directory by then.
         let files = [&mut settings.cacert, &mut settings.cert, &mut settings.cert_key, &mut settings.credentials];
         for path in files.into_iter().flatten().filter(|path| path.exists()) {

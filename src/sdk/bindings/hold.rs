@@ -6,7 +6,7 @@ use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
 use futures::future::select_all;
 use parking_lot::Mutex;
-use ringfence_client::{Claim, Error, LockGuard, Loss, OnceRun, Session};
+use ringfence_client::{Claim, Error, LockGuard, LockMode, Loss, OnceRun, Session};
 use tokio::{sync::watch, time::timeout};
 
 use crate::{
@@ -48,8 +48,8 @@ pub struct Hold {
     session: Arc<Mutex<Option<Session>>>,
     /// The locks of a session.
     scope: Arc<Scope>,
-    /// `None` for a session.
-    pub claim: Option<Claim>,
+    /// Empty for a session.
+    pub claims: Vec<Claim>,
     state: State,
     released: watch::Receiver<Option<Result<()>>>,
 }
@@ -102,14 +102,14 @@ impl Hold {
     /// `parent` is the session that a lock uses, if it has none of its own.
     pub fn start(connection: Arc<Connection>, parent: Option<&Self>, owned: Owned) -> Value {
         let session = owned.session().clone();
-        let (claim, subject) = match &owned {
+        let (claims, subject) = match &owned {
             Owned::Session(_) => {
-                (None, Failure::new("SessionLostError", "session_lost", format!("session {:016x}", session.id())))
+                (Vec::new(), Failure::new("SessionLostError", "session_lost", format!("session {:016x}", session.id())))
             }
             Owned::Lock(guard, _) => {
                 let name = String::from_utf8_lossy(&guard.claim().name);
                 let subject = format!("the lock {name:?} with token {}", guard.token());
-                (Some(guard.claim().clone()), Failure::new("LockLostError", "not_held", subject))
+                (vec![guard.claim().clone()], Failure::new("LockLostError", "not_held", subject))
             }
         };
         let state = State { end: watch::Sender::new(None), work: watch::Sender::new(Work::Idle), subject };
@@ -123,10 +123,11 @@ impl Hold {
         let keeper = Keeper { state: state.clone(), session: session.clone(), scope: scope.clone(), endings, report };
         tokio::spawn(keeper.keep(owned));
         Value::map([
-            ("token", claim.as_ref().map_or(0, |claim| claim.token).into()),
+            ("token", claims.first().map_or(0, |claim| claim.token).into()),
+            ("claims", Value::List(claims.iter().map(describe).collect())),
             ("subject", state.subject.message.clone().into()),
             ("session", Value::session(id)),
-            ("handle", Value::handle(Arc::new(Self { connection, session, scope, claim, state, released }))),
+            ("handle", Value::handle(Arc::new(Self { connection, session, scope, claims, state, released }))),
         ])
     }
 
@@ -187,6 +188,14 @@ impl Hold {
             other => self.check().err().unwrap_or_else(|| other.into()),
         })
     }
+}
+
+fn describe(claim: &Claim) -> Value {
+    Value::map([
+        ("name", claim.name.clone().into()),
+        ("token", claim.token.into()),
+        ("exclusive", Value::Bool(claim.mode == LockMode::Exclusive)),
+    ])
 }
 
 impl Drop for Hold {
@@ -343,7 +352,7 @@ pub async fn sleep(mut arguments: Arguments) -> Result<Value> {
 
 pub async fn proclaim(mut arguments: Arguments) -> Result<Value> {
     let hold = arguments.target()?.require::<Hold>()?;
-    let claim = hold.claim.as_ref().ok_or_else(|| Failure::internal("a session can't proclaim"))?;
+    let claim = hold.claims.first().ok_or_else(|| Failure::internal("a session can't proclaim"))?;
     hold.check()?;
     let election = hold.connection.client()?.election(&claim.name);
     let value = arguments.bytes("value")?;

@@ -100,8 +100,11 @@ impl Keys {
     /// Under a lock, the cluster compares the token in the same revision as it writes.
     async fn write(&self, op: Op) -> Result<OpResult> {
         let Some(hold) = &self.hold else { return Ok(self.unfenced(op).await?) };
-        let Some(claim) = &hold.claim else { return hold.guard(self.unfenced(op)).await };
-        let mut answer = hold.guard(self.kv.txn(Txn::new().when_holds(&claim.name, claim.token).then(op))).await?;
+        if hold.claims.is_empty() {
+            return hold.guard(self.unfenced(op)).await;
+        }
+        let fence = hold.claims.iter().fold(Txn::new(), |txn, claim| txn.when_holds(&claim.name, claim.token));
+        let mut answer = hold.guard(self.kv.txn(fence.then(op))).await?;
         if !answer.succeeded {
             return Err(hold.lose(REVOKED));
         }

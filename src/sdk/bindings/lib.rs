@@ -24,7 +24,7 @@
 //! | `value`, `arguments`, `failure` | the data that crosses, its checks, and errors |
 //! | `connection`, `claims`, `hold`, `scope` | a client; waiting for a lock; holding it; closing |
 //! | `keys`, `transaction`, `sweep` | reads and fenced writes; deleting around claims |
-//! | `streams` | watches and observers |
+//! | `streams`, `view`, `holders` | watches and observers; a live copy of a prefix; others' locks |
 //! | `process`, `log` | `fork()`; the client's warnings |
 
 mod arguments;
@@ -33,6 +33,7 @@ mod connection;
 mod engine;
 mod failure;
 mod hold;
+mod holders;
 mod keys;
 mod log;
 mod operations;
@@ -42,6 +43,7 @@ mod streams;
 mod sweep;
 mod transaction;
 mod value;
+mod view;
 
 pub use arguments::TimeUnit;
 pub use engine::{Call, Engine, check, end, set_working};

@@ -9,10 +9,11 @@ use crate::{
     claims,
     connection::{self, Connections},
     failure::Result,
-    hold, keys,
+    hold, holders, keys,
     log::Log,
     streams,
     value::Value,
+    view,
 };
 
 /// The state of one engine.
@@ -44,11 +45,19 @@ pub fn start(context: Arc<Context>, operation: &str, arguments: Arguments) -> Bo
         "ended" => hold::ended(arguments).boxed(),
         "released" => hold::released(arguments).boxed(),
 
+        "holders" => holders::list(arguments).boxed(),
+        "revoke" => holders::revoke(arguments).boxed(),
         "leader" => streams::leader(arguments).boxed(),
         "observe" => async move { streams::observe(arguments) }.boxed(),
         "watch" => async move { streams::watch(arguments) }.boxed(),
         "next" => streams::next(arguments).boxed(),
         "stop" => streams::stop(arguments).boxed(),
+
+        "view" => async move { view::open(arguments) }.boxed(),
+        "view_read" => async move { view::read(arguments) }.boxed(),
+        "view_reach" => view::reach(arguments).boxed(),
+        "view_changed" => view::changed(arguments).boxed(),
+        "view_close" => async move { view::close(arguments) }.boxed(),
 
         unknown => unreachable!("the package asked for the unknown operation `{unknown}`"),
     }

@@ -1,6 +1,6 @@
 """The names of `ringfence` for asyncio, with `async with`, `async for` and `await`."""
 
-from .._types import Change, Delete, Entry, Leader, Put, PutResult, State, TxnResult
+from .._types import Change, Delete, Entry, Holder, Leader, Put, PutResult, State, TxnResult
 from ..errors import (
     CompactedError,
     ForkedError,
@@ -31,6 +31,7 @@ from ..txn import (
 )
 from ._client import Client, Election, Lock, Session, Term
 from ._kv import Kv, Stream
+from ._view import View
 
 __all__ = [
     "Change",
@@ -41,6 +42,7 @@ __all__ = [
     "Election",
     "Entry",
     "ForkedError",
+    "Holder",
     "InvalidArgumentError",
     "Kv",
     "Leader",
@@ -61,6 +63,7 @@ __all__ = [
     "UnavailableError",
     "UnknownOutcomeError",
     "UntrustedError",
+    "View",
     "WaitTimeoutError",
     "absent",
     "create_revision",

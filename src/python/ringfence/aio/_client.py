@@ -1,7 +1,8 @@
 """The client, its locks, sessions and elections, for asyncio."""
 
-from collections.abc import AsyncGenerator, Awaitable, Callable
-from typing import Self, cast
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
+from functools import wraps
+from typing import Any, Self, cast, overload
 
 from .._base import (
     BaseClient,
@@ -9,16 +10,20 @@ from .._base import (
     BaseSession,
     BaseTerm,
     OnLost,
+    P,
+    T,
     Target,
+    check_decorated,
     check_ran,
     takes_lock,
 )
 from .._engine import prepare_close, run
-from .._types import Change, Data, Leader, Seconds, to_change, to_leader
+from .._types import Change, Data, Holder, Leader, Seconds, to_change, to_holder, to_leader
 from ..errors import LockLostError
 from ._hold import Hold
 from ._kv import Kv, Stream
 from ._loop import wait
+from ._view import View
 
 
 class Lock(BaseLock, Hold):
@@ -42,6 +47,20 @@ class Lock(BaseLock, Hold):
     async def sleep(self, duration: Seconds | None = None) -> None:
         """Sleeps, by default without end. Raises `LockLostError` as soon as the lock is gone."""
         await wait("sleep", on=self._target(), duration=duration)
+
+    def __call__(
+        self, function: Callable[P, Coroutine[Any, Any, T]]
+    ) -> Callable[P, Coroutine[Any, Any, T]]:
+        """Decorates a function: each call takes a lock with these arguments."""
+        check_decorated(function, is_async=True)
+
+        @wraps(function)
+        async def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
+            async with self._fresh():
+                result = await function(*arguments, **keywords)
+            return result
+
+        return locked
 
 
 class Term(BaseTerm, Lock):
@@ -166,6 +185,25 @@ class Client(BaseClient):
     def election(self, name: Data) -> Election:
         """Returns the election with this name."""
         return Election(self._target, name)
+
+    async def holders(self, name: Data) -> list[Holder]:
+        """Returns the holders of a lock, oldest first and 1000 at most. Empty if it is free."""
+        return [to_holder(fields) for fields in await wait("holders", on=self._target(), name=name)]
+
+    @overload
+    async def view(self, prefix: Data) -> View[str]: ...
+    @overload
+    async def view(self, prefix: Data, decode: Callable[[bytes], T]) -> View[T]: ...
+    async def view(self, prefix: Data, decode: Callable[[bytes], Any] = bytes.decode) -> View[Any]:
+        """Loads the keys below a prefix, and keeps them current. Values are text by default."""
+        view = View(self._target, prefix, decode)
+        try:
+            await wait("view_reach", on=view._handle())
+        except BaseException:
+            view.close()
+            raise
+        view.snapshot()
+        return view
 
     def watch(
         self,

@@ -22,11 +22,12 @@ class Hold(BaseHold):
     _cancellations_before = 0
 
     async def _take(self) -> bool:
-        self._grant = await wait(self._operation, **self._request())
+        taker = asyncio.current_task()
+        self._grant = await wait(self._operation, **self._request(taker))
         if self._grant is None:
             return False
         try:
-            self._adopt()
+            self._adopt(taker)
             inbox().start("ended", {"on": self._target()}, self._ended)
         except BaseException:
             self._end()

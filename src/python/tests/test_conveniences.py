@@ -1,0 +1,71 @@
+"""The decorator, the list of holders, and the warning about nested locks."""
+
+import asyncio
+from datetime import UTC, datetime
+
+import pytest
+
+import ringfence
+import ringfence.aio
+from support import LONG_TTL
+
+NESTED = "while it holds it"
+
+
+def test_each_call_of_a_decorated_function_takes_the_lock(client, name):
+    @client.lock(name, ttl=LONG_TTL, owner="job", value="note")
+    def job(extra):
+        """Its text."""
+        return client.holders(name), extra
+
+    ([first], extra), ([second], _) = job(1), job(extra=2)
+    assert (first.owner, first.value, first.shared, extra) == ("job", b"note", False, 1)
+    assert first.token < second.token and first.since <= datetime.now(UTC)
+    assert client.holders(name) == [] and job.__doc__ == "Its text."
+
+
+def test_a_decorator_refuses_work_that_would_run_after_the_release(client, name):
+    async def coroutine():
+        return await other.holders(name)
+
+    def generator():
+        yield
+
+    other = ringfence.aio.Client(timeout=LONG_TTL)
+    assert len(asyncio.run(other.lock(name)(coroutine)())) == 1
+    for lock, function, message in [
+        (client.lock(name), coroutine, "ringfence.aio.Client"),
+        (client.lock(name), generator, "generator"),
+        (other.lock(name), lambda: None, "ringfence.Client"),
+    ]:
+        with pytest.raises(TypeError, match=message):
+            lock(function)
+
+
+def test_a_thread_that_waits_for_its_own_lock_is_warned(client, name, pool, caplog):
+    def wait():
+        with pytest.raises(ringfence.WaitTimeoutError):
+            client.lock(name, timeout=0.05).acquire()
+
+    with client.lock(name, shared=True), client.lock(name, shared=True):
+        pool.submit(wait).result()
+        assert NESTED not in caplog.text
+    with client.session() as session, session.lock(name):
+        assert NESTED not in caplog.text
+        wait()
+        assert NESTED in caplog.text
+
+
+def test_a_task_that_waits_for_its_own_lock_is_warned(cluster, name, caplog):
+    async def main():
+        async def wait():
+            with pytest.raises(ringfence.WaitTimeoutError):
+                await client.lock(name, timeout=0.05).acquire()
+
+        async with ringfence.aio.Client(timeout=LONG_TTL) as client, client.lock(name):
+            await asyncio.create_task(wait())
+            assert NESTED not in caplog.text
+            await wait()
+            assert NESTED in caplog.text
+
+    asyncio.run(main())

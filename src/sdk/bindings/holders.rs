@@ -1,0 +1,41 @@
+//! Looks at the holders of anybody's lock, and takes it away from them for the test kit.
+
+use ringfence_client::{Claim, Error, LockMode};
+
+use crate::{arguments::Arguments, connection::Connection, failure::Result, value::Value};
+
+pub async fn list(mut arguments: Arguments) -> Result<Value> {
+    let client = arguments.target()?.require::<Connection>()?.client()?;
+    let owners = client.locks().describe(arguments.nonempty("name")?, 0).await?.owners;
+    Ok(Value::List(owners.into_iter().map(describe).collect()))
+}
+
+fn describe(claim: Claim) -> Value {
+    Value::map([
+        ("owner", claim.session_owner.into()),
+        ("token", claim.token.into()),
+        ("value", claim.value.into()),
+        ("session", Value::session(claim.session)),
+        ("shared", Value::Bool(claim.mode != LockMode::Exclusive)),
+        ("since", claim.granted_wall_ms.into()),
+    ])
+}
+
+/// Releases all owners by force, or only the one with `token`. Returns their tokens.
+pub async fn revoke(mut arguments: Arguments) -> Result<Value> {
+    let locks = arguments.target()?.require::<Connection>()?.client()?.locks();
+    let (name, token) = (arguments.nonempty("name")?, arguments.optional("token", Arguments::integer)?);
+    // The loss may interrupt the caller, which cancels this call but not the task.
+    let revoked = tokio::spawn(async move {
+        let mut tokens: Vec<_> = locks.describe(&name, 0).await?.owners.iter().map(|claim| claim.token).collect();
+        tokens.retain(|owner| token.is_none_or(|token| token == *owner));
+        for token in &tokens {
+            match locks.force_release(&name, *token).await {
+                Ok(_) | Err(Error::NotHeld { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(tokens)
+    });
+    Ok(revoked.await.unwrap_or(Err(Error::Closed))?.into())
+}

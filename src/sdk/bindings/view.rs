@@ -1,0 +1,146 @@
+//! A live copy of a prefix. A package reads it by version, and decodes only new versions.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use parking_lot::Mutex;
+use ringfence_client::KeyValue;
+use tokio::sync::oneshot;
+
+use crate::{
+    arguments::Arguments,
+    connection::{Connection, null_if_closed},
+    failure::{Failure, Result},
+    value::Value,
+};
+
+/// The keys of locks and elections have no value here.
+type Source = ringfence_patterns::View<Option<Bytes>>;
+
+struct View {
+    connection: Arc<Connection>,
+    contents: Mutex<Contents>,
+    /// Tells the task that owns the watch to end.
+    stop: Mutex<Option<oneshot::Sender<()>>>,
+    /// Closed when that task has ended.
+    stopped: tokio::sync::watch::Receiver<()>,
+}
+
+struct Contents {
+    /// `None` once the view or its client is closed.
+    source: Option<Source>,
+    /// Counts the changes of `pairs`; 0 until they are loaded.
+    version: u64,
+    pairs: Vec<(String, Bytes)>,
+}
+
+impl Contents {
+    fn refresh(&mut self) {
+        let Some(source) = &mut self.source else { return };
+        if source.changed().now_or_never().is_none() {
+            return;
+        }
+        let entries = source.entries().into_iter();
+        let pairs: Vec<_> = entries.filter_map(|(key, value)| Some((key, Option::clone(&value)?))).collect();
+        if self.version == 0 || pairs != self.pairs {
+            (self.version, self.pairs) = (self.version + 1, pairs);
+        }
+    }
+}
+
+impl View {
+    /// Runs a wait that fails as soon as the view or its client is closed.
+    async fn wait(&self, wait: impl AsyncFnOnce(Source) -> Result<()>) -> Result<()> {
+        let closed = || Failure { message: "the view is closed".to_owned(), ..Failure::closed() };
+        let source = self.contents.lock().source.clone().ok_or_else(closed)?;
+        let mut stopped = self.stopped.clone();
+        tokio::select! {
+            biased;
+            _ = stopped.changed() => Err(closed()),
+            result = self.connection.while_open(wait(source)) => result,
+        }
+    }
+
+    fn close(&self) {
+        let mut contents = self.contents.lock();
+        contents.refresh();
+        contents.source = None;
+        self.stop.lock().take();
+    }
+}
+
+/// Starts the watch, and doesn't wait for it.
+pub fn open(mut arguments: Arguments) -> Result<Value> {
+    let connection = arguments.target()?.require::<Connection>()?;
+    let prefix = String::from_utf8(arguments.bytes("prefix")?.into());
+    let prefix = prefix.map_err(|_| Failure::invalid("`prefix` must be UTF-8; use `watch` for other keys"))?;
+    arguments.finish()?;
+    let decode = |entry: &KeyValue| Ok::<_, &str>((!entry.claim).then(|| entry.value.clone()));
+    let source = Some(Source::start(&connection.client()?, prefix, decode));
+    let (mut ending, (stop, unused)) = (connection.scope.join(), oneshot::channel());
+    let (running, stopped) = tokio::sync::watch::channel(());
+    let contents = Mutex::new(Contents { source, version: 0, pairs: Vec::new() });
+    let view = Arc::new(View { connection, contents, stop: Mutex::new(Some(stop)), stopped });
+    let known = Arc::downgrade(&view);
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            _ = unused => {}
+            _ = ending.changed() => known.upgrade().iter().for_each(|view| view.close()),
+        }
+        drop(running);
+    });
+    Ok(Value::handle(view))
+}
+
+pub fn close(mut arguments: Arguments) -> Result<Value> {
+    arguments.target()?.require::<View>()?.close();
+    Ok(Value::Null)
+}
+
+/// Returns the version, whether the view is stale, and the pairs unless that version was `seen`.
+pub fn read(mut arguments: Arguments) -> Result<Value> {
+    let (view, seen) = (arguments.target()?.require::<View>()?, arguments.integer("seen")?);
+    let mut contents = view.contents.lock();
+    contents.refresh();
+    let is_current = |source: &Source| source.is_loaded() && source.behind().is_none() && source.error().is_none();
+    let pair = |(key, value): &(String, Bytes)| Value::List(vec![key.clone().into(), value.clone().into()]);
+    let pairs = (contents.version != seen).then(|| Value::List(contents.pairs.iter().map(pair).collect()));
+    Ok(Value::map([
+        ("version", contents.version.into()),
+        ("stale", Value::Bool(!contents.source.as_ref().is_some_and(is_current))),
+        ("pairs", pairs.into()),
+    ]))
+}
+
+/// Waits for the first contents, and then for a `revision` if one is given.
+pub async fn reach(mut arguments: Arguments) -> Result<Value> {
+    let view = arguments.target()?.require::<View>()?;
+    let revision = arguments.optional("revision", Arguments::integer)?;
+    let reached = view.wait(async move |source| match revision {
+        Some(revision) => source.wait_for(revision).map(Ok).await,
+        None => source.loaded().await.map_err(|error| match error {
+            ringfence_patterns::Error::Client(error) => error.into(),
+            other => Failure::internal(&other.to_string()),
+        }),
+    });
+    reached.await.map(|()| Value::Null)
+}
+
+/// Waits for a version other than `seen`. Returns true, or null once the view is closed.
+pub async fn changed(mut arguments: Arguments) -> Result<Value> {
+    let (view, seen) = (arguments.target()?.require::<View>()?, arguments.integer("seen")?);
+    let version = || {
+        let mut contents = view.contents.lock();
+        contents.refresh();
+        contents.version
+    };
+    let changed = view.wait(async |mut source| {
+        while version() == seen {
+            source.changed().await;
+        }
+        Ok(())
+    });
+    changed.await.map(|()| Value::Bool(true)).or_else(null_if_closed)
+}
