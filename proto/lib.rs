@@ -6,6 +6,7 @@
 
 #[cfg(feature = "files")]
 pub mod backup;
+pub mod claims;
 #[cfg(feature = "files")]
 pub mod frames;
 

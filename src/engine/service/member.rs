@@ -13,7 +13,7 @@ use crate::{
     errors::ServiceError,
     headers::Headers,
     limits::WRITES_DRAIN_TIMEOUT,
-    proposer::{Proposer, WriteError},
+    proposer::{Proposer, Replies, WriteError},
     reader::{QuorumContact, ReadError, Reader},
     trace::Trace,
     underway::Underway,
@@ -123,16 +123,24 @@ impl Member {
         Ok(check(request, self.replica.level())?)
     }
 
-    /// Proposes requests in one log entry, in the turn of `user`. Returns the first refusal, or
-    /// else the last reply.
+    /// Proposes requests in one log entry, in the turn of `user`. Returns one reply for each.
+    pub(crate) async fn propose_all(
+        &self,
+        user: &str,
+        trace: Option<Trace>,
+        requests: Vec<Request>,
+    ) -> Result<Replies, ServiceError> {
+        Ok(self.proposer.propose_for(user, trace, requests).await?)
+    }
+
+    /// As [`Member::propose_all`]. Returns the first refusal, or else the last reply.
     pub(crate) async fn propose(
         &self,
         user: &str,
         trace: Option<Trace>,
         requests: Vec<Request>,
     ) -> Result<Reply, ServiceError> {
-        let replies = self.proposer.propose_for(user, trace, requests).await?;
-        Ok(replies.into_iter().reduce(Result::and).ok_or(WriteError::Unknown)??)
+        last_reply(self.propose_all(user, trace, requests).await?)
     }
 
     /// Whether a write was overtaken by new access rules and has attempts left. If so, this member
@@ -176,6 +184,11 @@ impl Member {
             never = mark => never,
         }
     }
+}
+
+/// Returns an entry's first refusal, or else its last reply.
+pub(crate) fn last_reply(replies: Replies) -> Result<Reply, ServiceError> {
+    Ok(replies.into_iter().reduce(Result::and).ok_or(WriteError::Unknown)??)
 }
 
 /// Checks a request against a feature level and all limits.

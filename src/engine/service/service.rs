@@ -2,14 +2,11 @@
 //!
 //! Busy calls are boxed here, so that they are compiled with this crate and not with each protocol.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Instant};
 
 use futures::{FutureExt as _, future::BoxFuture};
 use ringfence_core::{
-    Claim, ClaimView, Command, KeyVersion, OpenSession, Refusal, Reply, Request, RequestId, Revision, SessionId, State,
+    Command, KeyVersion, OpenSession, Refusal, Reply, Request, RequestId, Revision, SessionId, State,
     query::{self, Query, Range, RangeAnswer, Select, SessionView, Stats},
 };
 
@@ -21,12 +18,11 @@ use crate::{
     errors::ServiceError,
     headers::Header,
     large::{self, Counted, Large},
-    member::{Leaving, Member},
-    proposer::Renewed,
+    member::{Leaving, Member, last_reply},
+    proposer::{Renewed, Replies},
     quotas::Bounds,
     trace::{self, Trace, TraceSpan},
     underway::Underway,
-    waiting::{self, Start, Until},
     watch::{Begin, Filter, Mailbox, Watching},
     writes::{Write, random_session_id},
 };
@@ -85,26 +81,28 @@ impl Service {
         allowed
     }
 
-    /// Allows accepted writes, proposes them in one log entry, and records the last one. Returns
-    /// the first refusal, or else the last reply.
-    async fn execute(&self, requests: &mut [Request]) -> Result<Reply> {
+    /// Allows accepted writes, proposes them in one log entry, and records them. Returns one reply
+    /// for each.
+    pub(crate) async fn execute_all(&self, requests: &mut [Request]) -> Result<Replies> {
         let (Shared { member, audit, .. }, principal) = (&*self.shared, &self.principal);
-        let event = requests.last().and_then(|request| audit.prepare(principal, &request.command));
+        let events = audit.prepare_all(principal, requests);
         let mut attempts = 0;
-        let reply = 'attempts: loop {
+        let replies = 'attempts: loop {
             let mut allowed = Vec::with_capacity(requests.len());
             for request in &mut *requests {
                 if let Err(error) = self.allow_write(request, &mut allowed).await {
-                    break 'attempts authorization::refuse(member, request, error);
+                    break 'attempts authorization::refuse(member, request, error).map(|first| vec![Ok(first)]);
                 }
             }
-            let reply = member.propose(principal.name(), principal.trace(), allowed).await;
-            if !member.should_retry(&reply, &mut attempts).await? {
-                break reply;
+            let replies = member.propose_all(principal.name(), principal.trace(), allowed).await;
+            let refusal = replies.iter().flatten().find_map(|reply| reply.as_ref().err());
+            let first = refusal.map_or(Ok(()), |refusal| Err(refusal.clone().into()));
+            if !member.should_retry(&first, &mut attempts).await? {
+                break replies;
             }
         };
-        audit.record_write(principal, event, &reply);
-        reply
+        audit.record_writes(principal, events, &replies);
+        replies
     }
 
     /// Takes one write through all steps.
@@ -112,7 +110,8 @@ impl Service {
         Box::pin(async move {
             let mut accepted = [self.accept(request).await?];
             // Pinned here, so that `attend` holds a reference and not a second copy of the future.
-            self.member().attend(underway, std::pin::pin!(self.execute(&mut accepted))).await
+            let write = std::pin::pin!(self.execute_all(&mut accepted).map(|replies| last_reply(replies?)));
+            self.member().attend(underway, write).await
         })
     }
 
@@ -178,55 +177,6 @@ impl Service {
                 }
             }
         })
-    }
-
-    // Claims. Dropping the future of one of these calls withdraws its claim.
-
-    /// Claims a name, and waits up to `patience` until the claim is an owner.
-    ///
-    /// # Errors
-    /// The claim's refusal, [`ServiceError::WaitTimeout`], [`ServiceError::ClaimLost`]. If this
-    /// member is leaving, the claim may stay in the queue.
-    pub fn claim(&self, claim: Claim, patience: Option<Duration>) -> BoxFuture<'_, Result<ClaimView>> {
-        Box::pin(self.enqueue(None, claim, Until::Granted(patience)))
-    }
-
-    /// Opens the session that a claim names and makes the claim, in one log entry.
-    ///
-    /// # Errors
-    /// As [`Service::open_session`] and [`Service::claim`]. The session may be open after an error.
-    pub fn claim_with_ttl(
-        &self,
-        claim: Claim,
-        ttl_ms: u64,
-        owner: String,
-        until: Until,
-    ) -> BoxFuture<'_, Result<ClaimView>> {
-        Box::pin(self.enqueue(Some(OpenSession::new(claim.session, ttl_ms, owner)), claim, until))
-    }
-
-    /// As [`Service::claim`], for a claim that [`Service::claim_with_ttl`] has queued. It needs no
-    /// log entry if this member has applied the claim.
-    ///
-    /// # Errors
-    /// As [`Service::claim`].
-    pub fn resume_claim(&self, claim: Claim, patience: Option<Duration>) -> BoxFuture<'_, Result<ClaimView>> {
-        let (member, principal) = (self.member(), &self.principal);
-        let Some(found) = waiting::find(member, principal, &claim) else { return self.claim(claim, patience) };
-        Box::pin(async move {
-            self.count().await?;
-            waiting::wait(member, principal, claim, Start::Queued(found.into()), Until::Granted(patience)).await
-        })
-    }
-
-    async fn enqueue(&self, session: Option<OpenSession>, claim: Claim, until: Until) -> Result<ClaimView> {
-        let (service, mut requests) = (self.clone(), Vec::with_capacity(2));
-        for command in session.map(Command::OpenSession).into_iter().chain([Command::Claim(claim.clone())]) {
-            requests.push(self.accept(command.into()).await?);
-        }
-        // In its own task: if the caller leaves, the withdrawal must wait for the claim's outcome.
-        let proposed = Start::Proposed(tokio::spawn(async move { service.execute(&mut requests).await }));
-        waiting::wait(self.member(), &self.principal, claim, proposed, until).await
     }
 
     // The order of one read: count → catch up → allow → answer → allow again.

@@ -1,16 +1,15 @@
-//! Taking back claims that nobody waits for any more.
+//! Withdraws claims that no caller waits for any more.
 //!
-//! A wait ends without a grant because its time is over or because its caller has gone. Then its
-//! claim must leave the queue, or it would be granted to nobody and bar the others until its
-//! session ends. The withdrawal names the attempt, so that it can't hit a newer wait for the same
-//! claim. It is proposed only when the fate of the claim itself is known, for it must not come into
-//! the log before it; where nobody knows that fate, once more when the claim can't be on its way
-//! any longer.
+//! If a wait ends without a grant, its claims must leave their queues. Otherwise they would be
+//! granted to nobody, and block other callers until their session ends. A withdrawal names the
+//! attempt, so that it can't hit a newer wait for the same claim.
+//!
+//! The withdrawal must not enter the log before the claim, so it waits for the claim's outcome. If
+//! that is unknown, it is repeated once the claim can no longer be on its way.
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use ringfence_core::{Command, Reply, SessionId, Which};
+use ringfence_core::{Claim, Command, Reply, Request, Which};
 use ringfence_replica::Stopping;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -20,38 +19,33 @@ use tokio::{
 
 use crate::{
     errors::ServiceError,
-    proposer::{PATIENCE, Proposer, WriteError},
+    proposer::{PATIENCE, Proposer, Replies, WriteError},
 };
 
-/// The reply to a claim, once it comes.
-pub type Claiming = JoinHandle<Result<Reply, ServiceError>>;
+/// The task that proposes claims.
+pub type Claiming = JoinHandle<Result<Replies, ServiceError>>;
 
-/// How long a withdrawal is tried. Longer than any election; what is left then goes with its
+/// How long a withdrawal is tried. Longer than any election; a claim that remains ends with its
 /// session.
 const TRY: Duration = Duration::from_secs(60);
 /// Pause between two tries.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// A claim that is to be taken back.
+/// The claims of one wait, which are withdrawn in one log entry.
 pub struct Withdrawal {
-    /// Name of the queue.
-    pub name: Bytes,
-    /// The claim's session.
-    pub session: SessionId,
-    /// The claim's suffix.
-    pub suffix: Bytes,
-    /// The attempt that is given up.
-    pub attempt: u64,
-    /// The claim itself, where its fate is not known yet.
+    /// The claims, each with the attempt that is given up.
+    pub claims: Vec<Claim>,
+    /// An earlier proposal has queued them, whatever the outcome of `claiming` is.
+    pub is_queued: bool,
+    /// Their proposal, if its outcome isn't known yet.
     pub claiming: Option<Claiming>,
-    /// Told when it is done.
+    /// Notified when the claims are withdrawn.
     pub done: Option<oneshot::Sender<()>>,
 }
 
-/// Where claims are given to be taken back. Clones are the same place.
+/// The queue of withdrawals. Clones share it.
 ///
-/// A task of its own does it: a caller that has gone can't, and what is dropped at the end of a
-/// runtime must not start tasks.
+/// One task starts them, because a destructor must not start tasks while the runtime ends.
 #[derive(Clone)]
 pub struct Withdrawals {
     sender: mpsc::UnboundedSender<Withdrawal>,
@@ -75,43 +69,52 @@ impl Withdrawals {
         Self { sender }
     }
 
-    /// Takes a claim back, in the background.
+    /// Withdraws claims in the background.
     pub fn push(&self, withdrawal: Withdrawal) {
         // Fails only when the server stops, and then the client asks again elsewhere.
         let _ = self.sender.send(withdrawal);
     }
 }
 
-async fn withdraw(proposer: Proposer, stopping: Stopping, mut withdrawal: Withdrawal) {
-    let doubtful = match withdrawal.claiming.take() {
-        Some(claiming) => match claiming.await {
-            // It never entered the queue.
-            Ok(Err(error)) if !error.may_be_done() => return,
-            Ok(Ok(_)) => false,
-            Ok(Err(_)) | Err(_) => true,
-        },
-        None => false,
-    };
-    release(&proposer, &stopping, &withdrawal).await;
-    if let Some(done) = withdrawal.done.take() {
-        let _ = done.send(());
-    }
-    if doubtful {
-        sleep(PATIENCE).await;
-        release(&proposer, &stopping, &withdrawal).await;
+/// Whether a proposal of `count` claims has queued any. A full state may admit only part of a set.
+pub fn has_claimed(outcome: &Result<Replies, ServiceError>, count: usize) -> bool {
+    match outcome {
+        Ok(replies) => replies.iter().any(|reply| matches!(reply, Ok(Reply::Claimed(_)))),
+        Err(error) => count > 1 && matches!(error, ServiceError::Write(WriteError::StateFull { .. })),
     }
 }
 
-/// Proposes the release until it is done or there is nothing to release.
-async fn release(proposer: &Proposer, stopping: &Stopping, withdrawal: &Withdrawal) {
+/// The request that releases a claim, unless a newer attempt has taken it over.
+pub fn release_of(claim: &Claim) -> Request {
+    let which = Which::Attempt { suffix: claim.suffix.clone(), attempt: claim.attempt };
+    Command::Release { name: claim.name.clone(), session: claim.session, which }.into()
+}
+
+async fn withdraw(proposer: Proposer, stopping: Stopping, withdrawal: Withdrawal) {
+    let Withdrawal { claims, mut is_queued, claiming, done } = withdrawal;
+    let mut is_unknown = false;
+    if let Some(claiming) = claiming {
+        let outcome = claiming.await.unwrap_or(Err(WriteError::Unknown.into()));
+        is_queued |= has_claimed(&outcome, claims.len());
+        is_unknown = outcome.is_err_and(|error| error.may_be_done());
+    }
+    if is_queued || is_unknown {
+        release(&proposer, &stopping, &claims).await;
+    }
+    if let Some(done) = done {
+        let _ = done.send(());
+    }
+    if is_unknown {
+        sleep(PATIENCE).await;
+        release(&proposer, &stopping, &claims).await;
+    }
+}
+
+/// Proposes the releases until they are done or there is nothing to release.
+async fn release(proposer: &Proposer, stopping: &Stopping, claims: &[Claim]) {
     let began = Instant::now();
-    let command = Command::Release {
-        name: withdrawal.name.clone(),
-        session: withdrawal.session,
-        which: Which::Attempt { suffix: withdrawal.suffix.clone(), attempt: withdrawal.attempt },
-    };
     while !stopping.is_stopping() && began.elapsed() < TRY {
-        match proposer.propose_one(command.clone().into()).await {
+        match proposer.propose(claims.iter().map(release_of).collect()).await {
             Ok(_) => {
                 #[cfg(madsim)]
                 ringfence_probes::hit(ringfence_probes::marks::CLAIM_WITHDRAWN);

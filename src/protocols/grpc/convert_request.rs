@@ -156,6 +156,20 @@ pub fn claim(request: v1::LockAcquireRequest, only_if_free: bool) -> Result<Clai
     })
 }
 
+/// The claims of a lock set, in the order of the request.
+///
+/// # Errors
+/// As [`session_id`] and [`mode`].
+pub fn claim_set(request: v1::LockAcquireAllRequest) -> Result<Vec<Claim>, Status> {
+    let (session, attempt) = (session_id(request.session_id)?, attempt(request.attempt));
+    let v1::LockAcquireAllRequest { suffix, locks, value, only_if_free, .. } = request;
+    let claim = |lock: v1::LockSetMember| {
+        let (mode, suffix, value) = (mode(lock.mode, lock.permits)?, suffix.clone(), value.clone());
+        Ok(Claim { name: lock.name, session, suffix, mode, value, attempt, only_if_free })
+    };
+    locks.into_iter().map(claim).collect()
+}
+
 /// A set of keys, as requests name it: one key, a range, a prefix, or a key and all above it.
 ///
 /// # Errors

@@ -1,18 +1,23 @@
 //! `ringfence.v1.Election`.
 
+use std::time::Duration;
+
 use futures::stream::{self, BoxStream};
 use ringfence_core::{
     Claim, Command, Mode, Which,
     query::{Queue, QueueAnswer},
 };
-use ringfence_proto::v1::{self, election_server};
+use ringfence_proto::{
+    claims::priority_of,
+    v1::{self, election_server},
+};
 use ringfence_service::{Header, Service, streams::LeaderStream, writes::Release};
 use tonic::{Request, Response, Status};
 
 use crate::{
     convert::{self, header, response_header},
     convert_request::{attempt, freshness, session_id, wait},
-    errors::status,
+    errors::{invalid, status},
 };
 
 /// The service.
@@ -43,6 +48,9 @@ impl election_server::Election for Election {
     ) -> Result<Response<v1::ElectionCampaignResponse>, Status> {
         let request = request.into_inner();
         let patience = wait(request.wait_ms)?;
+        if request.attempt == 0 && priority_of(&request.suffix).is_some() {
+            return Err(invalid("a priority needs a numbered attempt: send 1, and add 1 for each retry"));
+        }
         let claim = Claim {
             session: session_id(request.session_id)?,
             mode: Mode::Exclusive,
@@ -58,6 +66,18 @@ impl election_server::Election for Election {
         Ok(Response::new(v1::ElectionCampaignResponse {
             header: header(&self.service, view.token.max(view.mod_revision)),
             claim: Some(convert::claim(view)),
+        }))
+    }
+
+    async fn await_successor(
+        &self,
+        request: Request<v1::ElectionAwaitSuccessorRequest>,
+    ) -> Result<Response<v1::ElectionAwaitSuccessorResponse>, Status> {
+        let v1::ElectionAwaitSuccessorRequest { name, token, after_ms } = request.into_inner();
+        let view = self.service.await_successor(name, token, Duration::from_millis(after_ms)).await.map_err(status)?;
+        Ok(Response::new(v1::ElectionAwaitSuccessorResponse {
+            header: header(&self.service, view.token),
+            successor: Some(convert::claim(view)),
         }))
     }
 

@@ -1,12 +1,12 @@
 //! `ringfence.v1.Lock`.
 
 use ringfence_core::{
-    ClaimView, Command, Which,
+    ClaimView, Command, OpenSession, Which,
     query::{Owner, Queue, QueueSummary, Queues},
 };
 use ringfence_proto::v1::{self, lock_server};
 use ringfence_service::{
-    Freshness, Service,
+    Freshness, Service, Until,
     writes::{ForceRelease, Release, Write},
 };
 use tonic::{Request, Response, Status};
@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     answer_size::{fit_locks, fit_queue},
     convert::{self, header, response_header},
-    convert_request::{claim, freshness, page, session_id, wait},
+    convert_request::{claim, claim_set, freshness, page, session_id, wait},
     errors::status,
 };
 
@@ -82,6 +82,22 @@ impl lock_server::Lock for Lock {
         };
         let claim = claim(request, true)?;
         self.service.claim(claim, None).await.map(|view| self.acquired(view)).map_err(status)
+    }
+
+    async fn acquire_all(
+        &self,
+        request: Request<v1::LockAcquireAllRequest>,
+    ) -> Result<Response<v1::LockAcquireAllResponse>, Status> {
+        let mut request = request.into_inner();
+        let (id, patience) = (session_id(request.session_id)?, wait(request.wait_ms)?);
+        let session = request.open_session.take().map(|session| OpenSession::new(id, session.ttl_ms, session.owner));
+        let until = if session.is_some() { Until::Queued } else { Until::Granted(patience) };
+        let views = self.service.claim_all(session, claim_set(request)?, until).await.map_err(status)?;
+        let revision = views.iter().map(|view| view.token.max(view.mod_revision)).max().unwrap_or_default();
+        Ok(Response::new(v1::LockAcquireAllResponse {
+            header: header(&self.service, revision),
+            claims: views.into_iter().map(convert::claim).collect(),
+        }))
     }
 
     async fn release(

@@ -47,6 +47,7 @@
 //! | module | what it does |
 //! |---|---|
 //! | `environment` | finds endpoints, certificates and credentials as the command line does |
+//! | `fence` | holds the SQL that makes a database check tokens |
 //! | `recipes` | what applications do together: locks, elections, runs that succeed once |
 //! | `api` | the cluster's calls: keys, watches, access, backups, members |
 //! | `session` | the client and its sessions, whose leases it counts and renews |
@@ -63,6 +64,7 @@ mod api;
 mod call;
 #[cfg(not(madsim))]
 pub mod environment;
+pub mod fence;
 mod recipes;
 mod session;
 mod wire;

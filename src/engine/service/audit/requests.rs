@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use ringfence_consensus::{Admin, AdminDone, AdminError};
-use ringfence_core::{Command, Refusal, Reply, access::AccessChange};
+use ringfence_core::{Command, Refusal, Reply, Request, access::AccessChange};
 use ringfence_replica::blocking;
 
 use super::{Event, Trail};
 use crate::{
     authorization::{Need, Principal},
     errors::ServiceError,
-    proposer::wall_ms,
+    proposer::{Replies, wall_ms},
 };
 
 /// Maximum length of a refusal's text, which may quote the caller's input.
@@ -67,6 +67,36 @@ impl Audit {
             (Ok(_), event) => event.into_iter().for_each(|event| trail.record(event)),
             (Err(error), Some(event)) if error.may_be_done() => trail.record(Event { unsure: true, ..event }),
             (Err(error), _) => self.record_refusal(principal, error),
+        }
+    }
+
+    /// Prepares the events of an entry's requests for [`Self::record_writes`], each with its place.
+    pub fn prepare_all(&self, principal: &Principal, requests: &[Request]) -> Vec<(usize, Event)> {
+        let prepare = |(place, request): (usize, &Request)| Some((place, self.prepare(principal, &request.command)?));
+        requests.iter().enumerate().filter_map(prepare).collect()
+    }
+
+    /// Records each of an entry's writes that was or may have been done, and its first refusal.
+    pub fn record_writes(
+        &self,
+        principal: &Principal,
+        events: Vec<(usize, Event)>,
+        replies: &Result<Replies, ServiceError>,
+    ) {
+        if self.0.is_none() {
+            return;
+        }
+        for (place, event) in events {
+            match replies.as_ref().map(|replies| replies.get(place)) {
+                Ok(Some(Ok(reply))) => self.record_write(principal, Some(event), &Ok(reply.clone())),
+                Err(error) if error.may_be_done() => self.record_write(principal, Some(event), &Err(error.clone())),
+                _ => {}
+            }
+        }
+        match replies.as_ref().map(|replies| replies.iter().find_map(|reply| reply.as_ref().err())) {
+            Ok(Some(refusal)) => self.record_refusal(principal, &refusal.clone().into()),
+            Ok(None) => {}
+            Err(error) => self.record_refusal(principal, error),
         }
     }
 

@@ -1,9 +1,9 @@
 //! Sessions and claims that last as long as a connection. The member renews them for the client.
 
-use std::{pin::pin, time::Duration};
+use std::{future::pending, pin::pin, time::Duration};
 
-use futures::future::BoxFuture;
-use ringfence_core::{Claim, ClaimView, Refusal, SessionId, query::Owner};
+use futures::future::{BoxFuture, select_all};
+use ringfence_core::{Claim, ClaimView, OpenSession, Refusal, SessionId, query::Owner};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::{
@@ -31,6 +31,9 @@ pub enum Loss {
     /// This member is leaving.
     #[error("this member can't vouch for it any more")]
     MemberLeaving,
+    /// The claim has reached its maximum hold time.
+    #[error("it was held for longer than max_hold")]
+    HeldTooLong,
 }
 
 /// A session that lives while its connection calls [`Self::keep_alive`]. Dropping it closes it.
@@ -40,12 +43,20 @@ pub struct ConnectionSession {
     ttl: Duration,
     /// When the last acknowledged renewal was sent.
     renewed: Instant,
+    /// Dropping the session lets it expire instead of closing it.
+    is_left_to_expire: bool,
 }
 
 impl ConnectionSession {
     /// Takes over a session. `sent` is when the request that opened it was sent.
     pub fn new(service: &Service, id: SessionId, ttl_ms: u64, sent: Instant) -> Self {
-        Self { service: service.clone(), id, ttl: Duration::from_millis(ttl_ms), renewed: sent }
+        Self {
+            service: service.clone(),
+            id,
+            ttl: Duration::from_millis(ttl_ms),
+            renewed: sent,
+            is_left_to_expire: false,
+        }
     }
 
     /// Waits until a third of the TTL has passed, and renews the session. Cancel safe.
@@ -71,6 +82,9 @@ impl ConnectionSession {
 
 impl Drop for ConnectionSession {
     fn drop(&mut self) {
+        if self.is_left_to_expire {
+            return;
+        }
         let (service, id) = (self.service.clone(), self.id);
         tokio::spawn(async move {
             // If it can't be closed now, it expires.
@@ -81,29 +95,46 @@ impl Drop for ConnectionSession {
     }
 }
 
-/// A granted claim with a [`ConnectionSession`] of its own. Dropping it releases the claim.
+/// Granted claims with a [`ConnectionSession`] of their own. Dropping it releases them.
 pub struct Hold {
-    /// The claim as it was granted.
-    pub claim: ClaimView,
+    /// The claims as they were granted, in the order of the request.
+    pub claims: Vec<ClaimView>,
     session: ConnectionSession,
-    owners_changed: Signal,
+    owners_changed: Vec<Signal>,
     leaving: BoxFuture<'static, Leaving>,
+    /// Resolves at the maximum hold time.
+    limit: BoxFuture<'static, ()>,
+    /// Resolves when the leader should yield.
+    successor: BoxFuture<'static, ()>,
+}
+
+/// An event of a [`Hold`] that goes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HoldEvent {
+    /// The session was renewed.
+    Renewed,
+    /// A candidate with a higher priority is next; see [`Hold::yield_after`].
+    Outranked,
 }
 
 impl Hold {
-    /// Opens the claim's session and claims in one log entry. Renews the session during the wait.
+    /// Opens the claims' session and makes them in one log entry. Renews the session during the
+    /// wait.
     ///
     /// # Errors
-    /// As [`Service::claim_with_ttl`].
+    /// As [`Service::claim_all`].
     pub async fn acquire(
         service: &Service,
-        claim: Claim,
+        claims: Vec<Claim>,
         ttl_ms: u64,
         owner: String,
         patience: Option<Duration>,
     ) -> Result<Self, ServiceError> {
-        let (id, sent) = (claim.session, Instant::now());
-        let queued = service.claim_with_ttl(claim.clone(), ttl_ms, owner, Until::Queued).await;
+        let (id, sent) = (claims.first().ok_or(ServiceError::UnexpectedReply)?.session, Instant::now());
+        let queued = match &claims[..] {
+            [claim] => service.claim_with_ttl(claim.clone(), ttl_ms, owner, Until::Queued).await.map(|view| vec![view]),
+            _ => service.claim_all(Some(OpenSession::new(id, ttl_ms, owner)), claims.clone(), Until::Queued).await,
+        };
         let mut session = match queued {
             // The queue refuses a claim after its session was opened.
             Ok(_) | Err(ServiceError::Refused(Refusal::LockHeld { .. } | Refusal::PermitsMismatch { .. })) => {
@@ -111,38 +142,72 @@ impl Hold {
             }
             Err(error) => return Err(error),
         };
-        let (member, mut view) = (service.member(), queued?);
-        let start = Start::Queued(Box::new(view.clone()));
-        let mut granted = pin!(waiting::wait(member, service.principal(), claim, start, Until::Granted(patience)));
-        while !view.owner {
+        let mut views = queued?;
+        let mut granted = pin!(waiting::wait(service, claims, Start::Queued(views.clone()), Until::Granted(patience)));
+        while !views.iter().all(|view| view.owner) {
             tokio::select! {
                 biased;
-                granted = &mut granted => view = granted?,
+                granted = &mut granted => views = granted?,
                 kept = session.keep_alive() => kept.map_err(|_| ServiceError::ClaimLost)?,
             }
         }
-        let owners_changed = member.hub.queue(view.name.clone());
-        Ok(Self { claim: view, session, owners_changed, leaving: service.leaving() })
+        let owners_changed = views.iter().map(|view| service.member().hub.queue(view.name.clone())).collect();
+        let (limit, successor) = (Box::pin(pending()), Box::pin(pending()));
+        Ok(Self { claims: views, session, owners_changed, leaving: service.leaving(), limit, successor })
     }
 
-    /// Returns after the session's next renewal. Cancel safe.
+    /// Ends the hold with [`Loss::HeldTooLong`] after this time from now. The session then expires,
+    /// so the client's work has the rest of the lease to stop.
+    pub fn max_hold(&mut self, limit: Duration) {
+        self.limit = Box::pin(sleep(limit));
+    }
+
+    /// Reports [`HoldEvent::Outranked`] once, when the first waiter has outranked this leader for
+    /// `after`.
+    pub fn yield_after(&mut self, after: Duration) {
+        let Some(ClaimView { name, token, .. }) = self.claims.first().cloned() else { return };
+        let service = self.session.service.clone();
+        self.successor = Box::pin(async move {
+            service.member().replica.wait_revision(token).await;
+            // `keep_alive` reports a lost claim or permission itself.
+            if waiting::successor(&service, name, token, after).await.is_err() {
+                pending::<()>().await;
+            }
+        });
+    }
+
+    /// Returns after the session's next renewal, or when the leader should yield. Cancel safe.
     ///
     /// # Errors
-    /// The claim is lost. Don't call it again then.
-    pub async fn keep_alive(&mut self) -> Result<(), Loss> {
-        let Self { claim: ClaimView { name, token, .. }, session, .. } = self;
+    /// A claim is lost. Don't call it again then.
+    pub async fn keep_alive(&mut self) -> Result<HoldEvent, Loss> {
         loop {
+            let changed = select_all(self.owners_changed.iter_mut().map(|signal| Box::pin(signal.raised())));
             tokio::select! {
                 biased;
+                () = &mut self.limit => {
+                    self.session.is_left_to_expire = true;
+                    return Err(Loss::HeldTooLong);
+                }
                 _ = &mut self.leaving => return Err(Loss::MemberLeaving),
-                () = self.owners_changed.raised() => {}
-                kept = session.keep_alive() => return kept,
+                () = async { changed.await.0 } => {}
+                () = &mut self.successor => {
+                    self.successor = Box::pin(pending());
+                    return Ok(HoldEvent::Outranked);
+                }
+                kept = self.session.keep_alive() => return kept.map(|()| HoldEvent::Renewed),
             }
-            // A follower may not have applied the claim yet.
-            let found = session.service.look(&Owner { name: name.clone(), token: *token });
-            if !found.is_ok_and(|(answer, header)| answer.owner || header.revision < *token) {
+            if !self.claims.iter().all(|claim| self.still_owns(claim)) {
+                // The work may still run under the other locks of a set.
+                self.session.is_left_to_expire = self.claims.len() > 1;
                 return Err(Loss::Revoked);
             }
         }
+    }
+
+    fn still_owns(&self, claim: &ClaimView) -> bool {
+        let found = self.session.service.look(&Owner { name: claim.name.clone(), token: claim.token });
+        // A follower may not have applied the claim yet.
+        found.is_ok_and(|(answer, header)| answer.owner || header.revision < claim.token)
     }
 }

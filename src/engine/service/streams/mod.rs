@@ -7,7 +7,7 @@ mod turns;
 mod watch;
 
 pub use self::{
-    hold::{ConnectionSession, Hold, Loss},
+    hold::{ConnectionSession, Hold, HoldEvent, Loss},
     leaders::LeaderStream,
     pages::{ListEnd, Pages, Part},
     turns::{Open, Turns, Update},

@@ -7,7 +7,7 @@ use std::sync::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ringfence_core::{Change, Outcome, Revision, State, query::Stats};
+use ringfence_core::{Change, Outcome, Reply, Revision, State, query::Stats};
 use ringfence_replica::{Observer, Replica};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -42,6 +42,7 @@ pub struct Hub {
     catching_up: Semaphore,
     claims: Signals,
     queues: Signals,
+    queue_orders: Signals,
     /// Revision of the rules that everybody was told of.
     rules: AtomicU64,
 }
@@ -66,6 +67,7 @@ impl Hub {
             catching_up: Semaphore::new(CATCHING_UP_MAX),
             claims: Signals::default(),
             queues: Signals::default(),
+            queue_orders: Signals::default(),
             rules: AtomicU64::default(),
         });
         replica.observe(Arc::new(HubObserver(Arc::downgrade(&hub))));
@@ -102,6 +104,12 @@ impl Hub {
     /// Listens for changes of a queue's owners and of their values.
     pub fn queue(&self, name: Bytes) -> Signal {
         self.queues.listen(name)
+    }
+
+    /// Listens for every grant and end of a queue's claims, and for each new claim that may have a
+    /// priority. Claims that a put has made have none.
+    pub(crate) fn queue_order(&self, name: Bytes) -> Signal {
+        self.queue_orders.listen(name)
     }
 
     /// The keys that the newest compacted revision deleted, if this is the one and they are still
@@ -145,6 +153,14 @@ impl Hub {
         for name in &outcome.queues {
             self.queues.raise(name);
         }
+        if !self.queue_orders.is_empty() {
+            let joined = outcome.replies.iter().filter_map(|reply| match reply {
+                Ok(Reply::Claimed(claim)) => Some(&claim.name),
+                _ => None,
+            });
+            let moved = outcome.granted.iter().chain(&outcome.ended).map(|claim| &claim.name);
+            joined.chain(moved).for_each(|name| self.queue_orders.raise(name));
+        }
         let rules = self.replica.rules().rules;
         if self.rules.swap(rules, Ordering::Relaxed) != rules {
             self.rules_changed();
@@ -156,6 +172,7 @@ impl Hub {
         self.feeds.lock().index.all().for_each(|feed| feed.ready());
         self.claims.raise_all();
         self.queues.raise_all();
+        self.queue_orders.raise_all();
     }
 
     /// The state was replaced: what was published is known no more, so everyone reads history from
@@ -185,6 +202,7 @@ impl Hub {
             feeds.compacted = None;
         }
         self.queues.raise_all();
+        self.queue_orders.raise_all();
         #[cfg(madsim)]
         if !self.claims.is_empty() {
             ringfence_probes::hit(ringfence_probes::marks::SNAPSHOT_OVER_WAITERS);

@@ -138,6 +138,7 @@ impl Services {
             Call::Txn(request) => said(self.kv.txn(Request::new(request)).await, Answer::Txn),
             Call::Acquire(request) => said(self.lock.acquire(Request::new(request)).await, Answer::Acquire),
             Call::TryAcquire(request) => said(self.lock.try_acquire(Request::new(request)).await, Answer::Acquire),
+            Call::AcquireAll(request) => said(self.lock.acquire_all(Request::new(request)).await, Answer::AcquireAll),
             Call::Release(request) => said(self.lock.release(Request::new(request)).await, Answer::Release),
             Call::Validate(request) => said(self.lock.validate(Request::new(request)).await, Answer::Validate),
             Call::Campaign(request) => said(self.election.campaign(Request::new(request)).await, Answer::Campaign),

@@ -81,6 +81,7 @@ pub fn method(call: Option<&Call>) -> &'static str {
         Some(Call::Txn(_)) => "Kv/Txn",
         Some(Call::Acquire(_)) => "Lock/Acquire",
         Some(Call::TryAcquire(_)) => "Lock/TryAcquire",
+        Some(Call::AcquireAll(_)) => "Lock/AcquireAll",
         Some(Call::Release(_)) => "Lock/Release",
         Some(Call::Validate(_)) => "Lock/Validate",
         Some(Call::Campaign(_)) => "Election/Campaign",

@@ -19,6 +19,10 @@ pub fn own(call: &mut Call) {
         Call::Txn(request) => txn(request),
         Call::Acquire(request) => copy([&mut request.name, &mut request.suffix, &mut request.value]),
         Call::TryAcquire(request) => copy([&mut request.name, &mut request.suffix, &mut request.value]),
+        Call::AcquireAll(request) => {
+            copy([&mut request.suffix, &mut request.value]);
+            request.locks.iter_mut().for_each(|lock| copy([&mut lock.name]));
+        }
         Call::Release(request) => copy([&mut request.name, &mut request.suffix]),
         Call::Validate(request) => copy([&mut request.name]),
         Call::Campaign(request) => copy([&mut request.name, &mut request.suffix, &mut request.value]),

@@ -14,9 +14,11 @@ use super::{deadline, early, health, reflection, refusals, router, unary};
 use crate::cluster::Cluster;
 
 /// Calls that wait for other clients, and streams that stay open.
-pub const LASTING: [&str; 7] = [
+pub const LASTING: [&str; 9] = [
     "/ringfence.v1.Lock/Acquire",
+    "/ringfence.v1.Lock/AcquireAll",
     "/ringfence.v1.Election/Campaign",
+    "/ringfence.v1.Election/AwaitSuccessor",
     "/ringfence.v1.Election/Observe",
     "/ringfence.v1.Session/Renew",
     "/ringfence.v1.Watch/Watch",

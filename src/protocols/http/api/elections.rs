@@ -13,7 +13,7 @@ use super::{
     Answer, Ask, Route,
     ask::{MIN_REVISION, STALE},
     events,
-    hold::{self, OWNER, TTL, WAIT},
+    hold::{self, MAX_HOLD, OWNER, PRIORITY, TTL, WAIT, YIELD_AFTER},
     params::{Kind, Param},
     route::{Gives, schema},
 };
@@ -28,7 +28,7 @@ pub const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/v1/elections/{name}",
-        about: "Who leads, and what the leader says of itself.",
+        about: "The leader and its value.",
         params: &[&STALE, &MIN_REVISION, &WATCH],
         headers: &[],
         takes: None,
@@ -39,9 +39,9 @@ pub const ROUTES: &[Route] = &[
         method: Method::POST,
         path: "/v1/elections/{name}/hold",
         about: "Waits to lead, and leads as long as the request lasts. Each line is the fencing token.",
-        params: &[&TTL, &WAIT, &OWNER],
+        params: &[&TTL, &WAIT, &OWNER, &MAX_HOLD, &PRIORITY, &YIELD_AFTER],
         headers: &[],
-        takes: Some("What the leader says to everybody, such as its address."),
+        takes: Some("The leader's value, such as its address."),
         gives: Gives::Lines,
         handler: |ask| {
             ask.service.note_election(&ask.name);

@@ -5,6 +5,8 @@
 //! token on a line. The line comes again each third of the TTL, and the session is renewed before
 //! each: so a client that takes none is gone, and so is its claim. When the claim is lost, the
 //! answer breaks off, which every client notices.
+//!
+//! A set's line has one token for each name. The line `yield` asks a leader to close the request.
 
 use std::{io, time::Duration};
 
@@ -16,7 +18,11 @@ use axum::{
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use ringfence_core::{ATTEMPT_DRAWN, Claim, Mode, SessionId, limits::PERMITS_MAX};
-use ringfence_service::{streams::Hold, writes::random_session_id};
+use ringfence_proto::claims::priority_suffix;
+use ringfence_service::{
+    streams::{Hold, HoldEvent},
+    writes::random_session_id,
+};
 
 use super::{
     Answer, Ask,
@@ -37,6 +43,21 @@ pub const PERMITS: Param = Param::new(
     Kind::Number(1, PERMITS_MAX as u64),
 );
 pub const OWNER: Param = Param::new("owner", "What others see of the session.", Kind::Text);
+pub const MAX_HOLD: Param = Param::new(
+    "max_hold",
+    "The longest hold. After it the response breaks off, and the lock is free when its TTL has passed.",
+    Kind::Time,
+);
+pub const AND: Param = Param::new("and", "Another exclusive lock to take together with this one.", Kind::LockNames);
+pub const AND_SHARED: Param =
+    Param::new("and_shared", "A shared lock to take together with this one.", Kind::LockNames);
+pub const PRIORITY: Param =
+    Param::new("priority", "Waiting candidates with a higher priority lead first.", Kind::Number(0, u16::MAX as u64));
+pub const YIELD_AFTER: Param = Param::new(
+    "yield_after",
+    "Writes the line `yield` once a candidate with a higher priority has been next in line for this time.",
+    Kind::Time,
+);
 
 /// How the claim shares its name.
 pub fn mode(ask: &Ask) -> Result<Mode, Problem> {
@@ -75,12 +96,38 @@ pub fn session(ask: &Ask) -> Result<(u64, String), Problem> {
     Ok((u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX), owner))
 }
 
+/// The claims of a hold: `first`, and those that `and` and `and_shared` add.
+fn claims(ask: &Ask, first: Claim) -> Vec<Claim> {
+    let priority = ask.params.number(&PRIORITY).and_then(|priority| u16::try_from(priority).ok());
+    // The session is new, so this is the first attempt. Sets and priorities need its number.
+    let first = Claim { suffix: priority.map(priority_suffix).unwrap_or_default().into(), attempt: 1, ..first };
+    let other = |(param, name)| {
+        let mode = if param == AND.name { Mode::Exclusive } else { Mode::Shared };
+        Claim { name, mode, ..first.clone() }
+    };
+    [first.clone()].into_iter().chain(ask.params.texts(&[&AND, &AND_SHARED]).map(other)).collect()
+}
+
 /// Claims, waits, and holds.
 pub async fn hold(mut ask: Ask) -> Answer {
-    let (claim, wait) = claim(&mut ask, random_session_id()).await?;
+    let max_hold = ask.params.time(&MAX_HOLD);
+    if max_hold == Some(Duration::ZERO) {
+        return Err(Problem::invalid("max_hold: it must be longer than 0; leave it out to hold without a limit"));
+    }
+    let (first, wait) = claim(&mut ask, random_session_id()).await?;
     let (ttl_ms, owner) = session(&ask)?;
-    let hold = Hold::acquire(&ask.service, claim, ttl_ms, owner, wait).await?;
-    let line = |hold: &Hold| Ok(format!("{}\n", hold.claim.token));
+    let claims = claims(&ask, first);
+    let mut hold = Hold::acquire(&ask.service, claims, ttl_ms, owner, wait).await?;
+    if let Some(limit) = max_hold {
+        hold.max_hold(limit);
+    }
+    if let Some(after) = ask.params.time(&YIELD_AFTER) {
+        hold.yield_after(after);
+    }
+    let line = |hold: &Hold| {
+        let tokens: Vec<String> = hold.claims.iter().map(|claim| claim.token.to_string()).collect();
+        Ok(tokens.join(" ") + "\n")
+    };
     let lines = stream::iter([line(&hold)]).chain(stream::unfold(Some(hold), move |hold| async move {
         let Some(mut hold) = hold else {
             // The last line reaches the client only if it is sent before the error.
@@ -88,7 +135,8 @@ pub async fn hold(mut ask: Ask) -> Answer {
             return Some((Err(io::Error::other("lost")), None));
         };
         Some(match hold.keep_alive().await {
-            Ok(()) => (line(&hold), Some(hold)),
+            Ok(HoldEvent::Renewed) => (line(&hold), Some(hold)),
+            Ok(HoldEvent::Outranked) => (Ok("yield\n".to_owned()), Some(hold)),
             Err(why) => (Ok(format!("lost: {why}\n")), None),
         })
     }));

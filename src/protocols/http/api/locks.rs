@@ -18,7 +18,7 @@ use serde::Serialize;
 use super::{
     Answer, Ask, Route,
     ask::{LIMIT, MIN_REVISION, STALE, done},
-    hold::{self, OWNER, PERMITS, SHARED, TTL, WAIT},
+    hold::{self, AND, AND_SHARED, MAX_HOLD, OWNER, PERMITS, SHARED, TTL, WAIT},
     params::{Kind, Param},
     route::{Gives, schema},
 };
@@ -39,7 +39,7 @@ pub const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/v1/locks",
-        about: "Locks and elections that somebody has, page by page.",
+        about: "Locks and elections that have claims, page by page.",
         params: &[&PREFIX, &AFTER, &LIMIT, &STALE, &MIN_REVISION],
         headers: &[],
         takes: None,
@@ -49,7 +49,7 @@ pub const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/v1/locks/{name}",
-        about: "Who has a lock, and who waits for it.",
+        about: "A lock's owners and waiters.",
         params: &[&LIMIT, &STALE, &MIN_REVISION],
         headers: &[],
         takes: None,
@@ -59,8 +59,8 @@ pub const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "/v1/locks/{name}/hold",
-        about: "Takes a lock and holds it as long as the request lasts. Each line is the fencing token.",
-        params: &[&TTL, &WAIT, &SHARED, &PERMITS, &OWNER],
+        about: "Takes one or more locks for as long as the request lasts. Each line has their fencing tokens.",
+        params: &[&TTL, &WAIT, &SHARED, &PERMITS, &OWNER, &MAX_HOLD, &AND, &AND_SHARED],
         headers: &[],
         takes: Some("A value that others see."),
         gives: Gives::Lines,
@@ -89,7 +89,7 @@ pub const ROUTES: &[Route] = &[
     Route {
         method: Method::DELETE,
         path: "/v1/locks/{name}",
-        about: "Takes a claim away from whoever has it, by its token.",
+        about: "Releases any session's claim, by its token.",
         params: &[&TOKEN_NEEDED, &REASON],
         headers: &[],
         takes: None,

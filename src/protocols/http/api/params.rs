@@ -57,6 +57,8 @@ pub enum Kind {
     ShortText(usize),
     /// The name of a lock or an election, which has no control characters.
     LockName,
+    /// Like [`Kind::LockName`], but the parameter may be repeated.
+    LockNames,
     /// One of these words, in any case.
     Choice(&'static [&'static str]),
     /// `500ms`, `10s`, `1m30s`; a bare number is seconds.
@@ -82,6 +84,7 @@ impl Kind {
             Self::LockName => {
                 json!({"type": "string", "maxLength": NAME_BYTES_MAX, "pattern": r"^[^\x00-\x1f\x7f-\x9f]+$"})
             }
+            Self::LockNames => json!({"type": "array", "items": Self::LockName.schema()}),
             Self::Choice(words) => json!({"type": "string", "enum": words}),
             Self::Time => {
                 json!({"type": "string", "pattern": "^([0-9]+([.][0-9]+)?(ms|s|m|h|d)?)+$", "examples": ["10s", "1m30s"]})
@@ -131,7 +134,7 @@ impl Params {
                     String::from_utf8_lossy(&name)
                 )));
             };
-            if read.0.iter().any(|(given, _)| *given == param.name) {
+            if !matches!(param.kind, Kind::LockNames) && read.get(param).is_some() {
                 return Err(Problem::invalid(format!("{} is given twice", param.name)));
             }
             let value = decode(value, Plus::IsSpace)?;
@@ -163,6 +166,14 @@ impl Params {
         if let Some(Given::Text(text)) = self.get(param) { Some(text.clone()) } else { None }
     }
 
+    /// All values of these parameters in the order of the request, each with its parameter's name.
+    pub fn texts<'a>(&'a self, params: &'a [&Param]) -> impl Iterator<Item = (&'static str, Bytes)> + 'a {
+        self.0.iter().filter_map(|(name, given)| match given {
+            Given::Text(text) if params.iter().any(|param| param.name == *name) => Some((*name, text.clone())),
+            _ => None,
+        })
+    }
+
     /// The chosen word, if one is given.
     pub fn choice(&self, param: &Param) -> Option<&'static str> {
         if let Some(Given::Choice(word)) = self.get(param) { Some(word) } else { None }
@@ -186,7 +197,7 @@ impl Params {
 
 impl Param {
     fn read(&self, value: Bytes) -> Result<Given, String> {
-        if matches!(self.kind, Kind::Text | Kind::LockName | Kind::Tag) {
+        if matches!(self.kind, Kind::Text | Kind::LockName | Kind::LockNames | Kind::Tag) {
             return Ok(Given::Text(value));
         }
         let text = std::str::from_utf8(&value).map_err(|_| "it is not UTF-8".to_owned())?;
@@ -205,7 +216,7 @@ impl Param {
                 word.map(Given::Choice).ok_or_else(|| format!("it must be one of {}", words.join(", ")))
             }
             Kind::ShortText(most) if text.chars().count() > most => Err(format!("it has more than {most} characters")),
-            Kind::Text | Kind::ShortText(_) | Kind::LockName | Kind::Tag => Ok(Given::Text(value)),
+            Kind::Text | Kind::ShortText(_) | Kind::LockName | Kind::LockNames | Kind::Tag => Ok(Given::Text(value)),
         }
     }
 }

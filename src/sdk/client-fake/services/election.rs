@@ -23,6 +23,13 @@ impl Election for Member {
         .await
     }
 
+    async fn await_successor(
+        &self,
+        _: Request<v1::ElectionAwaitSuccessorRequest>,
+    ) -> Result<Response<v1::ElectionAwaitSuccessorResponse>, Status> {
+        not_pretended()
+    }
+
     async fn proclaim(
         &self,
         request: Request<v1::ElectionProclaimRequest>,

@@ -44,6 +44,13 @@ impl Lock for Member {
         .await
     }
 
+    async fn acquire_all(
+        &self,
+        _: Request<v1::LockAcquireAllRequest>,
+    ) -> Result<Response<v1::LockAcquireAllResponse>, Status> {
+        not_pretended()
+    }
+
     async fn release(
         &self,
         request: Request<v1::LockReleaseRequest>,

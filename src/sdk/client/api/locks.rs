@@ -48,6 +48,15 @@ impl Locks {
         })
     }
 
+    /// The lock's owners, oldest first, at most 1000. The list is empty if the lock is free.
+    /// [`Claim::session_owner`] names an owner's program, process and host.
+    ///
+    /// # Errors
+    /// As any read.
+    pub async fn owners(&self, name: impl AsRef<[u8]>) -> Result<Vec<Claim>> {
+        Ok(self.describe(name, 0).await?.owners)
+    }
+
     /// Names that somebody claims and that begin with `prefix`, above `after` (empty: from the
     /// beginning), in order, at most `limit` (1 to 1000; 0 means 1000).
     ///

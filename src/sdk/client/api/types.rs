@@ -83,6 +83,13 @@ pub struct Claim {
     pub mod_revision: Revision,
 }
 
+impl Claim {
+    /// The candidate's [priority](crate::LatchBuilder::priority), if it has one.
+    pub fn priority(&self) -> Option<u16> {
+        ringfence_proto::claims::priority_of(&self.suffix)
+    }
+}
+
 /// A lock's owners and waiters.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]

@@ -6,46 +6,71 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::{join_all, select_all};
 use ringfence_proto::v1;
 
-use super::revocation::revoked;
+use super::{revocation::revoked, successor::successor};
 use crate::{
-    api::Claim,
+    api::{Claim, LockMode, Txn},
     call::{Error, Failure, Result, Safety, Token},
     session::{Cleanup, Loss, Session},
 };
 
-/// A lock that is held. Dropping it releases in the background; [`LockGuard::release`] says when it
-/// is done.
+/// A lock, or a set of locks, that is held. Dropping it releases in the background;
+/// [`LockGuard::release`] says when it is done.
 #[derive(Debug)]
 #[must_use = "the lock is released when this is dropped"]
 pub struct LockGuard {
     session: Session,
     /// The session was opened for this lock, and goes with it.
     own: bool,
-    claim: Claim,
+    /// At least one.
+    claims: Vec<Claim>,
     /// The client sent the lock request several times. An unanswered attempt may arrive after the
     /// release, and claim the lock again.
     repeated: bool,
+    /// This guard has limited the session's renewals.
+    has_limit: bool,
     revoked: AtomicBool,
     released: bool,
 }
 
 impl LockGuard {
-    pub(crate) fn new(session: Session, own: bool, claim: Claim, repeated: bool) -> Self {
+    pub(super) fn new(
+        session: Session,
+        own: bool,
+        claims: Vec<Claim>,
+        repeated: bool,
+        max_hold: Option<Duration>,
+    ) -> Self {
         #[cfg(madsim)]
         let repeated = repeated && !ringfence_probes::on(ringfence_probes::Bug::LateClaimStays);
-        Self { session, own, claim, repeated, revoked: AtomicBool::new(false), released: false }
+        if let Some(limit) = max_hold {
+            session.lease().limit_renewals(limit);
+        }
+        let has_limit = max_hold.is_some();
+        Self { session, own, claims, repeated, has_limit, revoked: AtomicBool::new(false), released: false }
     }
 
-    /// The fencing token: give it to what the lock protects.
+    /// The fencing token: give it to the resource that the lock protects. For a set it is the first
+    /// lock's; see [`LockGuard::token_of`].
     pub fn token(&self) -> Token {
-        self.claim.token
+        self.claim().token
     }
 
-    /// The claim as it was granted.
+    /// The fencing token of the lock with this name, if it is one of this guard's.
+    pub fn token_of(&self, name: impl AsRef<[u8]>) -> Option<Token> {
+        self.claims.iter().find(|claim| claim.name == name.as_ref()).map(|claim| claim.token)
+    }
+
+    /// The claim as it was granted. For a set it is the first lock's.
     pub fn claim(&self) -> &Claim {
-        &self.claim
+        &self.claims[0]
+    }
+
+    /// The claims as they were granted, in the order of their names.
+    pub fn claims(&self) -> &[Claim] {
+        &self.claims
     }
 
     /// The session that holds it.
@@ -53,9 +78,9 @@ impl LockGuard {
         &self.session
     }
 
-    /// The lock is surely still held, if clocks run as assumed: the session is valid, and no
-    /// release by force was noticed. Such a release is noticed at once while somebody awaits
-    /// [`LockGuard::lost`], else not. Asks nobody.
+    /// The lock is surely still held, if clocks run as assumed: the session is valid, `max_hold`
+    /// hasn't passed, and no release by force was noticed. Such a release is noticed only while a
+    /// task awaits [`LockGuard::lost`]. Sends no request.
     pub fn is_valid(&self) -> bool {
         !self.remaining().is_zero()
     }
@@ -64,22 +89,48 @@ impl LockGuard {
     pub fn remaining(&self) -> Duration {
         match self.revoked.load(Ordering::Relaxed) {
             true => Duration::ZERO,
-            false => self.session.remaining(),
+            false => self.session.remaining().min(self.session.lease().until_limit().unwrap_or(Duration::MAX)),
         }
     }
 
-    /// Waits until the lock is lost: with its session, or by force. Cancel safe.
+    /// Waits until the lock is lost: with its session, by force, or at its `max_hold`. A set is
+    /// lost with any of its locks, and keeps the others until it is released or dropped. Cancel
+    /// safe.
     pub async fn lost(&self) -> Loss {
         if self.revoked.load(Ordering::Relaxed) {
             return Loss::Revoked;
         }
+        let watches = self.claims.iter().map(|claim| Box::pin(revoked(self.session.client(), claim)));
+        let any_revoked = select_all(watches);
         tokio::select! {
             biased;
-            how = self.session.lost() => how,
-            () = revoked(self.session.client(), &self.claim) => {
+            how = self.session.lease().lost_or_limited() => how,
+            _ = any_revoked => {
                 self.revoked.store(true, Ordering::Relaxed);
                 Loss::Revoked
             }
+        }
+    }
+
+    /// Returns the first waiter once it has had a higher [priority](crate::Lock::priority) than
+    /// this owner for `after`. Stop the work then, release the lock, and ask for it again. An owner
+    /// without a priority counts as 0.
+    ///
+    /// Choose `after` above the candidates' TTL, so that a crashing candidate causes no hand-overs.
+    /// The call goes on through outages, each of which starts that time again. Cancel safe.
+    ///
+    /// # Errors
+    /// [`Error::NotHeld`] or [`Error::SessionLost`] if the lock is lost. [`Error::InvalidArgument`]
+    /// unless it is one exclusive lock. [`Error::Protocol`] from members before version 0.3.0.
+    pub async fn successor(&self, after: Duration) -> Result<Claim> {
+        let [claim @ Claim { mode: LockMode::Exclusive, .. }] = &self.claims[..] else {
+            let message = "only one exclusive lock has a successor; sets, shared locks and semaphores have none";
+            return Err(Error::InvalidArgument { message: message.to_owned() });
+        };
+        tokio::select! {
+            biased;
+            _ = self.session.lease().lost_or_limited() => Err(self.lost_already().unwrap_or(Error::Closed)),
+            found = Box::pin(successor(&self.session, claim, after)) => found,
         }
     }
 
@@ -88,23 +139,32 @@ impl LockGuard {
     /// outage.
     ///
     /// # Errors
-    /// [`Error::NotHeld`] or [`Error::SessionLost`] if it was lost before: what was done under it
-    /// since may have met another owner. [`Error::Unavailable`], [`Error::Unknown`] or
-    /// [`Error::Timeout`] if the cluster could not be told.
+    /// [`Error::NotHeld`] or [`Error::SessionLost`] if it was lost before: work done under it since
+    /// may have met another owner. After [`Loss::HeldTooLong`] the lock is released all the same.
+    /// [`Error::Unavailable`], [`Error::Unknown`] or [`Error::Timeout`] if the cluster could not be
+    /// told.
     pub async fn release(mut self) -> Result<()> {
-        if let Some(how) = self.lost_already() {
-            return Err(how);
+        let lost = self.lost_already();
+        if self.revoked.load(Ordering::Relaxed) || !self.session.is_valid() {
+            return Err(lost.unwrap_or(Error::SessionLost { session: self.session.id() }));
         }
         self.released = true;
-        match self.own {
-            true => self.release_with_session().await,
-            false => self.release_claim().await,
-        }
+        let released = match (self.own, &self.claims[..]) {
+            (true, _) => self.release_with_session().await,
+            (false, [claim]) => self.release_claim(claim).await,
+            (false, claims) => {
+                join_all(claims.iter().map(|claim| self.release_claim(claim))).await.into_iter().collect()
+            }
+        };
+        lost.map_or(released, Err)
     }
 
     fn lost_already(&self) -> Option<Error> {
         if self.revoked.load(Ordering::Relaxed) {
             return Some(self.not_held("it was released by force"));
+        }
+        if self.session.lease().until_limit() == Some(Duration::ZERO) {
+            return Some(self.not_held("it was held for longer than its max_hold"));
         }
         let session = self.session.id();
         (!self.session.is_valid()).then_some(Error::SessionLost { session })
@@ -112,21 +172,21 @@ impl LockGuard {
 
     async fn release_with_session(&self) -> Result<()> {
         match self.session.close_counting().await? {
-            Some(0) => Err(self.not_held("it was gone before")),
+            Some(deleted) if deleted < self.claims.len() as u64 => Err(self.not_held("it was gone before")),
             _ => Ok(()),
         }
     }
 
-    async fn release_claim(&self) -> Result<()> {
+    async fn release_claim(&self, claim: &Claim) -> Result<()> {
         let client = self.session.client();
-        let mut guard = client.clean_up_later(self.cleanup());
+        let mut guard = client.clean_up_later(self.cleanup(claim));
         let request = v1::LockReleaseRequest {
-            name: self.claim.name.clone(),
+            name: claim.name.clone(),
             session_id: self.session.id(),
-            token: self.claim.token,
+            token: claim.token,
             suffix: Bytes::new(),
         };
-        let plan = client.write("release", Safety::Idempotent).about(self.session.id(), self.claim.token);
+        let plan = client.write("release", Safety::Idempotent).about(self.session.id(), claim.token);
         let released = client.call(plan, request).await;
         let is_gone = match &released {
             Ok(_) => true,
@@ -146,27 +206,39 @@ impl LockGuard {
         }
     }
 
-    fn cleanup(&self) -> Cleanup {
+    fn cleanup(&self, claim: &Claim) -> Cleanup {
         if self.repeated {
-            return self.session.withdrawal(&self.claim.name, &self.claim.suffix);
+            return self.session.withdrawal(&claim.name, &claim.suffix);
         }
-        Cleanup::Release { name: self.claim.name.clone(), session: self.session.id(), token: self.claim.token }
+        Cleanup::Release { name: claim.name.clone(), session: self.session.id(), token: claim.token }
     }
 
     fn not_held(&self, message: &str) -> Error {
-        Error::NotHeld { token: self.claim.token, message: message.to_owned() }
+        Error::NotHeld { token: self.token(), message: message.to_owned() }
     }
 }
 
 impl Drop for LockGuard {
     fn drop(&mut self) {
+        if self.has_limit {
+            self.session.lease().lift_limit();
+        }
         if self.released {
             return;
         }
         match self.own {
             true => self.session.close_soon(),
             false if self.session.is_closed() => {}
-            false => drop(self.session.client().clean_up_later(self.cleanup())),
+            false => {
+                self.claims.iter().for_each(|claim| drop(self.session.client().clean_up_later(self.cleanup(claim))))
+            }
         }
+    }
+}
+
+impl Txn {
+    /// Adds [`Txn::when_holds`] for each of a guard's locks.
+    pub fn when_holds_all(self, guard: &LockGuard) -> Self {
+        guard.claims.iter().fold(self, |txn, claim| txn.when_holds(&claim.name, claim.token))
     }
 }

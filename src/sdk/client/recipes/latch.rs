@@ -5,10 +5,10 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::Stream;
 use parking_lot::Mutex;
-use ringfence_proto::v1;
+use ringfence_proto::{claims::priority_suffix, v1};
 use tokio::time::sleep;
 
-use super::{observable::Observable, queue::QueueWait, revocation::revoked};
+use super::{observable::Observable, queue::QueueWait, revocation::revoked, successor::successor};
 use crate::{
     api::{Claim, claim_in, copy},
     call::{Backoff, Error, Result, Token},
@@ -23,12 +23,14 @@ pub struct LatchBuilder {
     name: Bytes,
     value: Bytes,
     options: SessionOptions,
+    priority: Option<u16>,
 }
 
 impl Client {
     /// A candidate for an election. Names are as for locks, and share their namespace.
     pub fn latch(&self, name: impl AsRef<[u8]>) -> LatchBuilder {
-        LatchBuilder { client: self.clone(), name: copy(name), value: Bytes::new(), options: SessionOptions::new() }
+        let options = SessionOptions::new();
+        LatchBuilder { client: self.clone(), name: copy(name), value: Bytes::new(), options, priority: None }
     }
 }
 
@@ -51,11 +53,20 @@ impl LatchBuilder {
         self
     }
 
+    /// The candidate's priority; higher is better. While it waits, it steps back for candidates
+    /// with a higher priority. As the leader it stays until it calls [`LeaderLatch::step_down`].
+    /// Members before version 0.3.0 ignore priorities.
+    pub fn priority(mut self, priority: u16) -> Self {
+        self.priority = Some(priority);
+        self
+    }
+
     /// Starts standing in the background. Must be called within a tokio runtime.
     pub fn start(self) -> LeaderLatch {
         let shared = Arc::new(Shared {
             client: self.client,
             name: self.name,
+            suffix: self.priority.map(priority_suffix).unwrap_or_default().into(),
             options: self.options,
             value: Mutex::new(self.value),
             candidacy: Observable::new(Candidacy::Waiting),
@@ -100,6 +111,7 @@ pub struct LeaderLatch {
 struct Shared {
     client: Client,
     name: Bytes,
+    suffix: Bytes,
     options: SessionOptions,
     value: Mutex<Bytes>,
     candidacy: Observable<Candidacy>,
@@ -194,12 +206,40 @@ impl LeaderLatch {
     pub async fn proclaim(&self, value: impl AsRef<[u8]>) -> Result<()> {
         let value = copy(value);
         let Candidacy::Leading { session, claim } = self.shared.candidacy.get() else {
-            return Err(Error::NotHeld { token: 0, message: "this candidate doesn't lead".to_owned() });
+            return Err(not_leading());
         };
         let election = self.shared.client.election(&self.shared.name);
         election.proclaim(session.id(), claim.token, &value).await?;
         *self.shared.value.lock() = value;
         Ok(())
+    }
+
+    /// Returns the first waiter once it has had a higher priority than this leader for `after`.
+    /// Stop the leader's work then, and call [`LeaderLatch::step_down`]. The details are those of
+    /// [`LockGuard::successor`](crate::LockGuard::successor). Cancel safe.
+    ///
+    /// # Errors
+    /// [`Error::NotHeld`] if it doesn't lead, or stops leading. [`Error::Protocol`] from members
+    /// before version 0.3.0.
+    pub async fn successor(&self, after: Duration) -> Result<Claim> {
+        let Candidacy::Leading { session, claim } = self.shared.candidacy.get() else { return Err(not_leading()) };
+        successor(&session, &claim, after).await.map_err(|error| match error {
+            Error::SessionLost { .. } => not_leading(),
+            error => error,
+        })
+    }
+
+    /// Resigns, and campaigns again at the back of the queue. It has no leadership from the call
+    /// on, whatever the result. Does nothing if it doesn't lead.
+    ///
+    /// # Errors
+    /// As [`Session::close`].
+    pub async fn step_down(&self) -> Result<()> {
+        match self.shared.candidacy.get() {
+            // The task sees the session end, and opens a new one.
+            Candidacy::Leading { session, .. } => session.close().await,
+            Candidacy::Waiting | Candidacy::Closed { .. } => Ok(()),
+        }
     }
 
     /// Stops standing: resigns and closes its session. It has no leadership from the call on,
@@ -216,6 +256,10 @@ impl LeaderLatch {
             Candidacy::Waiting | Candidacy::Closed { .. } => Ok(()),
         }
     }
+}
+
+fn not_leading() -> Error {
+    Error::NotHeld { token: 0, message: "this candidate doesn't lead".to_owned() }
 }
 
 impl Drop for LeaderLatch {
@@ -278,11 +322,11 @@ async fn stand_for_ever(shared: &Shared) -> Error {
 async fn stand_once(shared: &Shared) -> Result<()> {
     let client = &shared.client;
     let session = client.open_session(shared.options.clone()).await?;
-    let wait = QueueWait { name: &shared.name, client, session: &session, bound: None, queued: false };
+    let wait = QueueWait { name: shared.name.clone(), client, session: &session, bound: None, queued: false };
     let request = |wait_ms, attempt| v1::ElectionCampaignRequest {
         name: shared.name.clone(),
         session_id: session.id(),
-        suffix: Bytes::new(),
+        suffix: shared.suffix.clone(),
         value: shared.value.lock().clone(),
         wait_ms,
         attempt,

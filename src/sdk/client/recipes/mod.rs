@@ -1,11 +1,12 @@
 //! What applications do together: each recipe holds something in the cluster.
 //!
-//! - Locks: a [`Lock`] becomes a [`LockGuard`].
+//! - Locks: a [`Lock`] holds a `request`, which the `claimant` turns into a [`LockGuard`].
 //! - Runs that succeed once in a fleet: [`Once`], under a lock.
 //! - Elections: a [`LeaderLatch`] stands in one, an [`Election`] looks at it.
 //!
 //! A lock and a latch both claim a name, wait in its `queue`, and have to notice a `revocation`.
 
+mod claimant;
 mod election;
 mod guard;
 mod latch;
@@ -13,7 +14,9 @@ mod lock;
 mod observable;
 mod once;
 mod queue;
+mod request;
 mod revocation;
+mod successor;
 
 pub use election::{Election, Observer};
 pub use guard::LockGuard;

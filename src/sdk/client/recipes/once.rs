@@ -131,7 +131,7 @@ impl Once {
     /// `STATE_FULL`; the work must not begin then.
     pub async fn begin(&self, guard: &LockGuard) -> Result<OnceTurn> {
         let (claim, session) = (guard.claim(), guard.session());
-        if claim.name != self.name || claim.mode != LockMode::Exclusive {
+        if guard.claims().len() > 1 || claim.name != self.name || claim.mode != LockMode::Exclusive {
             let message = "a run needs the exclusive lock of its own name";
             return Err(Error::InvalidArgument { message: message.to_owned() });
         }

@@ -13,6 +13,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -33,7 +34,8 @@ const OPEN_MAX: usize = 3;
 
 /// A waiter: its session, its claim and its deadline.
 pub(crate) struct QueueWait<'a> {
-    pub(crate) name: &'a [u8],
+    /// For messages.
+    pub(crate) name: Bytes,
     pub(crate) client: &'a Client,
     pub(crate) session: &'a Session,
     /// The time that is left.
@@ -172,11 +174,11 @@ impl QueueWait<'_> {
 
     fn timed_out(&self, is_contended: bool, cause: &Cause) -> Error {
         if is_contended {
-            return contended(self.name);
+            return contended(&self.name);
         }
         match cause.get() {
-            Some((address, message)) => unanswered(self.name, &format!("{address}: {message}")),
-            None => unanswered(self.name, "no answer from a member with a majority"),
+            Some((address, message)) => unanswered(&self.name, &format!("{address}: {message}")),
+            None => unanswered(&self.name, "no answer from a member with a majority"),
         }
     }
 }

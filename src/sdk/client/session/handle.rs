@@ -19,7 +19,7 @@ use super::{
     renewer::RenewerOrder,
 };
 use crate::{
-    call::{Answer, Error, Failure, Result, Safety, SessionId, random_number},
+    call::{Error, Failure, Moment, Result, Safety, SessionId},
     wire::millis,
 };
 
@@ -29,7 +29,7 @@ const WRITES_UNDER_WAY_MAX: usize = 32;
 /// How to open a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionOptions {
-    ttl: Duration,
+    pub(super) ttl: Duration,
     owner: String,
 }
 
@@ -57,9 +57,9 @@ impl SessionOptions {
         self
     }
 
-    fn request(&self, claim: Option<v1::SessionClaim>) -> v1::SessionOpenRequest {
+    pub(super) fn request(&self) -> v1::SessionOpenRequest {
         let owner = if self.owner.is_empty() { default_owner() } else { self.owner.clone() };
-        v1::SessionOpenRequest { ttl_ms: millis(self.ttl), owner, claim }
+        v1::SessionOpenRequest { ttl_ms: millis(self.ttl), owner, claim: None }
     }
 }
 
@@ -91,60 +91,27 @@ impl Client {
     /// # Errors
     /// Refusals `TTL_OUT_OF_RANGE`, `LIMIT_EXCEEDED`; [`Error::Unavailable`].
     pub async fn open_session(&self, options: SessionOptions) -> Result<Session> {
-        // Asking twice may leave a session that nobody knows of, and that expires by itself.
-        let plan = self.write("open session", Safety::Idempotent);
-        Ok(self.adopt(&self.call(plan, options.request(None)).await.map_err(not_opened)?))
+        self.open_session_within(&options, None).await
     }
 
-    /// Opens a session within `left`, and makes its first claim in the same log entry. Returns no
-    /// claim after a retry, or if the member is too old for this: the caller then claims as usual.
-    ///
-    /// Only the first attempt carries the claim, under an id that is drawn here. If that attempt
-    /// fails, the client closes its session and never uses it. So a lost answer doesn't block the
-    /// lock, and a late withdrawal can't hit a claim that the caller holds.
-    pub(crate) async fn open_session_with_claim(
+    /// Opens a session within the time that is left of a wait.
+    pub(crate) async fn open_session_within(
         &self,
         options: &SessionOptions,
-        mut claim: v1::SessionClaim,
         left: Option<Duration>,
-    ) -> Result<(Session, Option<v1::Claim>)> {
-        // Sixteen hex digits and no sign bit, like the ids that members draw.
-        let session = (random_number() >> 1) | (1 << 60);
-        claim.session_id = session;
-        let mut unanswered = self.clean_up_later(Cleanup::Abandon { session });
+    ) -> Result<Session> {
+        // Asking twice may leave a session that nobody knows of, and that expires by itself.
         let plan = self.write("open session", Safety::Idempotent).within(left);
-        let retried = AtomicBool::new(false);
-        let request = |attempt| {
-            retried.store(attempt > 1, Ordering::Relaxed);
-            options.request((attempt == 1).then(|| claim.clone()))
-        };
-        let answer = self.dispatcher().call(plan, request).await.map_err(|failure| {
-            let is_refused = matches!(failure.error, Error::LockHeld { .. } | Error::Refused { .. });
-            if !failure.repeated && (is_refused || matches!(failure.error, Error::Unavailable { .. })) {
-                unanswered.disarm();
-            }
-            if is_refused && !failure.repeated {
-                drop(self.clean_up_later(Cleanup::Close { session, ttl: options.ttl }));
-            }
-            not_opened(failure)
-        })?;
-        let opened = self.adopt(&answer);
-        if !retried.into_inner() {
-            unanswered.disarm();
-        } else if claim.only_if_free {
-            // The caller won't wait, so the first attempt's claim must be gone before it tries.
-            let plan = self.write("close session", Safety::Idempotent).about(session, 0);
-            let _ = self.call(plan, v1::SessionCloseRequest { session_id: session }).await;
-        }
-        Ok((opened, answer.body.claim))
+        let answer = self.call(plan, options.request()).await.map_err(not_opened)?;
+        Ok(self.adopt(answer.body.session_id, answer.body.ttl_ms, answer.sent))
     }
 
-    /// Starts renewing a session that was just opened.
-    fn adopt(&self, answer: &Answer<v1::SessionOpenResponse>) -> Session {
-        let ttl = Duration::from_millis(answer.body.ttl_ms);
-        let lease = Arc::new(Lease::new(answer.body.session_id, ttl, answer.sent));
+    /// Starts renewing a session that a request, sent at `sent`, has just opened.
+    pub(super) fn adopt(&self, id: SessionId, ttl_ms: u64, sent: Moment) -> Session {
+        let ttl = Duration::from_millis(ttl_ms);
+        let lease = Arc::new(Lease::new(id, ttl, sent));
         #[cfg(madsim)]
-        crate::call::tell_renewed(answer.body.session_id, ttl, answer.sent);
+        crate::call::tell_renewed(id, ttl, sent);
         let session = Session {
             inner: Arc::new(Inner {
                 client: self.clone(),
@@ -160,7 +127,7 @@ impl Client {
 }
 
 /// A session that may have been opened is of no use to the caller, which can simply try again.
-fn not_opened(failure: Failure) -> Error {
+pub(super) fn not_opened(failure: Failure) -> Error {
     match failure.error {
         Error::Unknown { message } => Error::Unavailable { message },
         other => other,
@@ -245,6 +212,10 @@ impl Session {
     #[cfg(madsim)]
     pub fn abandon(&self) {
         self.leave();
+    }
+
+    pub(crate) fn lease(&self) -> &Lease {
+        &self.inner.lease
     }
 
     /// Leaves it to its TTL: nobody renews it any more, and nobody closes it.

@@ -17,6 +17,8 @@ use tokio::sync::Notify;
 use crate::call::{Moment, SessionId};
 
 const DRIFT_ALLOWANCE_MIN: Duration = Duration::from_millis(5);
+/// A longer limit could overflow the clocks.
+const LIMIT_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// How a session, a lock or a leadership ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -30,6 +32,9 @@ pub enum Loss {
     Closed,
     /// The claim is gone in the cluster: released by force, or with its session.
     Revoked,
+    /// The lock has reached its [`max_hold`](crate::Lock::max_hold). The client has stopped
+    /// renewing, and the work has the rest of the lease to stop.
+    HeldTooLong,
 }
 
 /// What is taken off a lease of this TTL.
@@ -60,12 +65,53 @@ pub(crate) struct Lease {
 struct State {
     until: Moment,
     over: Option<Loss>,
+    /// When renewals stop. A lease that ends earlier loses its limit, so the first cause stays.
+    limit: Option<Moment>,
 }
 
 impl Lease {
     /// A session that was opened by a request sent at `sent`.
     pub(crate) fn new(id: SessionId, ttl: Duration, sent: Moment) -> Self {
-        Self { id, ttl, state: Mutex::new(State { until: lease_end(sent, ttl), over: None }), ended: Notify::new() }
+        let state = State { until: lease_end(sent, ttl), over: None, limit: None };
+        Self { id, ttl, state: Mutex::new(state), ended: Notify::new() }
+    }
+
+    /// Stops the renewals after this time from now.
+    pub(crate) fn limit_renewals(&self, time: Duration) {
+        let limit = Moment::now().after(time.min(LIMIT_MAX));
+        let mut state = self.state.lock();
+        state.limit = state.over.is_none().then_some(limit);
+    }
+
+    /// Lets the renewals go on, unless they have already stopped.
+    pub(crate) fn lift_limit(&self) {
+        self.state.lock().limit.take_if(|limit| !limit.left(Moment::now()).is_zero());
+    }
+
+    /// How long the renewals go on, if they are limited.
+    pub(crate) fn until_limit(&self) -> Option<Duration> {
+        self.state.lock().limit?;
+        // A lease that has lapsed unnoticed may lose its limit here.
+        self.remaining();
+        self.state.lock().limit.map(|limit| limit.left(Moment::now()))
+    }
+
+    /// Waits until it is over, or its renewals have reached their limit. Cancel safe.
+    pub(crate) async fn lost_or_limited(&self) -> Loss {
+        loop {
+            let left = match (self.until_limit(), self.over()) {
+                (Some(Duration::ZERO), _) => return Loss::HeldTooLong,
+                (_, Some(how)) => return how,
+                (None, None) => return self.lost().await,
+                (Some(left), None) => left,
+            };
+            tokio::select! {
+                biased;
+                _ = self.lost() => {}
+                // Timers stand still while the machine is suspended, so the loop reads the clocks.
+                () = tokio::time::sleep(left.min(self.ttl)) => {}
+            }
+        }
     }
 
     /// How long it surely goes on.
@@ -83,6 +129,8 @@ impl Lease {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::LEASE_LAPSED);
             state.over = Some(Loss::Lapsed);
+            let until = state.until;
+            state.limit.take_if(|limit| limit.is_after(until));
             drop(state);
             self.ended.notify_waiters();
         }
@@ -112,6 +160,7 @@ impl Lease {
         // One that has run out before anybody looked has lapsed, whatever the cluster says of it
         // now.
         self.remaining();
+        self.lift_limit();
         let first = {
             let mut state = self.state.lock();
             let first = state.over.is_none();
@@ -210,6 +259,22 @@ mod tests {
         tokio::task::yield_now().await;
         lease.end(Loss::Expired);
         assert_eq!(waiter.await.ok(), Some(Loss::Expired));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_of_the_limit_and_the_end_stays_the_cause() {
+        let [limited, lapsed, closed] = [TTL / 2, TTL * 2, TTL / 2].map(|limit| {
+            let lease = lease();
+            lease.limit_renewals(limit);
+            lease
+        });
+        closed.end(Loss::Closed);
+        assert_eq!(limited.lost_or_limited().await, Loss::HeldTooLong);
+        assert!(!limited.remaining().is_zero(), "the work keeps the rest of the lease");
+        advance(TTL * 3).await;
+        assert_eq!(limited.lost_or_limited().await, Loss::HeldTooLong);
+        assert_eq!(lapsed.lost_or_limited().await, Loss::Lapsed);
+        assert_eq!(closed.lost_or_limited().await, Loss::Closed);
     }
 
     #[test]

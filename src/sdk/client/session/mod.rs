@@ -8,6 +8,7 @@ mod cleanup;
 mod client;
 mod handle;
 mod lease;
+mod opening;
 mod renewer;
 
 pub(crate) use cleanup::{Cleanup, CleanupGuard};
@@ -15,3 +16,4 @@ pub use client::{Client, ClientBuilder, LOCAL_ENDPOINTS};
 pub(crate) use handle::WriteNumber;
 pub use handle::{Session, SessionOptions};
 pub use lease::Loss;
+pub(crate) use opening::FirstClaims;

@@ -341,11 +341,15 @@ impl Renewer {
         }
     }
 
-    /// Stops renewing what is over. What has lapsed here may be alive in the cluster: it is closed
-    /// there, so that what it holds is free at once.
+    /// Stops renewing sessions that are over or at their limit. One that has lapsed here may be
+    /// alive in the cluster, so it is closed there to free its locks at once.
     fn drop_lost(&mut self) {
         let cleanups = self.cleanups.clone();
         self.leases.retain(|id, entry| {
+            // Its work may still run, so the session must expire by itself.
+            if entry.lease.until_limit() == Some(Duration::ZERO) {
+                return false;
+            }
             let over = entry.lease.over();
             if over == Some(Loss::Lapsed)
                 && let Some(cleanups) = cleanups.upgrade()

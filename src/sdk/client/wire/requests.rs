@@ -8,7 +8,7 @@ use ringfence_proto::v1::{
     kv_client::KvClient, lock_client::LockClient, pipelined_answer::Answer, pipelined_call::Call,
     session_client::SessionClient,
 };
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use super::{dial::Channel, header::HasHeader};
 
@@ -40,15 +40,16 @@ pub(crate) trait UnaryRequest: Clone + Send + Sync + 'static {
 }
 
 /// `Client.method(Request) -> Response;`, with `[Call -> Answer]` if it may go on a link, and `if`
-/// only where that function says so.
+/// only where that function says so. `since` names the first version whose members know the call.
 macro_rules! unary {
-    ($($client:ident.$method:ident($request:ident) -> $response:ident
+    ($($client:ident.$method:ident($request:ident) -> $response:ident $(since $version:literal)?
         $([$call:ident -> $answer:ident $(if $fits:ident)?])?;)*) => {
         $(impl UnaryRequest for v1::$request {
             type Answer = v1::$response;
 
             async fn over_grpc(channel: Channel, request: Request<Self>) -> Result<Response<v1::$response>, Status> {
-                $client::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).$method(request).await
+                let mut client = $client::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+                client.$method(request).await$(.map_err(|status| name_version(status, $version)))?
             }
 
             $(fn on_link(&self) -> Option<Call> {
@@ -84,6 +85,7 @@ unary! {
     SessionClient.list(SessionListRequest) -> SessionListResponse;
     LockClient.acquire(LockAcquireRequest) -> LockAcquireResponse [Acquire -> Acquire];
     LockClient.try_acquire(LockTryAcquireRequest) -> LockAcquireResponse [TryAcquire -> Acquire];
+    LockClient.acquire_all(LockAcquireAllRequest) -> LockAcquireAllResponse since "0.3.0" [AcquireAll -> AcquireAll];
     LockClient.release(LockReleaseRequest) -> LockReleaseResponse [Release -> Release];
     LockClient.force_release(LockForceReleaseRequest) -> LockReleaseResponse;
     LockClient.set_permits(LockSetPermitsRequest) -> LockSetPermitsResponse;
@@ -91,6 +93,7 @@ unary! {
     LockClient.describe(LockDescribeRequest) -> LockDescribeResponse;
     LockClient.list(LockListRequest) -> LockListResponse;
     ElectionClient.campaign(ElectionCampaignRequest) -> ElectionCampaignResponse [Campaign -> Campaign];
+    ElectionClient.await_successor(ElectionAwaitSuccessorRequest) -> ElectionAwaitSuccessorResponse since "0.3.0";
     ElectionClient.proclaim(ElectionProclaimRequest) -> ElectionProclaimResponse;
     ElectionClient.leader(ElectionLeaderRequest) -> ElectionLeaderResponse;
     AccessClient.login(AccessLoginRequest) -> AccessLoginResponse;
@@ -108,6 +111,14 @@ unary! {
     ClusterClient.promote(ClusterPromoteRequest) -> ClusterMembersResponse;
     ClusterClient.remove(ClusterRemoveRequest) -> ClusterMembersResponse;
     ClusterClient.transfer_leader(ClusterTransferLeaderRequest) -> ClusterTransferLeaderResponse;
+}
+
+/// Says which version a call needs, if the member doesn't know it.
+fn name_version(status: Status, version: &str) -> Status {
+    if status.code() != Code::Unimplemented {
+        return status;
+    }
+    Status::unimplemented(format!("this call needs version {version}, but a member is older; upgrade all members"))
 }
 
 /// A range of few keys. Of more, the member says itself whether they are too many.

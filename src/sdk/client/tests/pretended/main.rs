@@ -5,6 +5,7 @@ mod calls;
 mod holding;
 mod instances;
 mod levels;
+mod limits;
 mod links;
 mod retries;
 mod waits;

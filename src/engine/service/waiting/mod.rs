@@ -1,0 +1,141 @@
+//! Claims a name or a set of names, and waits for the grant. Locks and elections work alike.
+//!
+//! | file | job |
+//! |---|---|
+//! | `wait` | follows claims until they are granted, and withdraws them if the wait fails |
+//! | `order` | decides when claims must go to the back of their queues |
+//! | `successor` | tells a leader that a better candidate is next |
+//!
+//! **No claim overtakes another.** A token is the claim's revision, so an overtaken waiter would
+//! later own the lock with a lower token. Sets and priorities therefore only ever move their own
+//! claims back, under new tokens.
+
+mod order;
+mod successor;
+#[cfg(test)]
+mod tests;
+mod wait;
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use ringfence_core::{
+    Claim, ClaimView, Command, OpenSession, Request, Span,
+    access::SessionOwner,
+    query::{ClaimByKey, Session},
+};
+
+pub use self::wait::Until;
+pub(crate) use self::{
+    successor::successor,
+    wait::{Start, wait},
+};
+use crate::{
+    authorization::{self, Need},
+    errors::ServiceError,
+    service::Service,
+};
+
+type Result<T> = std::result::Result<T, ServiceError>;
+
+/// Dropping the future of one of these calls withdraws its claims.
+impl Service {
+    /// Claims a name, and waits up to `patience` until the claim is an owner.
+    ///
+    /// # Errors
+    /// The claim's refusal, [`ServiceError::WaitTimeout`], [`ServiceError::ClaimLost`]. If this
+    /// member is leaving, the claim may stay in the queue.
+    pub fn claim(&self, claim: Claim, patience: Option<Duration>) -> BoxFuture<'_, Result<ClaimView>> {
+        Box::pin(async move { only(self.enqueue(None, vec![claim], Until::Granted(patience)).await?) })
+    }
+
+    /// Opens the session that a claim names and makes the claim, in one log entry.
+    ///
+    /// # Errors
+    /// As [`Service::open_session`] and [`Service::claim`]. The session may be open after an error.
+    pub fn claim_with_ttl(
+        &self,
+        claim: Claim,
+        ttl_ms: u64,
+        owner: String,
+        until: Until,
+    ) -> BoxFuture<'_, Result<ClaimView>> {
+        let session = OpenSession::new(claim.session, ttl_ms, owner);
+        Box::pin(async move { only(self.enqueue(Some(session), vec![claim], until).await?) })
+    }
+
+    /// Makes several claims in one log entry, all or none, and returns them in the same order. With
+    /// `session`, the entry opens that session first.
+    ///
+    /// The claims must share their session, suffix, value and a numbered attempt.
+    ///
+    /// # Errors
+    /// As [`Service::claim_with_ttl`]. A set that breaks its limits is refused as invalid.
+    pub fn claim_all(
+        &self,
+        session: Option<OpenSession>,
+        claims: Vec<Claim>,
+        until: Until,
+    ) -> BoxFuture<'_, Result<Vec<ClaimView>>> {
+        Box::pin(async move {
+            order::check_set(&claims)?;
+            self.enqueue(session, claims, until).await
+        })
+    }
+
+    /// As [`Service::claim`], for a claim that [`Service::claim_with_ttl`] has queued. It needs no
+    /// log entry if this member has applied the claim.
+    ///
+    /// # Errors
+    /// As [`Service::claim`].
+    pub fn resume_claim(&self, claim: Claim, patience: Option<Duration>) -> BoxFuture<'_, Result<ClaimView>> {
+        let Some(found) = self.find_claim(&claim) else { return self.claim(claim, patience) };
+        Box::pin(async move {
+            self.count().await?;
+            only(wait(self, vec![claim], Start::Queued(vec![found]), Until::Granted(patience)).await?)
+        })
+    }
+
+    async fn enqueue(&self, session: Option<OpenSession>, claims: Vec<Claim>, until: Until) -> Result<Vec<ClaimView>> {
+        let (service, mut requests) = (self.clone(), Vec::with_capacity(claims.len() + 1));
+        if let Some(session) = session {
+            requests.push(self.accept(Command::OpenSession(session).into()).await?);
+        }
+        // A set counts as one request, or a large one could never pass a low rate limit.
+        self.count().await?;
+        for claim in &claims {
+            let request = Request::from(Command::Claim(claim.clone()));
+            self.member().check(&request).await?;
+            requests.push(request);
+        }
+        #[cfg(madsim)]
+        let is_split = claims.len() > 1 && ringfence_probes::on(ringfence_probes::Bug::SetInTwoEntries);
+        // In its own task: if the caller leaves, the withdrawal must wait for the claims' outcome.
+        let proposed = tokio::spawn(async move {
+            #[cfg(madsim)]
+            if is_split {
+                let mut last = requests.split_off(requests.len() - 1);
+                return Ok([service.execute_all(&mut requests).await?, service.execute_all(&mut last).await?].concat());
+            }
+            service.execute_all(&mut requests).await
+        });
+        wait(self, claims, Start::Proposed(proposed), until).await
+    }
+
+    /// Finds the claim that was made together with its session, in the locally applied state. A
+    /// wait can withdraw the claim, so the session must be the caller's own.
+    fn find_claim(&self, claim: &Claim) -> Option<ClaimView> {
+        let (member, principal) = (self.member(), self.principal());
+        authorization::check(member, principal, &Need::Lock(Span::Key(claim.name.clone()))).ok()?;
+        let (_, state) = member.replica.state();
+        let is_own = *state.read(&SessionOwner(claim.session)).ok()?.principal == *principal.name();
+        let key = state.read(&Session(claim.session)).ok()?.keys.pop()?;
+        let found = state.read(&ClaimByKey { key }).ok()??;
+        let is_same = (&found.name, &found.suffix, found.mode) == (&claim.name, &claim.suffix, claim.mode);
+        (is_same && (is_own || !member.replica.rules().enforced)).then_some(found)
+    }
+}
+
+fn only(mut views: Vec<ClaimView>) -> Result<ClaimView> {
+    views.pop().ok_or(ServiceError::UnexpectedReply)
+}

@@ -1,0 +1,88 @@
+//! Tells a leader that a candidate with a higher priority is next. The leader decides whether to
+//! resign: nothing removes it by force, since it would still believe in its lease.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use ringfence_core::{ClaimView, Refusal, Token, query::Queue};
+use ringfence_proto::claims::priority_of;
+use tokio::time::sleep;
+
+use crate::{
+    errors::ServiceError,
+    service::{Freshness, Service},
+    watch::Signal,
+};
+
+impl Service {
+    /// Returns the first waiter once it has outranked the leader with this token for `after`. A
+    /// leader without a priority counts as 0.
+    ///
+    /// # Errors
+    /// [`Refusal::TokenStale`] if the token doesn't lead, or stops leading. Otherwise as
+    /// [`Service::read`].
+    pub fn await_successor(
+        &self,
+        name: Bytes,
+        token: Token,
+        after: Duration,
+    ) -> BoxFuture<'_, Result<ClaimView, ServiceError>> {
+        Box::pin(async move {
+            self.read(&Queue { name: name.clone(), limit: 1 }, Freshness::Linearizable).await?;
+            tokio::select! {
+                biased;
+                why = self.member().leaving() => Err(why.into()),
+                found = successor(self, name, token, after) => found,
+            }
+        })
+    }
+}
+
+/// As [`Service::await_successor`], on a member that has applied the leader's grant.
+pub(crate) async fn successor(
+    service: &Service,
+    name: Bytes,
+    token: Token,
+    after: Duration,
+) -> Result<ClaimView, ServiceError> {
+    let signal = service.member().hub.queue_order(name.clone());
+    let mut rivals = Rivals { service, query: Queue { name, limit: 1 }, token, signal };
+    loop {
+        let Some(rival) = rivals.first()? else {
+            rivals.signal.raised().await;
+            continue;
+        };
+        tokio::select! {
+            biased;
+            replaced = rivals.replaced(&rival) => replaced?,
+            () = sleep(after) => return Ok(rival),
+        }
+    }
+}
+
+/// The queue behind a leader.
+struct Rivals<'a> {
+    service: &'a Service,
+    query: Queue,
+    token: Token,
+    signal: Signal,
+}
+
+impl Rivals<'_> {
+    /// The first waiter, if it outranks the leader.
+    fn first(&self) -> Result<Option<ClaimView>, ServiceError> {
+        let (queue, _) = self.service.look(&self.query)?;
+        let leader = queue.owners.first().filter(|leader| leader.token == self.token);
+        let priority = priority_of(&leader.ok_or(Refusal::TokenStale { token: self.token })?.suffix).unwrap_or(0);
+        Ok(queue.waiters.into_iter().next().filter(|first| priority_of(&first.suffix) > Some(priority)))
+    }
+
+    /// Waits until this rival is no longer the first waiter.
+    async fn replaced(&mut self, rival: &ClaimView) -> Result<(), ServiceError> {
+        while self.first()?.is_some_and(|first| first.token == rival.token) {
+            self.signal.raised().await;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,237 @@
+//! Sets and priorities, on a consensus that the test plays.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringfence_consensus::ProposeError;
+use ringfence_core::{
+    ATTEMPT_DRAWN, Claim, ClaimView, Command, Mode, OpenSession, Refusal, SessionId, Token, Which, query::Queue,
+};
+use tokio::{
+    task::JoinHandle,
+    time::{sleep, timeout},
+};
+
+use crate::{
+    Service, ServiceError, Until,
+    authorization::{
+        Principal,
+        tests::{apply, enforce, rule, service},
+    },
+    proposer::fake::World,
+    reader::ReadError,
+};
+
+/// Far beyond what anything here takes; a test that waits so long has failed.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+type Waiting = JoinHandle<Result<Vec<ClaimView>, ServiceError>>;
+
+/// A member with the sessions 1 to 5.
+struct Queues {
+    world: World,
+    service: Service,
+}
+
+impl Queues {
+    fn new() -> Self {
+        let (world, service) = service();
+        let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 3_600_000, ""));
+        apply(&world, (1..=5).map(open).collect());
+        Self { world, service }
+    }
+
+    fn put(&self, claims: Vec<Claim>) {
+        apply(&self.world, claims.into_iter().map(Command::Claim).collect());
+    }
+
+    fn release(&self, name: &'static str, session: u64) {
+        let which = Which::Token(self.token(name, session));
+        apply(&self.world, vec![Command::Release { name: name.into(), session: SessionId(session), which }]);
+    }
+
+    fn ask(&self, claims: Vec<Claim>) -> Waiting {
+        let service = self.service.clone();
+        tokio::spawn(async move { service.claim_all(None, claims, Until::Granted(None)).await })
+    }
+
+    fn claims(&self, name: &'static str) -> Vec<ClaimView> {
+        let queue = self.world.fake.replica.read(&Queue { name: name.into(), limit: 10 }).unwrap();
+        [queue.owners, queue.waiters].concat()
+    }
+
+    fn token(&self, name: &'static str, session: u64) -> Token {
+        self.claims(name).iter().find(|claim| claim.session.0 == session).unwrap().token
+    }
+
+    /// Waits until these sessions stand in the queue, in this order.
+    async fn reach(&self, name: &'static str, sessions: &[u64]) {
+        let order = || Vec::from_iter(self.claims(name).iter().map(|claim| claim.session.0));
+        let reached = async {
+            while order() != sessions {
+                sleep(Duration::from_millis(1)).await;
+            }
+        };
+        assert!(timeout(PATIENCE, reached).await.is_ok(), "{name} has {:?}, not {sessions:?}", order());
+    }
+}
+
+fn set(names: &[&'static str], session: u64, attempt: u64) -> Vec<Claim> {
+    let claim = |name: &&'static str| Claim {
+        name: Bytes::from(*name),
+        session: SessionId(session),
+        suffix: Bytes::new(),
+        mode: Mode::Exclusive,
+        value: Bytes::new(),
+        attempt,
+        only_if_free: false,
+    };
+    names.iter().map(claim).collect()
+}
+
+fn candidate(session: u64, priority: u16, attempt: u64) -> Vec<Claim> {
+    let ranked = |claim| Claim { suffix: format!("priority.{priority}").into(), ..claim };
+    set(&["e"], session, attempt).into_iter().map(ranked).collect()
+}
+
+async fn ended(waiting: Waiting) -> Result<Vec<ClaimView>, ServiceError> {
+    timeout(PATIENCE, waiting).await.expect("the wait never ends").unwrap()
+}
+
+#[tokio::test]
+async fn a_set_owns_its_free_locks_and_is_granted_with_the_last() {
+    let queues = Queues::new();
+    queues.put(set(&["b"], 1, 1));
+    let waiting = queues.ask(set(&["a", "b", "c"], 2, 1));
+    queues.reach("b", &[1, 2]).await;
+    assert_eq!(queues.world.fake.batches().last(), Some(&3));
+    assert!(queues.claims("a")[0].owner && !waiting.is_finished());
+    queues.release("b", 1);
+    let granted = ended(waiting).await.unwrap();
+    let first = granted[0].token;
+    assert_eq!(
+        Vec::from_iter(granted.iter().map(|claim| (claim.owner, claim.token - first))),
+        [(true, 0), (true, 1), (true, 2)]
+    );
+}
+
+#[tokio::test]
+async fn a_retry_that_finds_part_of_its_set_goes_to_the_back() {
+    let queues = Queues::new();
+    // Session 1 has kept only `a`. With its old place there and a new one at `b`, both would wait.
+    queues.put(set(&["a"], 1, 1));
+    let other = queues.ask(set(&["b", "a"], 2, 1));
+    queues.reach("a", &[1, 2]).await;
+    let retry = queues.ask(set(&["a", "b"], 1, 2));
+    ended(other).await.unwrap();
+    queues.reach("a", &[2, 1]).await;
+    queues.release("a", 2);
+    queues.release("b", 2);
+    let granted = ended(retry).await.unwrap();
+    assert_eq!(granted[0].token + 1, granted[1].token);
+}
+
+#[tokio::test]
+async fn a_set_that_fails_in_any_way_leaves_no_claim() {
+    let queues = Queues::new();
+    queues.put(set(&["b"], 1, 1));
+    let trying = set(&["a", "b"], 2, 1).into_iter().map(|claim| Claim { only_if_free: true, ..claim }).collect();
+    let held = ended(queues.ask(trying)).await;
+    assert!(matches!(held, Err(ServiceError::Refused(Refusal::LockHeld { .. }))), "{held:?}");
+    queues.reach("a", &[]).await;
+
+    let late = queues.service.claim_all(None, set(&["a", "b"], 2, 2), Until::Granted(Some(Duration::ZERO))).await;
+    assert_eq!(late, Err(ServiceError::WaitTimeout));
+    queues.reach("a", &[]).await;
+
+    let left = queues.ask(set(&["a", "b"], 3, 1));
+    queues.reach("a", &[3]).await;
+    left.abort();
+    queues.reach("a", &[]).await;
+
+    let forced = queues.ask(set(&["a", "b"], 4, 1));
+    queues.reach("b", &[1, 4]).await;
+    queues.release("a", 4);
+    assert_eq!(ended(forced).await, Err(ServiceError::ClaimLost));
+    queues.reach("b", &[1]).await;
+}
+
+#[tokio::test]
+async fn a_set_that_breaks_a_rule_or_a_role_never_enters_the_log() {
+    let queues = Queues::new();
+    enforce(&queues.world, vec![rule("a", "l")]);
+    let (alice, before) = (queues.service.asked_by(Principal::named("alice")), queues.world.fake.batches());
+    let many = (0..33).flat_map(|_| set(&["a"], 6, 1)).collect();
+    let large = set(&["a", "a2"], 6, 1).into_iter().map(|claim| Claim { value: vec![0; 1025].into(), ..claim });
+    for (claims, cause) in [
+        (Vec::new(), "has 0"),
+        (many, "has 33"),
+        (set(&["a", "a2", "a"], 6, 1), "\"a\" twice"),
+        (large.collect(), "has 1025"),
+        (set(&["a", "a2"], 6, ATTEMPT_DRAWN), "numbered attempt"),
+        (set(&["a", "a\n"], 6, 1), "control characters"),
+        (set(&["a", "b"], 6, 1), "may not lock \"b\""),
+    ] {
+        let session = OpenSession::new(SessionId(6), 60_000, "");
+        let refusal = alice.claim_all(Some(session), claims, Until::Queued).await.unwrap_err().to_string();
+        assert!(refusal.contains(cause), "{refusal}");
+    }
+    assert_eq!(queues.world.fake.batches(), before);
+}
+
+#[tokio::test]
+async fn waiters_step_back_until_the_best_is_next() {
+    let queues = Queues::new();
+    queues.put(set(&["e"], 1, 1));
+    let _low = queues.ask(candidate(2, 1, 1));
+    queues.reach("e", &[1, 2]).await;
+    let _equal = queues.ask(candidate(3, 1, 1));
+    queues.reach("e", &[1, 2, 3]).await;
+    let best = queues.ask(candidate(4, 9, 1));
+    queues.reach("e", &[1, 4, 2, 3]).await;
+    queues.release("e", 1);
+    assert_eq!(ended(best).await.unwrap()[0].token, queues.token("e", 4));
+    assert!(queues.token("e", 2) > queues.token("e", 4));
+}
+
+#[tokio::test]
+async fn a_step_back_with_an_unknown_outcome_reports_no_grant() {
+    let queues = Queues::new();
+    queues.put(set(&["e"], 1, 1));
+    let low = queues.ask(candidate(2, 1, 1));
+    queues.reach("e", &[1, 2]).await;
+    queues.world.fake.failures.lock().push_back((ProposeError::Unknown, false));
+    queues.put(candidate(3, 9, 1));
+    assert_eq!(ended(low).await, Err(ReadError::NoLeader.into()));
+    queues.reach("e", &[1, 2, 3]).await;
+}
+
+#[tokio::test]
+async fn an_old_call_does_not_move_the_claim_of_a_newer_one() {
+    let queues = Queues::new();
+    queues.put(set(&["e"], 1, 1));
+    let old = queues.ask(candidate(2, 1, 1));
+    queues.reach("e", &[1, 2]).await;
+    queues.put([candidate(2, 1, 2), candidate(3, 9, 1)].concat());
+    assert_eq!(ended(old).await, Err(ServiceError::ClaimLost));
+    queues.reach("e", &[1, 2, 3]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_must_outrank_the_leader_for_the_whole_time() {
+    let (queues, after) = (Queues::new(), Duration::from_secs(30));
+    queues.put([candidate(1, 5, 1), candidate(2, 5, 1)].concat());
+    let token = queues.token("e", 1);
+    let mut successor = queues.service.await_successor("e".into(), token, after);
+    assert!(timeout(after * 2, &mut successor).await.is_err(), "an equal priority doesn't outrank");
+    queues.release("e", 2);
+    queues.put([candidate(3, 6, 1), candidate(4, 6, 1)].concat());
+    assert!(timeout(after * 2 / 3, &mut successor).await.is_err());
+    queues.release("e", 3);
+    assert!(timeout(after * 2 / 3, &mut successor).await.is_err(), "the time starts again");
+    assert_eq!(timeout(after, successor).await.unwrap().unwrap().session, SessionId(4));
+
+    queues.release("e", 1);
+    let stale = queues.service.await_successor("e".into(), token, after).await;
+    assert_eq!(stale, Err(Refusal::TokenStale { token }.into()));
+}

@@ -1,0 +1,293 @@
+//! Follows a claim, or a set of claims, until it is granted.
+//!
+//! | the wait ends because | the claims |
+//! |---|---|
+//! | they are granted | are owners |
+//! | one was refused, or released by force, or the session ended | are gone or withdrawn |
+//! | the time is over, the caller left, or the rules forbid it now | are withdrawn |
+//! | this member is leaving, or can't write | stay, so that the client keeps its place elsewhere |
+
+use std::{
+    fmt::Display,
+    time::{Duration, Instant},
+};
+
+use futures::future::select_all;
+use ringfence_core::{
+    Claim, ClaimView, Refusal, Reply, Span, Token,
+    query::{ClaimByKey, Queue},
+};
+use tokio::{sync::oneshot, time::timeout};
+
+use super::order;
+use crate::{
+    authorization::{Lasting, Need},
+    errors::ServiceError,
+    member::{Leaving, Member},
+    proposer::{Replies, WriteError},
+    service::Service,
+    watch::Signal,
+    withdrawals::{Claiming, Withdrawal, has_claimed},
+};
+
+type Result<T> = std::result::Result<T, ServiceError>;
+
+/// How long a failed wait delays its answer for the withdrawal, so that the caller usually finds
+/// the queue without its claim. The withdrawal goes on after that.
+const WITHDRAWAL_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Maximum number of tokens in front that a trace names.
+const IN_FRONT_MAX: usize = 16;
+
+/// When a call that claims returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Until {
+    /// When the claim is in the queue, as an owner or a waiter.
+    Queued,
+    /// When the claim is an owner, or fails after this time.
+    Granted(Option<Duration>),
+}
+
+/// The state of the claims when their wait begins.
+pub(crate) enum Start {
+    Proposed(Claiming),
+    Queued(Vec<ClaimView>),
+}
+
+/// Waits for claims that share their session, suffix and attempt. Dropping the future withdraws
+/// them.
+pub(crate) async fn wait(service: &Service, claims: Vec<Claim>, start: Start, until: Until) -> Result<Vec<ClaimView>> {
+    let span = service.principal().trace().and_then(|trace| trace.span(Instant::now()));
+    let in_front = span.as_ref().map(|_| Vec::new());
+    let mut wait = Wait { service, claims, is_queued: false, has_requeued: false, claiming: None, in_front };
+    let ended = match until {
+        Until::Queued => wait.queued(start).await,
+        Until::Granted(None) => wait.granted(start).await,
+        Until::Granted(Some(time)) => tokio::select! {
+            biased;
+            ended = wait.granted(start) => ended,
+            () = tokio::time::sleep(time) => Err(ServiceError::WaitTimeout),
+        },
+    };
+    // A claim that still waits gets its span from the call that waits for it.
+    let span = span.filter(|_| !ended.as_ref().is_ok_and(|views| !all_own(views)));
+    if let Some((span, claim)) = span.zip(wait.claims.first()) {
+        let token = ended.as_ref().ok().and_then(|views| views.first()).map(|view| view.token);
+        let error = ended.as_ref().err().map(|error| error as &dyn Display);
+        span.record_claim(&claim.name, token, wait.in_front.as_deref().unwrap_or_default(), error);
+    }
+    match &ended {
+        Err(error) if wait.must_withdraw(error) => {
+            let (done, withdrawn) = oneshot::channel();
+            wait.withdraw(Some(done));
+            let _ = timeout(WITHDRAWAL_PATIENCE, withdrawn).await;
+        }
+        Ok(views) if all_own(views) => {
+            let waited_ms = views.iter().map(|view| view.granted_wall_ms.saturating_sub(view.claimed_wall_ms)).max();
+            ringfence_metrics::LOCK_WAIT.took(Duration::from_millis(waited_ms.unwrap_or_default()));
+        }
+        _ => {}
+    }
+    wait.claims.clear();
+    ended
+}
+
+/// A wait that withdraws its claims when it is dropped.
+struct Wait<'a> {
+    service: &'a Service,
+    /// Empty once there is nothing to withdraw.
+    claims: Vec<Claim>,
+    /// At least one of the claims has entered its queue. Withdrawals skip the permission checks, so
+    /// a caller whose claims were all refused must not cause one.
+    is_queued: bool,
+    has_requeued: bool,
+    /// The proposal, while its outcome isn't known.
+    claiming: Option<Claiming>,
+    /// The tokens in front when the wait began. Only a traced wait collects them.
+    in_front: Option<Vec<Token>>,
+}
+
+impl Wait<'_> {
+    /// Returns the claims once they stand in their queues with consecutive tokens.
+    async fn queued(&mut self, start: Start) -> Result<Vec<ClaimView>> {
+        let views = match start {
+            Start::Proposed(claiming) => {
+                let replies = self.outcome(claiming).await?;
+                self.views(replies)?
+            }
+            Start::Queued(views) => {
+                self.is_queued = true;
+                views
+            }
+        };
+        if order::are_consecutive(&views) { Ok(views) } else { self.requeue(views).await }
+    }
+
+    async fn granted(&mut self, start: Start) -> Result<Vec<ClaimView>> {
+        let views = self.queued(start).await?;
+        if all_own(&views) {
+            return Ok(views);
+        }
+        #[cfg(madsim)]
+        ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::WaitBegun);
+        let service = self.service;
+        tokio::select! {
+            biased;
+            ended = self.follow(views) => ended,
+            why = service.member().leaving() => Err(why.into()),
+        }
+    }
+
+    /// Reads the claims after each change, until all of them are owners in the same state.
+    async fn follow(&mut self, mut views: Vec<ClaimView>) -> Result<Vec<ClaimView>> {
+        let service = self.service;
+        let (member, priority) = (service.member(), order::priority(&self.claims));
+        // Listen before the first read, so that no grant is missed.
+        let listen = |view: &ClaimView| match priority {
+            Some(_) => member.hub.queue_order(view.name.clone()),
+            None => member.hub.claim(view.key.clone()),
+        };
+        let mut signals: Vec<Signal> = views.iter().map(listen).collect();
+        let right =
+            |view: &ClaimView| Lasting::new(member, service.principal(), Need::Lock(Span::Key(view.name.clone())));
+        let mut rights: Vec<Lasting> = views.iter().map(right).collect();
+        member.replica.wait_revision(newest_token(&views)).await;
+        if let Some(tokens) = &mut self.in_front {
+            *tokens = views.iter().flat_map(|view| in_front_of(member, view)).take(IN_FRONT_MAX).collect();
+        }
+        loop {
+            let found = look(member, &views, priority);
+            rights.iter_mut().try_for_each(Lasting::check)?;
+            match found? {
+                Place::Granted(views) => return Ok(views),
+                Place::Waiting => any_raised(&mut signals).await,
+                Place::Outranked => {
+                    views = self.requeue(views).await?;
+                    member.replica.wait_revision(newest_token(&views)).await;
+                }
+            }
+        }
+    }
+
+    /// Moves the claims to the back of their queues. No caller has seen their old tokens.
+    async fn requeue(&mut self, _before: Vec<ClaimView>) -> Result<Vec<ClaimView>> {
+        self.has_requeued = true;
+        let (service, mut requests) = (self.service.clone(), order::requeue(&self.claims));
+        let replies = match self.outcome(tokio::spawn(async move { service.execute_all(&mut requests).await })).await {
+            #[cfg(madsim)]
+            Err(error)
+                if error.may_be_done() && ringfence_probes::on(ringfence_probes::Bug::GrantAfterUnknownRequeue) =>
+            {
+                return Ok(_before);
+            }
+            // The entry could still release the claims, so this call must never report a grant. The
+            // client's next attempt makes that release fail.
+            Err(error) if error.may_be_done() => return Err(Leaving::CutOff.into()),
+            replies => replies?,
+        };
+        self.views(replies).map_err(|error| match error {
+            // A newer attempt or an operator has taken a claim.
+            ServiceError::Refused(Refusal::TokenStale { .. }) => ServiceError::ClaimLost,
+            error => error,
+        })
+    }
+
+    async fn outcome(&mut self, claiming: Claiming) -> Result<Replies> {
+        let outcome = self.claiming.insert(claiming).await;
+        self.claiming = None;
+        // Only the end of the runtime cancels the task.
+        let outcome = outcome.map_err(|_| Leaving::Stopping)?;
+        self.is_queued |= has_claimed(&outcome, self.claims.len());
+        outcome
+    }
+
+    /// Returns the claims in an entry's replies, or its first refusal.
+    fn views(&self, replies: Replies) -> Result<Vec<ClaimView>> {
+        let mut views = Vec::with_capacity(self.claims.len());
+        for reply in replies {
+            if let Reply::Claimed(view) = reply? {
+                views.push(view);
+            }
+        }
+        if views.len() == self.claims.len() { Ok(views) } else { Err(ServiceError::UnexpectedReply) }
+    }
+
+    /// Whether the client gives up after this error, and claims may remain.
+    fn must_withdraw(&self, error: &ServiceError) -> bool {
+        let is_final = match error {
+            ServiceError::Forbidden { .. } | ServiceError::WaitTimeout => return true,
+            ServiceError::Write(error) => matches!(error, WriteError::StateFull { .. }),
+            ServiceError::Read(_)
+            | ServiceError::Apart(_)
+            | ServiceError::Bounded { .. }
+            | ServiceError::Refused(Refusal::RulesChanged { .. }) => false,
+            _ => true,
+        };
+        is_final && (self.claims.len() > 1 || self.has_requeued)
+    }
+
+    fn withdraw(&mut self, done: Option<oneshot::Sender<()>>) {
+        let (claims, claiming, is_queued) = (std::mem::take(&mut self.claims), self.claiming.take(), self.is_queued);
+        if !claims.is_empty() && (is_queued || claiming.is_some()) {
+            self.service.member().withdrawals.push(Withdrawal { claims, is_queued, claiming, done });
+        }
+    }
+}
+
+impl Drop for Wait<'_> {
+    fn drop(&mut self) {
+        // A stopping server drops its waits, and their clients continue through another member.
+        if !self.service.member().stopping.is_stopping() {
+            self.withdraw(None);
+        }
+    }
+}
+
+/// The place of a wait's claims in the locally applied state.
+enum Place {
+    Granted(Vec<ClaimView>),
+    Waiting,
+    Outranked,
+}
+
+fn look(member: &Member, views: &[ClaimView], priority: Option<u16>) -> Result<Place> {
+    let (_, state) = member.replica.state();
+    let mut found = Vec::with_capacity(views.len());
+    for view in views {
+        let Some(now) = state.read(&ClaimByKey { key: view.key.clone() })?.filter(|now| now.token == view.token) else {
+            #[cfg(madsim)]
+            ringfence_probes::hit(ringfence_probes::marks::CLAIM_LOST_WAITING);
+            return Err(ServiceError::ClaimLost);
+        };
+        found.push(now);
+    }
+    if all_own(&found) {
+        return Ok(Place::Granted(found));
+    }
+    Ok(match found.first().zip(priority) {
+        Some((claim, priority)) if order::is_outranked(&state, claim, priority)? => Place::Outranked,
+        _ => Place::Waiting,
+    })
+}
+
+async fn any_raised(signals: &mut [Signal]) {
+    match signals {
+        [signal] => signal.raised().await,
+        _ => select_all(signals.iter_mut().map(|signal| Box::pin(signal.raised()))).await.0,
+    }
+}
+
+fn all_own(views: &[ClaimView]) -> bool {
+    views.iter().all(|view| view.owner)
+}
+
+fn newest_token(views: &[ClaimView]) -> Token {
+    views.iter().map(|view| view.token).max().unwrap_or_default()
+}
+
+/// The tokens in front of a claim, the owner's first.
+fn in_front_of(member: &Member, claimed: &ClaimView) -> Vec<Token> {
+    let queue = member.replica.read(&Queue { name: claimed.name.clone(), limit: IN_FRONT_MAX }).unwrap_or_default();
+    let all = queue.owners.into_iter().chain(queue.waiters).map(|claim| claim.token);
+    all.filter(|token| *token < claimed.token).take(IN_FRONT_MAX).collect()
+}

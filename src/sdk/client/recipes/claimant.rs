@@ -1,0 +1,214 @@
+//! Turns a lock request into a guard: gets a session, claims, and waits for the grant.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use ringfence_proto::{claims::priority_suffix, v1};
+use tokio::time::Instant;
+
+use super::{
+    guard::LockGuard,
+    queue::{QueueWait, contended, unanswered},
+    request::LockRequest,
+};
+use crate::{
+    api::claim_in,
+    call::{Error, Failure, Result, Safety, random_number},
+    session::{CleanupGuard, FirstClaims, Session},
+};
+
+/// A member can't make a claim in less time, so it would report a free lock as contended.
+const QUEUE_TIME_MIN: Duration = Duration::from_millis(5);
+
+/// A lock request with the session that claims it.
+#[derive(Debug)]
+pub(super) struct Claimant {
+    request: LockRequest,
+    pub(super) session: Session,
+    /// The session ends with this lock.
+    pub(super) own: bool,
+    suffix: Bytes,
+    /// The claims, if they were made together with the session.
+    claims: Vec<v1::Claim>,
+    began: Instant,
+    /// The client has sent its request more than once.
+    repeated: AtomicBool,
+}
+
+impl Claimant {
+    /// Uses the caller's session with a new suffix, or opens a session together with its claims.
+    /// That counts as waiting.
+    pub(super) async fn new(request: LockRequest, only_if_free: bool, began: Instant) -> Result<Self> {
+        request.check()?;
+        let distinction = request.session.as_ref().map(|_| format!("{:016x}", random_number()));
+        let parts: Vec<String> = request.priority.map(priority_suffix).into_iter().chain(distinction).collect();
+        let suffix = Bytes::from(parts.join("."));
+        let (session, claims) = match &request.session {
+            Some(session) => (session.clone(), Vec::new()),
+            None => Box::pin(open(&request, only_if_free, began)).await.map_err(|error| request.named(error))?,
+        };
+        let own = request.session.is_none();
+        Ok(Self { request, session, own, suffix, claims, began, repeated: AtomicBool::new(false) })
+    }
+
+    /// Takes the locks if they are free.
+    pub(super) async fn try_once(self) -> Result<LockGuard> {
+        if self.is_granted() {
+            return self.guard(self.claims.clone());
+        }
+        let mut withdrawals = self.withdrawals();
+        if !self.claims.is_empty() {
+            let message = "other claims are ahead in the queue".to_owned();
+            return Err(self.request.named(Error::LockHeld { message }));
+        }
+        match self.ask_once().await {
+            Ok(claims) => {
+                let guard = self.guard(claims)?;
+                withdrawals.iter_mut().for_each(CleanupGuard::disarm);
+                Ok(guard)
+            }
+            Err(failure) => {
+                // A member that dies may leave a set's free locks behind.
+                if matches!(failure.error, Error::LockHeld { .. }) && !failure.repeated && !self.request.is_set() {
+                    withdrawals.iter_mut().for_each(CleanupGuard::disarm);
+                }
+                Err(self.request.named(failure.error))
+            }
+        }
+    }
+
+    /// Claims, and waits for the grant.
+    pub(super) async fn granted(self) -> Result<LockGuard> {
+        if self.is_out_of_time() && self.session.is_valid() {
+            let label = self.request.label();
+            return match Box::pin(self.try_once()).await {
+                Err(Error::LockHeld { .. }) => Err(contended(&label)),
+                Err(Error::Unknown { message }) => Err(unanswered(&label, &message)),
+                granted => granted,
+            };
+        }
+        if self.is_granted() && self.session.is_valid() {
+            return self.guard(self.claims.clone());
+        }
+        let mut withdrawals = self.withdrawals();
+        let claims = match (self.request.is_set(), self.request.priority) {
+            (true, _) => Box::pin(self.wait_for_set()).await?,
+            (false, Some(_)) => Box::pin(self.wait_as_candidate()).await?,
+            (false, None) => self.wait_for_lock().await?,
+        };
+        let guard = self.guard(claims)?;
+        withdrawals.iter_mut().for_each(CleanupGuard::disarm);
+        Ok(guard)
+    }
+
+    /// As [`Claimant::granted`], but always asks as a candidate if the lock can be an election.
+    pub(super) async fn elected(self) -> Result<LockGuard> {
+        if self.is_out_of_time() || self.request.is_set() {
+            return self.granted().await;
+        }
+        let claims = self.wait_as_candidate().await?;
+        self.guard(claims)
+    }
+
+    async fn ask_once(&self) -> Result<Vec<v1::Claim>, Failure> {
+        let Self { request, session, suffix, began, .. } = self;
+        let plan = request.client.write("try to acquire", Safety::Idempotent);
+        let (plan, dispatcher) =
+            (plan.about(session.id(), 0).within(request.left(*began)), request.client.dispatcher());
+        if request.is_set() {
+            let ask = |attempt: u32| v1::LockAcquireAllRequest {
+                attempt: self.attempt(attempt.into()),
+                only_if_free: true,
+                ..request.set(session.id(), suffix)
+            };
+            return Ok(Box::pin(dispatcher.call(plan, ask)).await?.body.claims);
+        }
+        let ask = |attempt: u32| {
+            let v1::LockAcquireRequest { name, session_id, suffix, mode, permits, value, .. } =
+                request.single(session.id(), suffix);
+            let attempt = self.attempt(attempt.into());
+            v1::LockTryAcquireRequest { name, session_id, suffix, mode, permits, value, attempt }
+        };
+        Ok(dispatcher.call(plan, ask).await?.body.claim.into_iter().collect())
+    }
+
+    async fn wait_for_lock(&self) -> Result<Vec<v1::Claim>> {
+        let ask = |wait_ms, attempt| v1::LockAcquireRequest {
+            wait_ms,
+            attempt: self.attempt(attempt),
+            queued: !self.claims.is_empty(),
+            ..self.request.single(self.session.id(), &self.suffix)
+        };
+        Ok(self.queue_wait().granted(ask).await?.claim.into_iter().collect())
+    }
+
+    async fn wait_as_candidate(&self) -> Result<Vec<v1::Claim>> {
+        let ask = |wait_ms, attempt| {
+            let v1::LockAcquireRequest { name, session_id, suffix, value, .. } =
+                self.request.single(self.session.id(), &self.suffix);
+            v1::ElectionCampaignRequest { name, session_id, suffix, value, wait_ms, attempt: self.attempt(attempt) }
+        };
+        Ok(self.queue_wait().granted(ask).await?.claim.into_iter().collect())
+    }
+
+    async fn wait_for_set(&self) -> Result<Vec<v1::Claim>> {
+        let ask = |wait_ms, attempt| v1::LockAcquireAllRequest {
+            wait_ms,
+            attempt: self.attempt(attempt),
+            ..self.request.set(self.session.id(), &self.suffix)
+        };
+        Ok(self.queue_wait().granted(ask).await?.claims)
+    }
+
+    /// Notes that the attempt with this number is sent, and returns the number. Because of it, a
+    /// member that withdraws an abandoned attempt can't hit a later one.
+    fn attempt(&self, number: u64) -> u64 {
+        self.repeated.store(number > 1, Ordering::Relaxed);
+        number
+    }
+
+    fn queue_wait(&self) -> QueueWait<'_> {
+        let Self { request, session, claims, began, .. } = self;
+        let queued = claims.iter().any(|claim| !claim.owner);
+        QueueWait { name: request.label(), client: &request.client, session, bound: request.left(*began), queued }
+    }
+
+    fn is_granted(&self) -> bool {
+        !self.claims.is_empty() && self.claims.iter().all(|claim| claim.owner)
+    }
+
+    fn is_out_of_time(&self) -> bool {
+        self.request.left(self.began).is_some_and(|left| left < QUEUE_TIME_MIN)
+    }
+
+    /// Withdraws the claims when it is dropped. An own session takes them along when it is closed.
+    fn withdrawals(&self) -> Vec<CleanupGuard> {
+        let withdrawal = |name| self.request.client.clean_up_later(self.session.withdrawal(name, &self.suffix));
+        self.request.locks.iter().filter(|_| !self.own).map(|(name, _)| withdrawal(name)).collect()
+    }
+
+    fn guard(&self, claims: Vec<v1::Claim>) -> Result<LockGuard> {
+        let mut claims = claims.into_iter();
+        let claims = self.request.locks.iter().map(|_| claim_in(claims.next(), "acquire")).collect::<Result<_>>()?;
+        let repeated = self.repeated.load(Ordering::Relaxed);
+        Ok(LockGuard::new(self.session.clone(), self.own, claims, repeated, self.request.max_hold))
+    }
+}
+
+/// Opens the session, if possible together with its claims.
+async fn open(request: &LockRequest, only_if_free: bool, began: Instant) -> Result<(Session, Vec<v1::Claim>)> {
+    let (client, left, suffix) = (&request.client, request.left(began), Bytes::new());
+    let first = if request.is_set() {
+        FirstClaims::Set(v1::LockAcquireAllRequest { only_if_free, ..request.set(0, &suffix) })
+    } else if request.priority.is_none() {
+        let v1::LockAcquireRequest { name, session_id, mode, permits, value, .. } = request.single(0, &suffix);
+        FirstClaims::One(v1::SessionClaim { session_id, name, mode, permits, value, only_if_free })
+    } else {
+        // A session's first claim can't have the suffix that carries the priority.
+        return Ok((client.open_session_within(&request.options, left).await?, Vec::new()));
+    };
+    client.open_session_with_claims(&request.options, first, left).await
+}

@@ -1,0 +1,100 @@
+//! The locks that a caller asks for, and the protocol's messages for them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringfence_proto::{claims::check_set, v1};
+use tokio::time::Instant;
+
+use super::queue::unanswered;
+use crate::{
+    api::{LockMode, lock_mode},
+    call::{Error, Result, SessionId},
+    session::{Client, Session, SessionOptions},
+};
+
+/// The settings of a [`Lock`](crate::Lock).
+#[derive(Clone, Debug)]
+pub(super) struct LockRequest {
+    pub(super) client: Client,
+    /// The names in the caller's order. Those without a mode of their own use `mode`.
+    pub(super) locks: Vec<(Bytes, Option<LockMode>)>,
+    pub(super) mode: LockMode,
+    pub(super) session: Option<Session>,
+    pub(super) options: SessionOptions,
+    pub(super) value: Bytes,
+    pub(super) wait: Option<Duration>,
+    pub(super) max_hold: Option<Duration>,
+    pub(super) priority: Option<u16>,
+}
+
+impl LockRequest {
+    /// Refuses settings that don't fit together.
+    pub(super) fn check(&self) -> Result<()> {
+        let invalid = |message: &str| Err(Error::InvalidArgument { message: message.to_owned() });
+        if self.is_set() {
+            let names = self.locks.iter().map(|(name, _)| &name[..]);
+            check_set(names, &self.value).map_err(|message| Error::InvalidArgument { message })?;
+        }
+        if self.max_hold == Some(Duration::ZERO) {
+            return invalid("max_hold must be longer than 0; leave it out to hold without a limit");
+        }
+        if self.max_hold.is_some() && self.session.is_some() {
+            return invalid("max_hold would end a shared session's other locks too; give this lock its own session");
+        }
+        let is_exclusive = matches!(&self.locks[..], [(_, mode)] if mode.unwrap_or(self.mode) == LockMode::Exclusive);
+        if self.priority.is_some() && !is_exclusive {
+            return invalid("a priority needs one exclusive lock; sets, shared locks and semaphores can't have one");
+        }
+        Ok(())
+    }
+
+    /// A single lock uses the calls that every version knows.
+    pub(super) fn is_set(&self) -> bool {
+        self.locks.len() != 1
+    }
+
+    /// The time that is left of the wait, if it has a limit.
+    pub(super) fn left(&self, began: Instant) -> Option<Duration> {
+        self.wait.map(|wait| wait.saturating_sub(began.elapsed()))
+    }
+
+    /// The names for a message, such as `a + b`.
+    pub(super) fn label(&self) -> Bytes {
+        match &self.locks[..] {
+            [(name, _)] => name.clone(),
+            locks => locks.iter().map(|(name, _)| &name[..]).collect::<Vec<_>>().join(&b" + "[..]).into(),
+        }
+    }
+
+    /// Adds the names to an error.
+    pub(super) fn named(&self, error: Error) -> Error {
+        match error {
+            Error::Unavailable { message } => unanswered(&self.label(), &message),
+            Error::LockHeld { message } => {
+                Error::LockHeld { message: format!("{:?}: {message}", String::from_utf8_lossy(&self.label())) }
+            }
+            other => other,
+        }
+    }
+
+    fn members(&self) -> impl Iterator<Item = v1::LockSetMember> {
+        self.locks.iter().map(|(name, mode)| {
+            let (mode, permits) = lock_mode(mode.unwrap_or(self.mode));
+            v1::LockSetMember { name: name.clone(), mode: mode.into(), permits }
+        })
+    }
+
+    /// The first attempt at a single lock, without a time limit.
+    pub(super) fn single(&self, session_id: SessionId, suffix: &Bytes) -> v1::LockAcquireRequest {
+        let v1::LockSetMember { name, mode, permits } = self.members().next().unwrap_or_default();
+        let (suffix, value) = (suffix.clone(), self.value.clone());
+        v1::LockAcquireRequest { name, session_id, suffix, mode, permits, value, attempt: 1, ..Default::default() }
+    }
+
+    /// The first attempt at a set, without a time limit.
+    pub(super) fn set(&self, session_id: SessionId, suffix: &Bytes) -> v1::LockAcquireAllRequest {
+        let (locks, suffix, value) = (self.members().collect(), suffix.clone(), self.value.clone());
+        v1::LockAcquireAllRequest { session_id, suffix, locks, value, attempt: 1, ..Default::default() }
+    }
+}

@@ -1,0 +1,66 @@
+//! Hold limits, settings that don't fit together, and members that lack the newer calls.
+
+use std::time::Duration;
+
+use ringfence_client::{Error, Loss};
+use ringfence_client_fake::{client, cluster};
+
+#[tokio::test]
+async fn a_lock_at_its_limit_is_left_to_its_lease_until_it_is_released() {
+    let (world, nodes) = cluster();
+    let client = client(&nodes).await;
+    let limited = |name, ttl| client.lock(name).ttl(ttl).max_hold(Duration::from_millis(1)).acquire();
+
+    let hung = limited("hung", Duration::from_secs(2)).await.unwrap();
+    assert_eq!(hung.lost().await, Loss::HeldTooLong);
+    assert_eq!(hung.session().lost().await, Loss::Lapsed);
+    client.flush().await;
+    assert_eq!(nodes.iter().map(|node| node.calls("renew")).sum::<u64>(), 0);
+    assert_eq!(world.queue(b"hung").len(), 1, "the client closes nothing while the work may run");
+
+    let stopped = limited("stopped", Duration::from_secs(3600)).await.unwrap();
+    assert_eq!(stopped.lost().await, Loss::HeldTooLong);
+    assert!(!stopped.is_valid() && stopped.session().is_valid());
+    assert!(matches!(stopped.release().await, Err(Error::NotHeld { .. })));
+    assert!(world.queue(b"stopped").is_empty());
+
+    let endless = client.lock("endless").max_hold(Duration::MAX).acquire().await.unwrap();
+    endless.release().await.unwrap();
+}
+
+#[tokio::test]
+async fn settings_that_do_not_fit_are_refused_before_anything_is_sent() {
+    let (world, nodes) = cluster();
+    let client = client(&nodes).await;
+    let session = client.open_session(Default::default()).await.unwrap();
+    for (lock, cause) in [
+        (client.lock("a").max_hold(Duration::ZERO), "longer than 0"),
+        (client.lock("a").session(&session).max_hold(Duration::MAX), "its own session"),
+        (client.lock("a").shared().priority(1), "one exclusive lock"),
+        (client.lock("a").and("b").priority(1), "one exclusive lock"),
+        (client.lock_all([""; 0]), "has 0"),
+        (client.lock_all((0..33).map(|number| number.to_string())), "has 33"),
+        (client.lock("a").and_shared("a"), "\"a\" twice"),
+        (client.lock("a").and("b").value([0; 1025]), "has 1025"),
+    ] {
+        let error = lock.acquire().await.unwrap_err();
+        assert!(matches!(&error, Error::InvalidArgument { message } if message.contains(cause)), "{error}");
+    }
+    assert_eq!(world.sessions(), 1);
+}
+
+#[tokio::test]
+async fn newer_calls_name_the_version_that_they_need() {
+    let (_world, nodes) = cluster();
+    let client = client(&nodes).await;
+    let leader = client.lock("e").priority(1).acquire().await.unwrap();
+    assert_eq!(leader.claim().priority(), Some(1));
+    let set = client.lock_all(["a", "b"]);
+    for error in [
+        leader.successor(Duration::ZERO).await.unwrap_err(),
+        set.clone().session(leader.session()).acquire().await.unwrap_err(),
+        set.acquire().await.unwrap_err(),
+    ] {
+        assert!(error.to_string().contains("needs version 0.3.0"), "{error}");
+    }
+}
