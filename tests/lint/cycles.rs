@@ -86,7 +86,6 @@ pub const KNOWN: &[Cycle] = &[
     ("src/tools/cli/", &["args/"]),
     ("src/tools/cli/", &["bench/"]),
     ("src/tools/cli/", &["cluster.rs", "context.rs"]),
-    ("src/tools/cli/", &["hold.rs", "waiting.rs"]),
     ("src/tools/cli/", &["import/"]),
     ("src/tools/cli/", &["kv/", "kv_list.rs"]),
     ("src/tools/cli/", &["saga/"]),

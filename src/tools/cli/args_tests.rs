@@ -37,7 +37,7 @@ fn options_may_stand_anywhere_before_the_command() {
     assert!(cli.global.json);
     assert_eq!(cli.global.endpoints.0, ["http://a:1", "http://b:2"]);
     let Command::Lock(lock::LockCommand::Run(run)) = cli.command else { panic!("is lock run") };
-    assert_eq!((run.hold.ttl.ttl, run.hold.wait), (Duration::from_secs(5), Some(Duration::from_secs(90))));
+    assert_eq!((run.hold.lease.ttl, run.hold.wait), (Duration::from_secs(5), Some(Duration::from_secs(90))));
     assert_eq!(run.run.command, ["sh", "-c", "--json"]);
 }
 
@@ -85,6 +85,11 @@ fn what_contradicts_itself_is_refused() {
         ("ringfence --timeout 0 lock list", ValueValidation),
         ("ringfence lock validate x -5", ValueValidation),
         ("ringfence lock acquire x --detach --stdin", ArgumentConflict),
+        ("ringfence lock try x --detach --max-hold 1m", ArgumentConflict),
+        ("ringfence once x --max-hold 0 -- true", ValueValidation),
+        ("ringfence elect run x --value a --priority 65536 -- true", ValueValidation),
+        ("ringfence elect run x --value a --yield-after 1s -- true", MissingRequiredArgument),
+        ("ringfence fence sql oracle", InvalidValue),
         ("ringfence elect run x -- true", MissingRequiredArgument),
         ("ringfence elect proclaim x --session 1f", MissingRequiredArgument),
         ("ringfence watch x --from 0", ValueValidation),

@@ -2,14 +2,15 @@
 
 use std::os::unix::ffi::OsStrExt;
 
-use ringfence_client::{LeaderView, LockMode};
+use ringfence_client::LeaderView;
 
 use crate::args::ReadArgs;
 use crate::args::elect::{ElectCommand, ElectRunArgs, ProclaimArgs};
+use crate::claim_request::{Noun, Request};
 use crate::context::{Context, Done};
 use crate::exit;
 use crate::failure::Failure;
-use crate::hold::{self, Noun, Request};
+use crate::hold;
 use crate::lock;
 use crate::output::{Object, escape, reader_gone, session_hex};
 use crate::owner::program;
@@ -29,13 +30,10 @@ pub async fn run(context: &Context, command: ElectCommand) -> Done {
 
 async fn run_as_leader(context: &Context, args: ElectRunArgs) -> Done {
     let request = Request {
-        noun: Noun::Leadership,
-        name: &args.name,
-        mode: LockMode::Exclusive,
         value: args.value.as_bytes(),
-        ttl: args.hold.ttl.ttl,
-        wait: args.hold.wait,
-        purpose: program(&args.run.command),
+        priority: args.priority,
+        yield_after: args.yield_after,
+        ..Request::new(Noun::Leadership, &args.name, args.hold, program(&args.run.command))
     };
     hold::run_command(context, &request, &args.run, surroundings::ELECTION).await
 }

@@ -1,137 +1,160 @@
-//! Claims that this program makes and holds: for `lock run`, `lock acquire`, `elect run` and `once`
-//! alike.
-//!
-//! A lock and an election are the same queue of claims, and the owner of a claim learns the same
-//! things about it; only the words for people differ, see [`Noun`].
+//! Holds a claim for `lock run`, `lock acquire`, `elect run` and `once`, and runs a command under
+//! it.
 
+use std::future::pending;
 use std::time::Duration;
 
-use nix::sys::signal::Signal;
-use ringfence_client::{Claim, Error, LockGuard, LockMode, Loss, Session};
+use ringfence_client::{Claim, Error, LockGuard, Loss, Session};
+use tokio::time::{Instant, sleep};
 
 use crate::args::RunArgs;
+use crate::claim_request::{Noun, Request};
 use crate::context::{Context, Done};
 use crate::exit;
 use crate::failure::Failure;
 use crate::output::{Output, escape};
 use crate::run::{self, Ended};
-use crate::signals::{Signals, exit_code};
+use crate::signals::Signals;
 use crate::surroundings;
 use crate::waiting;
 
-/// What is held, in words.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Noun {
-    /// A lock.
-    Lock,
-    /// The leadership of an election.
-    Leadership,
-    /// The lock of a run that is to succeed once.
-    Run,
-}
-
-impl Noun {
-    /// What is held or waited for.
-    pub fn words(self, name: &str) -> String {
-        let name = escape(name.as_bytes());
-        match self {
-            Self::Lock => format!("the lock `{name}`"),
-            Self::Leadership => format!("the leadership of `{name}`"),
-            Self::Run => format!("the lock of the run `{name}`"),
-        }
-    }
-
-    fn lost_reason(self) -> &'static str {
-        match self {
-            Self::Lock | Self::Run => "LOCK_LOST",
-            Self::Leadership => "LEADERSHIP_LOST",
-        }
-    }
-}
-
-/// What to claim.
-pub struct Request<'a> {
-    pub noun: Noun,
-    pub name: &'a str,
-    pub mode: LockMode,
-    pub value: &'a [u8],
-    pub ttl: Duration,
-    /// Zero: only if it is free. `None`: as long as it takes.
-    pub wait: Option<Duration>,
-    /// What it is for, in the session's description.
-    pub purpose: String,
-}
+/// How long before the end of its lease a command gets KILL, after `--max-hold`.
+const KILL_MARGIN: Duration = Duration::from_millis(100);
 
 /// A claim that was granted, with a session of its own.
 pub struct Held {
     noun: Noun,
-    name: String,
+    /// Names the claim in a message.
+    words: String,
     session: Session,
     guard: LockGuard,
+    granted: Instant,
+    max_hold: Option<Duration>,
+    yield_after: Option<Duration>,
+}
+
+/// Why the work under a claim must stop.
+pub enum End {
+    Lost(Loss),
+    /// This candidate is next, and has a higher priority.
+    Outranked(Box<Claim>),
+}
+
+impl End {
+    /// Whether the session lives on, and must be closed after the work has stopped.
+    pub fn leaves_session(&self) -> bool {
+        matches!(self, Self::Lost(Loss::Revoked | Loss::HeldTooLong) | Self::Outranked(_))
+    }
 }
 
 /// Claims, and waits for the grant. A signal ends the wait and withdraws the claim. An outage
 /// doesn't: see [`waiting`].
 pub async fn acquire(context: &Context, signals: &mut Signals, request: &Request<'_>) -> Result<Held, Failure> {
     let (session, guard) = waiting::granted(context, signals, request).await?;
-    Ok(Held { noun: request.noun, name: request.name.to_owned(), session, guard })
-}
-
-/// The failure of a wait that a signal has ended.
-pub fn interrupted(request: &Request<'_>, signal: Signal) -> Failure {
-    let message = format!("{signal} while waiting for {}; the claim is withdrawn", request.noun.words(request.name));
-    Failure::new(exit_code(signal as i32), "INTERRUPTED", message)
-        .next("run it again to wait again, at the end of the queue")
+    let (max_hold, yield_after) = (request.lease.max_hold, request.yield_after);
+    Ok(Held {
+        noun: request.noun,
+        words: request.words(),
+        session,
+        guard,
+        granted: Instant::now(),
+        max_hold,
+        yield_after,
+    })
 }
 
 impl Held {
-    /// The claim.
-    pub fn claim(&self) -> &Claim {
-        self.guard.claim()
-    }
-
     /// The guard of the claim.
     pub fn guard(&self) -> &LockGuard {
         &self.guard
     }
 
-    /// Waits until it is lost. Cancel safe.
-    pub async fn lost(&self) -> Loss {
-        self.guard.lost().await
+    /// Runs a command until it exits or must stop. `variable` is the one for the claim's name.
+    pub async fn run(
+        &self,
+        context: &Context,
+        args: &RunArgs,
+        variable: &'static str,
+        signals: &mut Signals,
+    ) -> Result<Ended<End>, Failure> {
+        let claims = self.guard.claims().iter();
+        let claims: Vec<_> =
+            claims.map(|claim| (String::from_utf8_lossy(&claim.name).into_owned(), claim.token)).collect();
+        let mut environment = surroundings::set_variables(variable, self.session.id(), &claims);
+        environment.extend(cluster_variables(context));
+        run::run_with_deadline(args, &environment, signals, self.ended(context.output), self.lease_ending()).await
     }
 
-    /// The failure that tells of a loss.
-    pub fn loss(&self, loss: Loss) -> Failure {
-        let why = match loss {
-            Loss::Lapsed => "no renewal was acknowledged in time",
-            Loss::Expired => "its session ended in the cluster",
-            Loss::Revoked => "its claim was taken away, by a forced release or with its session",
-            _ => "it was given up",
+    /// Waits until the claim is lost, or should be handed over. Cancel safe.
+    pub async fn ended(&self, output: Output) -> End {
+        tokio::select! {
+            biased;
+            loss = self.guard.lost() => End::Lost(loss),
+            successor = self.successor(output) => End::Outranked(Box::new(successor)),
+        }
+    }
+
+    async fn successor(&self, output: Output) -> Claim {
+        let Some(after) = self.yield_after else { return pending().await };
+        match self.guard.successor(after).await {
+            Ok(successor) => return successor,
+            // The guard reports the loss itself.
+            Err(Error::NotHeld { .. } | Error::SessionLost { .. }) => {}
+            Err(error) => output.warn(&format!("--yield-after has no effect during this term: {error}")),
+        }
+        pending().await
+    }
+
+    /// Resolves shortly before the lease runs out that remains after `--max-hold`.
+    async fn lease_ending(&self) {
+        let Some(limit) = self.max_hold else { return pending().await };
+        sleep(limit.saturating_sub(self.granted.elapsed())).await;
+        sleep(self.session.remaining().saturating_sub(KILL_MARGIN)).await;
+    }
+
+    /// The failure that reports an end.
+    pub fn failure(&self, end: &End) -> Failure {
+        let failure = |message| Failure::new(exit::LOST, self.noun.lost_reason(), format!("{} {message}", self.words));
+        let why = match end {
+            End::Outranked(successor) => {
+                let (owner, priority) = (escape(successor.session_owner.as_bytes()), successor.priority().unwrap_or(0));
+                return failure(format!("was handed over to {owner}, which has priority {priority}"))
+                    .next("leave --yield-after out to stay the leader");
+            }
+            End::Lost(Loss::HeldTooLong) => {
+                let limit = humantime::format_duration(self.max_hold.unwrap_or_default());
+                return failure(format!("was lost: it was held for longer than --max-hold {limit}"))
+                    .next("find out why the work took so long, or raise --max-hold");
+            }
+            End::Lost(Loss::Lapsed) => "no renewal was acknowledged in time",
+            End::Lost(Loss::Expired) => "its session ended in the cluster",
+            End::Lost(Loss::Revoked) => "its claim was taken away, by a forced release or with its session",
+            End::Lost(_) => "it was given up",
         };
-        let message = format!("{} was lost: {why}", self.noun.words(&self.name));
-        Failure::new(exit::LOST, self.noun.lost_reason(), message)
-            .next("whoever has it now has a higher token; give tokens to what it protects")
+        failure(format!("was lost: {why}"))
+            .next("the next owner has a higher token; let the protected resource check tokens")
     }
 
-    /// Gives it up.
+    /// Releases the claim. If the cluster can't be reached, it only prints a note, since the claim
+    /// then ends with its session.
     ///
     /// # Errors
-    /// That it was lost before. If the cluster can't be told, people are, since it goes with its
-    /// session then.
+    /// The claim was lost before.
     pub async fn give_up(self, output: Output) -> Result<(), Failure> {
-        let Self { noun, name, session, guard } = self;
+        let Self { noun, words, session, guard, .. } = self;
         // When its TTL has passed there is nothing left to give up.
         let ttl = session.ttl();
         let given = tokio::time::timeout(ttl, release(guard, &session)).await;
         match given.unwrap_or_else(|_| Err(Error::Timeout { message: "release".to_owned() })) {
             Ok(()) => Ok(()),
             Err(Error::NotHeld { .. } | Error::SessionLost { .. }) => {
-                let message = format!("{} was lost before it was given up", noun.words(&name));
-                Err(Failure::new(exit::LOST, noun.lost_reason(), message)
-                    .next("what was done last may have met another owner; give tokens to what it protects"))
+                let message = format!("{words} was lost before it was given up");
+                Err(Failure::new(exit::LOST, noun.lost_reason(), message).next(
+                    "the last work may have overlapped with another owner's; let the protected resource check tokens",
+                ))
             }
             Err(error) => {
-                output.progress(&format!("ringfence: {} goes when its TTL has passed: {error}", noun.words(&name)));
+                output.progress(&format!("ringfence: {words} stays until its TTL has passed: {error}"));
                 Ok(())
             }
         }
@@ -147,21 +170,13 @@ impl Held {
 
 async fn release(guard: LockGuard, session: &Session) -> Result<(), Error> {
     let released = guard.release().await;
-    // What was taken away from a session leaves it behind. Where the cluster can't be told of the
-    // one, it can't be told of the other.
+    // A session outlives a forced release. If the release didn't reach the cluster, neither would
+    // the close.
     let closed = match &released {
         Ok(()) | Err(Error::NotHeld { .. }) => session.close().await,
         Err(_) => Ok(()),
     };
     released.and(closed)
-}
-
-/// The variables for a command that runs under the claim. `variable` is the one for the name.
-pub fn environment(context: &Context, held: &Held, variable: &'static str) -> Vec<(&'static str, String)> {
-    let claim = held.claim();
-    let mut environment = surroundings::variables(variable, &held.name, claim.session, claim.token);
-    environment.extend(cluster_variables(context));
-    environment
 }
 
 /// The variables with which a command reaches the same cluster as the same user.
@@ -188,18 +203,16 @@ pub async fn run_command(context: &Context, request: &Request<'_>, args: &RunArg
             }
             (held, _) => held?,
         };
-        let environment = environment(context, &held, variable);
-        let loss = match run::run(args, &environment, &mut signals, held.lost()).await {
+        let end = match held.run(context, args, variable, &mut signals).await {
             Ok(Ended::Exited(code)) => return held.give_up(context.output).await.map(|()| code),
-            Ok(Ended::Lost(loss)) => loss,
+            Ok(Ended::Lost(end)) => end,
             Err(failure) => {
                 let _ = held.give_up(context.output).await;
                 return Err(failure);
             }
         };
-        let failure = held.loss(loss);
-        // After a release by force the session lives on.
-        if loss == Loss::Revoked {
+        let failure = held.failure(&end);
+        if end.leaves_session() {
             let _ = held.give_up(context.output).await;
         }
         if request.noun != Noun::Leadership || signals.asked_to_end() {

@@ -6,11 +6,13 @@ use std::time::Duration;
 use ringfence_client::{Claim, LockDescription, LockMode, LockSummary};
 
 use crate::args::ReadArgs;
+use crate::args::holding::HoldArgs;
 use crate::args::lock::{KeepArgs, LockAcquireArgs, LockCommand, LockRunArgs, LockTryArgs, ModeArgs, ReleaseArgs};
+use crate::claim_request::{Noun, Request};
 use crate::context::{Context, Done};
 use crate::exit;
 use crate::failure::Failure;
-use crate::hold::{self, Held, Noun, Request};
+use crate::hold::{self, Held};
 use crate::output::{Object, Table, aligned, duration, escape, session_hex, wall_time};
 use crate::owner::program;
 use crate::shapes;
@@ -25,8 +27,8 @@ pub async fn run(context: &Context, command: LockCommand) -> Done {
     match command {
         LockCommand::Run(args) => run_under(context, args).await,
         LockCommand::Acquire(args) => acquire(context, args).await,
-        LockCommand::Try(LockTryArgs { name, ttl, mode, keep }) => {
-            let request = request(&name, &mode, ttl.ttl, Some(Duration::ZERO), "lock try".to_owned());
+        LockCommand::Try(LockTryArgs { name, lease, mode, keep }) => {
+            let request = request(&name, &mode, HoldArgs { lease, wait: Some(Duration::ZERO) }, "lock try".to_owned());
             keep_lock(context, &request, keep).await
         }
         LockCommand::Show { name, limit, read } => show(context, &name, limit, read).await,
@@ -37,28 +39,23 @@ pub async fn run(context: &Context, command: LockCommand) -> Done {
     }
 }
 
-fn request<'a>(
-    name: &'a str,
-    mode: &'a ModeArgs,
-    ttl: Duration,
-    wait: Option<Duration>,
-    purpose: String,
-) -> Request<'a> {
-    let sharing = match (mode.shared, mode.permits) {
+fn request<'a>(name: &'a str, args: &'a ModeArgs, hold: HoldArgs, purpose: String) -> Request<'a> {
+    let mode = match (args.shared, args.permits) {
         (true, _) => LockMode::Shared,
         (false, Some(permits)) => LockMode::Semaphore(permits),
         (false, None) => LockMode::Exclusive,
     };
-    Request { noun: Noun::Lock, name, mode: sharing, value: mode.value.as_bytes(), ttl, wait, purpose }
+    let (others, value) = (&args.others.0, args.value.as_bytes());
+    Request { mode, others, value, ..Request::new(Noun::Lock, name, hold, purpose) }
 }
 
 async fn run_under(context: &Context, args: LockRunArgs) -> Done {
-    let request = request(&args.name, &args.mode, args.hold.ttl.ttl, args.hold.wait, program(&args.run.command));
+    let request = request(&args.name, &args.mode, args.hold, program(&args.run.command));
     hold::run_command(context, &request, &args.run, surroundings::LOCK).await
 }
 
 async fn acquire(context: &Context, args: LockAcquireArgs) -> Done {
-    let request = request(&args.name, &args.mode, args.hold.ttl.ttl, args.hold.wait, "lock acquire".to_owned());
+    let request = request(&args.name, &args.mode, args.hold, "lock acquire".to_owned());
     keep_lock(context, &request, args.keep).await
 }
 
@@ -74,29 +71,39 @@ async fn keep_lock(context: &Context, request: &Request<'_>, keep: KeepArgs) -> 
         held.leave();
         return Ok(exit::DONE);
     }
-    tokio::select! {
+    let end = tokio::select! {
         biased;
-        loss = held.lost() => return Err(held.loss(loss)),
-        _ = signals.next_end() => {}
-        () = stdin_ended(keep.stdin) => {}
+        end = held.ended(context.output) => Some(end),
+        _ = signals.next_end() => None,
+        () = stdin_ended(keep.stdin) => None,
+    };
+    if let Some(end) = end {
+        let failure = held.failure(&end);
+        // The work runs in another process, which gets the rest of the lease to stop.
+        held.leave();
+        return Err(failure);
     }
-    let (name, token) = (request.name.to_owned(), held.claim().token);
+    let claims = held.guard().claims().to_vec();
     held.give_up(context.output).await?;
-    if context.output.is_json() {
-        context.output.object(Object::new().field("event", "released").field("name", name).field("token", token))?;
+    for claim in claims.iter().filter(|_| context.output.is_json()) {
+        let object = Object::new().field("event", "released").bytes("name", &claim.name);
+        context.output.object(object.field("token", claim.token))?;
     }
     Ok(exit::DONE)
 }
 
 fn announce(context: &Context, request: &Request<'_>, held: &Held, keep: KeepArgs) -> Result<(), Failure> {
-    let claim = held.claim();
-    let ttl_ms = u64::try_from(request.ttl.as_millis()).unwrap_or(u64::MAX);
+    let claims = held.guard().claims();
+    let ttl_ms = u64::try_from(request.lease.ttl.as_millis()).unwrap_or(u64::MAX);
     if context.output.is_json() {
-        let object = shapes::claim_fields(Object::new().field("event", "acquired"), claim);
-        return context.output.object(object.field("ttl_ms", ttl_ms).field("detached", keep.detach));
+        return claims.iter().try_for_each(|claim| {
+            let object = shapes::claim_fields(Object::new().field("event", "acquired"), claim);
+            context.output.object(object.field("ttl_ms", ttl_ms).field("detached", keep.detach))
+        });
     }
-    context.output.line(&claim.token.to_string())?;
-    let session = session_hex(claim.session);
+    let tokens: Vec<String> = claims.iter().map(|claim| claim.token.to_string()).collect();
+    context.output.line(&tokens.join(" "))?;
+    let session = session_hex(held.guard().session().id());
     context.output.progress(&if keep.detach {
         let ttl = duration(ttl_ms);
         format!("held for {ttl}; give it up with `ringfence session close {session}`")
@@ -149,7 +156,7 @@ fn queue_lines(name: &str, queue: &LockDescription) -> String {
         vec![
             state.to_owned(),
             claim.token.to_string(),
-            mode_word(claim.mode),
+            claim.priority().map_or_else(|| mode_word(claim.mode), |priority| format!("priority {priority}")),
             wall_time(since),
             session_hex(claim.session),
             escape(&claim.value),

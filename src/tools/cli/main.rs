@@ -22,11 +22,13 @@ mod args;
 mod backup;
 mod become_command;
 mod bench;
+mod claim_request;
 mod cluster;
 mod context;
 mod elect;
 mod exit;
 mod failure;
+mod fence;
 mod gateway;
 mod hold;
 mod import;
@@ -150,6 +152,7 @@ async fn command(context: &Context, command: Command) -> Done {
         Command::Whoami => access::who_am_i(context).await,
         Command::Can(args) => access::can(context, args).await,
         Command::Backup(args) => backup::run(context, args).await,
+        Command::Fence(command) => fence::run(context.output, &command),
         Command::Zookeeper(command) => zookeeper::run(context, command).await,
         Command::Import(command) => import::run(context, command).await,
         Command::Bench(args) => bench::run(context, args).await,

@@ -4,16 +4,17 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use nix::sys::signal::Signal;
-use ringfence_client::{Error, FinishedRun, LockMode, Loss, OnceRun, OnceTurn};
+use ringfence_client::{Error, FinishedRun, OnceRun, OnceTurn};
 
 use crate::args::once::OnceArgs;
+use crate::claim_request::{Noun, Request};
 use crate::context::{Context, Done};
 use crate::exit;
 use crate::failure::Failure;
-use crate::hold::{self, Held, Noun, Request};
+use crate::hold::{self, Held};
 use crate::output::{Object, escape, wall_time};
 use crate::owner::program;
-use crate::run::{self, Ended};
+use crate::run::Ended;
 use crate::signals::{Signals, exit_code};
 use crate::surroundings;
 
@@ -24,29 +25,19 @@ const LAST_TRY: Duration = Duration::from_secs(2);
 /// Runs the command, unless it has succeeded before.
 pub async fn run(context: &Context, args: OnceArgs) -> Done {
     let mut signals = Signals::new()?;
-    let request = Request {
-        noun: Noun::Run,
-        name: &args.name,
-        mode: LockMode::Exclusive,
-        value: b"",
-        ttl: args.hold.ttl.ttl,
-        wait: args.hold.wait,
-        purpose: program(&args.run.command),
-    };
+    let request = Request::new(Noun::Run, &args.name, args.hold, program(&args.run.command));
     let Some((held, run)) = begin(context, &mut signals, &request, &args).await? else { return Ok(exit::DONE) };
-    let environment = hold::environment(context, &held, surroundings::LOCK);
-    let ended = run::run(&args.run, &environment, &mut signals, held.lost()).await;
+    let ended = held.run(context, &args.run, surroundings::LOCK, &mut signals).await;
     // A service manager signals the command too, which may end before this program has looked.
     while signals.next().now_or_never().is_some() {}
     let code = match ended {
         Ok(Ended::Exited(exit::DONE)) if signals.asked_to_end() => Err(cut_short(&args)),
         Ok(Ended::Exited(exit::DONE)) => return finish(context, &mut signals, &args, held, run).await,
         Ok(Ended::Exited(code)) => Ok(code),
-        Ok(Ended::Lost(loss)) => {
+        Ok(Ended::Lost(end)) => {
             let failure =
-                held.loss(loss).next("the next caller runs it again; give tokens to what the command writes to");
-            // Otherwise the cluster can't be told, or knows.
-            if loss == Loss::Revoked {
+                held.failure(&end).next("the next caller runs it again; fence the command's writes with its token");
+            if end.leaves_session() {
                 let _ = tokio::join!(run.give_up(), held.give_up(context.output));
             }
             return Err(failure);
@@ -77,7 +68,7 @@ async fn begin(
     let soon = context.soon().once(&args.name);
     let looked = tokio::select! {
         biased;
-        signal = signals.next_end() => return Err(hold::interrupted(request, signal)),
+        signal = signals.next_end() => return Err(request.interrupted(signal)),
         looked = soon.finished() => looked,
     };
     match looked {

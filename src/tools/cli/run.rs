@@ -1,6 +1,7 @@
 //! The command of `lock run`, `elect run` and `shards run`: started, watched, and ended as a whole.
 
 use std::ffi::OsStr;
+use std::future::pending;
 use std::os::unix::process::ExitStatusExt;
 use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
@@ -49,6 +50,17 @@ pub async fn run<L>(
     signals: &mut Signals,
     lost: impl Future<Output = L>,
 ) -> Result<Ended<L>, Failure> {
+    run_with_deadline(args, environment, signals, lost, pending()).await
+}
+
+/// Like [`run`], but `deadline` cuts the grace period short.
+pub async fn run_with_deadline<L>(
+    args: &RunArgs,
+    environment: &[(&str, String)],
+    signals: &mut Signals,
+    lost: impl Future<Output = L>,
+    deadline: impl Future<Output = ()>,
+) -> Result<Ended<L>, Failure> {
     orphans::adopt();
     let mut terminal = Terminal::controlling();
     let mut children = signal(SignalKind::child()).map_err(|error| Failure::io("signals", &error))?;
@@ -89,7 +101,7 @@ pub async fn run<L>(
             }
         }
     };
-    group.end(&mut child, args.grace).await;
+    group.end(&mut child, args.grace, deadline).await;
     if let Some(terminal) = &mut terminal {
         terminal.take_back();
     }
@@ -120,7 +132,7 @@ pub async fn run_in_background<L>(
             Ok(signal) = signals.recv() => group.send_even_if_stopped(signal),
         }
     };
-    group.end(&mut child, args.grace).await;
+    group.end(&mut child, args.grace, pending()).await;
     match loss {
         Some(loss) => Ok(Ended::Lost(loss)),
         None => code(child.try_wait()).map(Ended::Exited),
@@ -197,13 +209,18 @@ impl Group {
         killpg(self.0, None) == Err(Errno::ESRCH)
     }
 
-    /// Ends what is left of the group. Asks first, and makes sure after the grace.
-    async fn end(&self, child: &mut Child, grace: Duration) {
+    /// Sends TERM to the rest of the group, and KILL after the grace period or at the deadline.
+    async fn end(&self, child: &mut Child, grace: Duration, deadline: impl Future<Output = ()>) {
         if self.is_empty() {
             return;
         }
         self.send_even_if_stopped(Signal::SIGTERM);
-        if tokio::time::timeout(grace, self.emptied(child)).await.is_err() {
+        let has_ended = tokio::select! {
+            biased;
+            ended = tokio::time::timeout(grace, self.emptied(child)) => ended.is_ok(),
+            () = deadline => false,
+        };
+        if !has_ended {
             self.send(Signal::SIGKILL);
             // Bounded: what the kernel can't end now, a process on a dead disk, must not keep the
             // lock.

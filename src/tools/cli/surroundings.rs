@@ -15,6 +15,7 @@ use crate::values::{any_number, bare, session_id};
 pub const LOCK: &str = "RINGFENCE_LOCK";
 pub const ELECTION: &str = "RINGFENCE_ELECTION";
 const TOKEN: &str = "RINGFENCE_TOKEN";
+const TOKENS: &str = "RINGFENCE_TOKENS";
 const SESSION: &str = "RINGFENCE_SESSION";
 /// Every claim around a command, the innermost last, as JSON.
 const CLAIMS: &str = "RINGFENCE_CLAIMS";
@@ -29,12 +30,21 @@ struct Surrounding {
 
 /// The variables for the command of a `run`. `variable` is the one for the name.
 pub fn variables(variable: &'static str, name: &str, session: u64, token: u64) -> Vec<(&'static str, String)> {
+    set_variables(variable, session, &[(name.to_owned(), token)])
+}
+
+/// As [`variables`], for the names and tokens of a lock set. The single variables describe its
+/// first lock.
+pub fn set_variables(variable: &'static str, session: u64, set: &[(String, u64)]) -> Vec<(&'static str, String)> {
     let session = session_hex(session);
     let mut claims = outer(&|name| std::env::var(name).ok());
-    claims.push(Surrounding { name: name.to_owned(), session: session.clone(), token });
+    claims.extend(set.iter().cloned().map(|(name, token)| Surrounding { name, session: session.clone(), token }));
+    let (name, token) = set.first().cloned().unwrap_or_default();
+    let tokens: Vec<String> = set.iter().map(|(_, token)| token.to_string()).collect();
     vec![
-        (variable, name.to_owned()),
+        (variable, name),
         (TOKEN, token.to_string()),
+        (TOKENS, tokens.join(" ")),
         (SESSION, session),
         // Plain structures always serialize.
         (CLAIMS, serde_json::to_string(&claims).unwrap_or_default()),

@@ -10,12 +10,11 @@ use nix::sys::signal::Signal;
 use ringfence_client::{Error, LockGuard, Loss, PendingLock, Session};
 use tokio::time::Instant;
 
+use crate::claim_request::{Noun, Request};
 use crate::context::Context;
 use crate::exit;
 use crate::failure::Failure;
-use crate::hold::{Noun, Request, interrupted};
 use crate::output::escape;
-use crate::owner::owner;
 use crate::signals::Signals;
 
 /// After so long a wait people are told whom they wait for.
@@ -52,7 +51,7 @@ pub async fn granted(
     loop {
         let (error, failure) = match wait.attempt(signals).await {
             Ok(granted) => return Ok(granted),
-            Err(Miss::Signal(signal)) => return Err(interrupted(request, signal)),
+            Err(Miss::Signal(signal)) => return Err(request.interrupted(signal)),
             Err(Miss::Final(failure)) => return Err(failure),
             Err(Miss::Unreachable(error)) => (error.to_string(), error.into()),
             Err(Miss::Lapsed(error)) => (error.to_string(), wait.lapsed(error)),
@@ -110,8 +109,7 @@ impl Wait<'_> {
 
     /// Opens a session together with its claim, in one log entry.
     async fn open(&self, signals: &mut Signals) -> Result<PendingLock, Miss> {
-        let Request { name, mode, value, ttl, .. } = *self.request;
-        let lock = self.context.client.lock(name).mode(mode).value(value).ttl(ttl).owner(owner(&self.request.purpose));
+        let lock = self.request.lock(&self.context.client);
         // Without a wait, the one request has its usual time.
         let lock = match self.left().filter(|_| !self.only_tries()) {
             Some(left) => lock.wait(left),
@@ -177,35 +175,45 @@ impl Wait<'_> {
         if self.request.wait.is_none() || self.only_tries() {
             return self.not_granted(error);
         }
-        let what = self.request.noun.words(self.request.name);
+        let what = self.request.words();
         Error::Unavailable { message: format!("{what} wasn't granted: {error}") }.into()
     }
 
     fn tell_outage(&mut self, error: &str) {
         if !std::mem::replace(&mut self.told, true) {
-            let what = self.request.noun.words(self.request.name);
+            let what = self.request.words();
             self.context.output.warn(&format!("the wait for {what} goes on: {error}"));
         }
     }
 
+    /// Names the owner of the first lock that the session waits for.
     async fn tell_queue(&self, session: &Session) {
-        let what = self.request.noun.words(self.request.name);
-        let line = match self.context.client.locks().describe(self.request.name, 0).await {
-            Ok(queue) => {
-                let ahead = queue.waiters.iter().take_while(|claim| claim.session != session.id()).count();
-                let holder = queue.owners.first().map_or_else(
-                    || "nobody".to_owned(),
-                    |owner| format!("{} (token {})", escape(owner.session_owner.as_bytes()), owner.token),
-                );
-                format!("waiting for {what}, held by {holder}, {ahead} ahead in the queue")
-            }
-            Err(error) => format!("waiting for {what}; {error}"),
-        };
+        let what = self.request.words();
+        let mut line = format!("waiting for {what}");
+        for name in self.request.names() {
+            let queue = match self.context.client.locks().describe(name, 0).await {
+                Ok(queue) if queue.owners.iter().any(|owner| owner.session == session.id()) => continue,
+                Ok(queue) => queue,
+                Err(error) => return self.context.output.progress(&format!("{line}; {error}")),
+            };
+            let ahead = queue.waiters.iter().take_while(|claim| claim.session != session.id()).count();
+            let holder = queue.owners.first().map_or_else(
+                || "nobody".to_owned(),
+                |owner| format!("{} (token {})", escape(owner.session_owner.as_bytes()), owner.token),
+            );
+            let part = if self.request.others.is_empty() {
+                ",".to_owned()
+            } else {
+                format!("; `{}` is", escape(name.as_bytes()))
+            };
+            line += &format!("{part} held by {holder}, {ahead} ahead in the queue");
+            break;
+        }
         self.context.output.progress(&line);
     }
 
     fn not_granted(&self, error: Error) -> Failure {
-        let what = self.request.noun.words(self.request.name);
+        let what = self.request.words();
         let look = "`ringfence lock show NAME` shows who holds it and who waits; --wait waits longer";
         match (error, self.request.wait) {
             (Error::Timeout { .. } | Error::LockHeld { .. }, Some(wait)) if !wait.is_zero() => {
@@ -214,7 +222,7 @@ impl Wait<'_> {
                     .next(look)
             }
             (Error::LockHeld { message }, _) => {
-                let name = format!("{:?}: ", self.request.name);
+                let name = format!("{:?}: ", self.request.names().collect::<Vec<_>>().join(" + "));
                 let why = message.strip_prefix(&name).unwrap_or(&message);
                 Failure::new(exit::NOT_GRANTED, "LOCK_HELD", format!("{what} is not free: {why}")).next(look)
             }

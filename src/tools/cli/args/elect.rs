@@ -1,11 +1,13 @@
 //! `ringfence elect …`.
 
 use std::ffi::OsString;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
+use super::holding::HoldArgs;
 use super::lock::{ClaimArgs, ReleaseArgs};
-use super::{HoldArgs, ReadArgs, RunArgs, name, number};
+use super::{ReadArgs, RunArgs, duration, name, number};
 
 /// What can be done with elections.
 #[derive(Debug, Subcommand)]
@@ -18,7 +20,11 @@ With --wait it stands so long each time, and ends with 75 if it led before. Othe
 The command gets RINGFENCE_ELECTION (the name), RINGFENCE_TOKEN (the leader's fencing token), RINGFENCE_SESSION
 and RINGFENCE_ENDPOINTS. All else is as with `ringfence help lock run`: process group, signals, exit code 74.
 
+Among waiting candidates, the one with the highest --priority leads next. A leader stays unless it has --yield-after. It then stops its
+command, resigns and campaigns again. Choose a time above the candidates' --ttl, so that a crashing candidate causes no hand-overs.
+
 Examples:
+  ringfence elect run scheduler --value a --priority 10 --yield-after 30s -- ./scheduler
   ringfence elect run scheduler --value \"$(hostname):8080\" -- ./scheduler
   ringfence elect run scheduler --value a --wait 30s -- ./scheduler")]
     Run(ElectRunArgs),
@@ -85,6 +91,12 @@ pub struct ElectRunArgs {
     /// What others see while this candidate leads: an address, a host name.
     #[arg(long, value_name = "V")]
     pub value: OsString,
+    /// This candidate's priority, 0 to 65535; higher is better. Give all candidates one.
+    #[arg(long, value_name = "N", value_parser = number::<u16>(0..=65_535))]
+    pub priority: Option<u16>,
+    /// Hand over once a candidate with a higher priority has been next in line for this time.
+    #[arg(long, value_name = "DURATION", requires = "priority", value_parser = duration)]
+    pub yield_after: Option<Duration>,
     #[command(flatten)]
     pub hold: HoldArgs,
     #[command(flatten)]

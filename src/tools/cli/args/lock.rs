@@ -4,7 +4,8 @@ use std::ffi::OsString;
 
 use clap::{Args, Subcommand};
 
-use super::{HoldArgs, ReadArgs, RunArgs, TtlArgs, any_number, name, number, session_id};
+use super::holding::{HoldArgs, LeaseArgs, OtherLocks};
+use super::{ReadArgs, RunArgs, any_number, name, number, session_id};
 
 /// What can be done with locks.
 #[derive(Debug, Subcommand)]
@@ -101,6 +102,11 @@ itself has ended. INT, TERM, HUP, QUIT, USR1 and USR2 that reach `ringfence` are
 stopped; the lock is given up after the command has ended. `session list` and `lock show` tell everybody the host, the
 process id and the program's name, not its arguments.
 
+With --and and --and-shared, `ringfence` takes up to 32 locks together. Such sets can't deadlock each other. RINGFENCE_TOKENS
+lists their tokens in the order of the names, separated by spaces.
+
+At --max-hold the command gets TERM, and KILL after --grace or before the lease runs out, whichever comes first.
+
 Exit codes: the command's own; 128+N if signal N ended it; 74 if the lock was not granted within --wait; 75 if the
 lock was lost, and the command was stopped (TERM, after --grace KILL); see `ringfence help exit-codes`.
 
@@ -108,11 +114,14 @@ Examples:
   ringfence lock run nightly --wait 30s -- ./job.sh
   ringfence lock run db --shared -- ./report.sh               readers together, writers alone
   ringfence lock run gpu --permits 4 -- ./train.sh            at most four at a time
+  ringfence lock run report --max-hold 1h -- ./report.sh      stop a job that hangs
+  ringfence lock run account/1 --and account/2 --and-shared schema -- ./move.sh
   ringfence lock run deploy --ttl 5s -- sh -c 'ringfence kv put version 7 --holds deploy=$RINGFENCE_TOKEN'";
 
 const ACQUIRE_HELP: &str = "\
 The first line on standard output is the token, printed once the lock is granted. The lock is held until SIGINT, SIGTERM or
 SIGHUP (or, with --stdin, the end of standard input), and then given up. If it is lost, the exit code is 75.
+For a set, that line has all tokens. At --max-hold the exit code is 75, and the lock stays until its lease runs out.
 With --detach the program ends at once and the lock stays until its TTL has passed: nobody renews it.
 
 Examples:
@@ -130,6 +139,8 @@ pub struct ModeArgs {
     /// `lock permits` has set one.
     #[arg(long, value_name = "N", value_parser = number::<u32>(1..=1_048_576))]
     pub permits: Option<u32>,
+    #[command(flatten)]
+    pub others: OtherLocks,
     /// Text for people to read in `lock show`.
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub value: OsString,
@@ -170,7 +181,7 @@ pub struct LockTryArgs {
     #[arg(value_parser = name())]
     pub name: String,
     #[command(flatten)]
-    pub ttl: TtlArgs,
+    pub lease: LeaseArgs,
     #[command(flatten)]
     pub mode: ModeArgs,
     #[command(flatten)]
@@ -181,7 +192,7 @@ pub struct LockTryArgs {
 #[derive(Debug, Clone, Copy, Args)]
 pub struct KeepArgs {
     /// End at once and leave the lock to its TTL.
-    #[arg(long, conflicts_with = "stdin")]
+    #[arg(long, conflicts_with_all = ["stdin", "max_hold"])]
     pub detach: bool,
     /// Give the lock up when standard input ends, too.
     #[arg(long)]

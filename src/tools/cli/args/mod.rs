@@ -16,7 +16,9 @@ pub mod backup;
 pub mod bench;
 pub mod cluster;
 pub mod elect;
+pub mod fence;
 pub mod gateway;
+pub mod holding;
 pub mod import;
 pub mod kv;
 pub mod lock;
@@ -133,6 +135,9 @@ pub enum Command {
     /// Run a command to success once, whichever machine of a fleet comes first: the way for cron.
     #[command(after_help = once::HELP)]
     Once(once::OnceArgs),
+    /// Make PostgreSQL or MySQL refuse the writes of a lock's former owners: sql.
+    #[command(subcommand)]
+    Fence(fence::FenceCommand),
     /// Numbered shares of work, spread evenly over a fleet: run, show.
     #[command(subcommand)]
     Shards(shards::ShardsCommand),
@@ -259,19 +264,9 @@ pub struct ReadArgs {
 /// How long a claim outlives its holder.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct TtlArgs {
-    /// Time after which the cluster frees what a dead `ringfence` held; 500ms to 1day.
+    /// Time after which the cluster frees the claims of a dead `ringfence`; 500ms to 1day.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub ttl: Duration,
-}
-
-/// How a claim is made and held; of locks and elections alike.
-#[derive(Debug, Clone, Args)]
-pub struct HoldArgs {
-    #[command(flatten)]
-    pub ttl: TtlArgs,
-    /// Longest wait for the grant, outages included; 0s tries once. Without it the wait has no end.
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
-    pub wait: Option<Duration>,
 }
 
 /// The command of a `run`.

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::{HoldArgs, RunArgs, duration, name};
+use super::holding::HoldArgs;
+use super::{RunArgs, duration, name};
 
 /// The help below the options.
 pub const HELP: &str = "\
@@ -23,6 +24,7 @@ the command ended with 0 after `ringfence` had passed on INT, TERM or QUIT, whic
 Examples:
   ringfence once nightly/$(date +%F) -- ./job.sh
   ringfence once nightly/$(date +%F) --wait 0s -- ./job.sh           leave at once if another machine runs it
+  ringfence once nightly/$(date +%F) --max-hold 2h -- ./job.sh       let the next machine take over if it hangs
   ringfence once report/$(date +%G-W%V) --keep 30days -- ./weekly.sh
   ringfence kv delete nightly/2026-03-01~once                        lets that run be repeated
 

@@ -1,0 +1,99 @@
+//! The claim that a command asks for, and its name in messages.
+//!
+//! A lock and an election are the same queue of claims. Only the words differ; see [`Noun`].
+
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use ringfence_client::{Client, Lock, LockMode};
+
+use crate::args::holding::{HoldArgs, LeaseArgs};
+use crate::failure::Failure;
+use crate::output::escape;
+use crate::owner::owner;
+use crate::signals::exit_code;
+
+/// The kind of thing that a command holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Noun {
+    /// A lock, or a set of locks.
+    Lock,
+    /// The leadership of an election.
+    Leadership,
+    /// The lock of a run that is to succeed once.
+    Run,
+}
+
+impl Noun {
+    /// The reason that `--json` reports for a loss.
+    pub fn lost_reason(self) -> &'static str {
+        match self {
+            Self::Lock | Self::Run => "LOCK_LOST",
+            Self::Leadership => "LEADERSHIP_LOST",
+        }
+    }
+}
+
+/// The claim to make.
+pub struct Request<'a> {
+    pub noun: Noun,
+    pub name: &'a str,
+    pub mode: LockMode,
+    /// The other locks of a set.
+    pub others: &'a [(String, LockMode)],
+    pub value: &'a [u8],
+    pub lease: LeaseArgs,
+    /// Zero tries once. `None` waits without end.
+    pub wait: Option<Duration>,
+    pub priority: Option<u16>,
+    pub yield_after: Option<Duration>,
+    /// Goes into the session's description.
+    pub purpose: String,
+}
+
+impl<'a> Request<'a> {
+    /// An exclusive claim on one name, without a value.
+    pub fn new(noun: Noun, name: &'a str, HoldArgs { lease, wait }: HoldArgs, purpose: String) -> Self {
+        let mode = LockMode::Exclusive;
+        Self { noun, name, mode, others: &[], value: b"", lease, wait, priority: None, yield_after: None, purpose }
+    }
+
+    /// All names, in the order of the command line.
+    pub fn names(&self) -> impl Iterator<Item = &'a str> {
+        [self.name].into_iter().chain(self.others.iter().map(|(name, _)| name.as_str()))
+    }
+
+    /// The client's lock, without a limit for the wait.
+    pub fn lock(&self, client: &Client) -> Lock {
+        let mut lock = client.lock(self.name).mode(self.mode).value(self.value);
+        for (name, mode) in self.others {
+            lock = if *mode == LockMode::Shared { lock.and_shared(name) } else { lock.and(name) };
+        }
+        if let Some(limit) = self.lease.max_hold {
+            lock = lock.max_hold(limit);
+        }
+        if let Some(priority) = self.priority {
+            lock = lock.priority(priority);
+        }
+        lock.ttl(self.lease.ttl).owner(owner(&self.purpose))
+    }
+
+    /// Names the claim in a message.
+    pub fn words(&self) -> String {
+        let names: Vec<String> = self.names().map(|name| format!("`{}`", escape(name.as_bytes()))).collect();
+        let kind = match self.noun {
+            Noun::Lock if names.len() > 1 => "lock set",
+            Noun::Lock => "lock",
+            Noun::Leadership => "leadership of",
+            Noun::Run => "lock of the run",
+        };
+        format!("the {kind} {}", names.join(" + "))
+    }
+
+    /// The failure of a wait that a signal has ended.
+    pub fn interrupted(&self, signal: Signal) -> Failure {
+        let message = format!("{signal} while waiting for {}; the claim is withdrawn", self.words());
+        Failure::new(exit_code(signal as i32), "INTERRUPTED", message)
+            .next("run it again to wait again, at the end of the queue")
+    }
+}
