@@ -2,6 +2,7 @@
 
 mod benchmarks;
 mod commands;
+mod holding;
 mod imports;
 mod inputs;
 mod local_cluster;

@@ -2,4 +2,5 @@
 
 pub mod api;
 mod history;
+mod holding;
 mod proxies;

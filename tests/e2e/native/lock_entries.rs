@@ -76,6 +76,12 @@ async fn a_lock_with_a_session_of_its_own_costs_one_entry() {
     assert_eq!(cost(&world, "free", &acquire).await, 1);
     assert_eq!(cost(&world, "try", async |name| client.lock(name).ttl(TTL).try_acquire().await.unwrap()).await, 1);
 
+    let eight = async |name: &str| {
+        let others = (1..8).map(|number| format!("{name}.{number}"));
+        client.lock_all([name.to_owned()].into_iter().chain(others)).ttl(TTL).acquire().await.unwrap()
+    };
+    assert_eq!(cost(&world, "set", eight).await, 1, "a set of eight free locks");
+
     let cli = Cli::of(&world);
     for verb in ["acquire", "try"] {
         let command = async |name: &str| cli.text(&["lock", verb, name, "--ttl", "1h", "--detach"]).await;

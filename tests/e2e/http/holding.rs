@@ -1,0 +1,73 @@
+//! Lock sets, hold limits and hand-overs over HTTP.
+
+use ringfence_harness::{TestCluster, wait::within};
+
+use super::api::{line, open, send};
+use crate::native::lock_sets::{TTL, queue_has};
+
+async fn one_member() -> (TestCluster, String) {
+    let world = TestCluster::start(1).await;
+    let address = world.node(world.leader().await).client_address().to_owned();
+    (world, address)
+}
+
+#[tokio::test]
+async fn a_set_waits_for_all_its_locks_and_lists_their_tokens() {
+    let (world, address) = one_member().await;
+    let client = world.client().await;
+    let owner = client.lock("b").ttl(TTL).acquire().await.unwrap();
+    for (query, code, cause) in [
+        ("and=b&wait=0", 409, "LOCK_HELD"),
+        ("and=c&and_shared=a", 400, "twice"),
+        ("and=", 400, "it is empty"),
+        ("max_hold=0", 400, "longer than 0"),
+        ("priority=1", 400, "not known"),
+    ] {
+        let refused = send(&address, &format!("POST /v1/locks/a/hold?{query}"), "").await;
+        assert!(refused.code == code && refused.body.contains(cause), "{query}: {}", refused.body);
+        queue_has(&world, "a", 0, 0).await;
+    }
+
+    let mut holder = open(&address, "POST /v1/locks/a/hold?and_shared=s&and=b&and=c&ttl=1h").await;
+    queue_has(&world, "b", 1, 1).await;
+    owner.release().await.unwrap();
+    line(&mut holder, str::is_empty).await.expect("a response");
+    let tokens = line(&mut holder, |line| line.contains(' ')).await.unwrap();
+    let tokens: Vec<u64> = tokens.split(' ').map(|token| token.parse().unwrap()).collect();
+    for (place, name) in ["a", "s", "b", "c"].into_iter().enumerate() {
+        assert!(client.locks().validate(name, tokens[place]).await.unwrap().owner, "{name} in {tokens:?}");
+    }
+    client.locks().force_release("c", tokens[3]).await.unwrap();
+    assert!(line(&mut holder, |line| line.starts_with("lost:")).await.is_some());
+    assert_eq!(line(&mut holder, |_| false).await, None);
+    assert!(client.locks().validate("a", tokens[0]).await.unwrap().owner, "the work gets the rest of the lease");
+}
+
+#[tokio::test]
+async fn a_hold_ends_at_its_limit_and_its_lock_with_its_lease() {
+    let (world, address) = one_member().await;
+    let mut holder = open(&address, "POST /v1/locks/long/hold?max_hold=10ms&ttl=1h").await;
+    assert!(line(&mut holder, |line| line.starts_with("lost:")).await.unwrap().contains("max_hold"));
+    assert_eq!(line(&mut holder, |_| false).await, None);
+
+    // This client hangs: it neither reads nor closes.
+    let mut hung = open(&address, "POST /v1/locks/short/hold?max_hold=10ms&ttl=2s").await;
+    line(&mut hung, str::is_empty).await.expect("a response");
+    queue_has(&world, "short", 0, 0).await;
+    queue_has(&world, "long", 1, 0).await;
+}
+
+#[tokio::test]
+async fn a_leader_is_asked_to_yield_and_leads_until_it_closes_the_request() {
+    let (world, address) = one_member().await;
+    let client = world.client().await;
+    let mut leader = open(&address, "POST /v1/elections/e/hold?priority=1&yield_after=10ms&ttl=1h").await;
+    queue_has(&world, "e", 1, 0).await;
+    let _equal = open(&address, "POST /v1/elections/e/hold?priority=1&ttl=1h").await;
+    queue_has(&world, "e", 1, 1).await;
+    let high = client.latch("e").priority(2).ttl(TTL).start();
+    assert!(line(&mut leader, |line| line == "yield").await.is_some());
+    assert_eq!(client.locks().owners("e").await.unwrap()[0].priority(), Some(1));
+    drop(leader);
+    within("the hand-over", high.wait_for_leadership()).await.unwrap();
+}
