@@ -62,7 +62,7 @@ async fn switch_on(context: &Context, admin: Option<String>, password: &Password
         None if named && is_admin => return Ok(access.enforce(true).await?),
         None if named => principal.clone(),
         None => {
-            return Err(Failure::usage("nobody has said who you are, and you would lock out yourself")
+            return Err(Failure::usage("you aren't logged in, so you would lock yourself out")
                 .next("name the admin that you want to be: `ringfence access on --admin NAME`"));
         }
     };
@@ -326,7 +326,7 @@ pub async fn who_am_i(context: &Context) -> Done {
 
 fn who_line(me: &WhoAmI) -> String {
     let name = match me.principal.as_str() {
-        _ if me.machine => "whoever has the machine: you may do everything through this member".to_owned(),
+        _ if me.machine => "the machine's token: you may do everything through this member".to_owned(),
         "" => "nobody in particular".to_owned(),
         name => escape(name.as_bytes()),
     };

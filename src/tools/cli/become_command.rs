@@ -65,7 +65,7 @@ fn not_found(program: &OsStr) -> Failure {
     if owner::file(program).is_some() {
         let name = crate::output::escape(text.as_bytes());
         return failed(format!("the interpreter that `{name}` names in its first line was not found"))
-            .next("mend that line; where the file has line ends of Windows, save it with those of Unix");
+            .next("fix that line; if the file has Windows line ends, save it with Unix line ends");
     }
     // What follows the name may be secret, and this line goes into logs.
     let end = text.find(|letter: char| letter == '=' || letter.is_whitespace()).unwrap_or(text.len());

@@ -53,8 +53,8 @@ async fn leader(context: &Context, name: &str, read: ReadArgs) -> Done {
         return Ok(if view.leader.is_some() { exit::DONE } else { exit::NO });
     }
     let Some(claim) = &view.leader else {
-        return Err(Failure::no("NO_LEADER_NOW", format!("nobody leads `{}` now", escape(name.as_bytes())))
-            .next("`ringfence elect observe NAME` says when somebody does"));
+        return Err(Failure::no("NO_LEADER_NOW", format!("`{}` has no leader now", escape(name.as_bytes())))
+            .next("`ringfence elect observe NAME` reports the next leader"));
     };
     context.output.bytes(&claim.value)?;
     context.output.line("")?;
@@ -65,7 +65,7 @@ async fn proclaim(context: &Context, args: ProclaimArgs) -> Done {
     let name = args.claim.name;
     let (session, token) = surroundings::complete(&name, args.claim.session, args.claim.token)?;
     let Some(session) = session else {
-        return Err(Failure::usage("say whose leadership it is")
+        return Err(Failure::usage("the leader's session isn't specified")
             .next("give --session ID, which `ringfence lock show NAME` shows; within `elect run` it is known"));
     };
     // The oldest claim of the session is the one that leads, if any does.

@@ -33,7 +33,7 @@ pub const TABLE: &[(&str, &str)] = &[
     ("0", "done (for `run`: the command ended with 0)"),
     ("1", "refused: the cluster understood the request and will not do it; the message says why"),
     ("2", "usage: the command line or the input is wrong"),
-    ("3", "no: what was asked for is absent, a comparison (--if, --holds) doesn't hold, or a backup is damaged"),
+    ("3", "no: the requested item is absent, a comparison (--if, --holds) doesn't hold, or a backup is damaged"),
     ("69", "unavailable: no member answered within --timeout, or the cluster has no leader"),
     ("70", "internal: an answer that makes no sense"),
     ("71", "input/output: a file, standard input or standard output failed"),

@@ -12,7 +12,7 @@ pub struct Failure {
     pub reason: String,
     /// One line.
     pub message: String,
-    /// What the reader can do now.
+    /// The reader's next step.
     pub next: String,
 }
 
@@ -58,13 +58,13 @@ impl Failure {
     }
 }
 
-/// What can be done where nothing more is known than the exit code.
+/// The next step if only the exit code is known.
 fn usual_step(code: u8) -> &'static str {
     match code {
         exit::USAGE => "`ringfence help NOUN VERB` shows the forms, with examples",
-        exit::IO => "check that the file or the pipe is there, may be used, and has room",
-        exit::INTERNAL => "please report it, with the command and what `ringfence cluster status` prints",
-        _ => "`ringfence cluster status` shows how the cluster is, `ringfence exit-codes` what the exit code means",
+        exit::IO => "check that the file or the pipe is there, may be used, and has space",
+        exit::INTERNAL => "please report it, with the command and the output of `ringfence cluster status`",
+        _ => "`ringfence cluster status` shows the cluster's health, and `ringfence exit-codes` explains the exit code",
     }
 }
 

@@ -218,7 +218,7 @@ pub async fn run_command(context: &Context, request: &Request<'_>, args: &RunArg
         if request.noun != Noun::Leadership || signals.asked_to_end() {
             return Err(failure);
         }
-        context.output.warn(&format!("{}; it stands again", failure.message));
+        context.output.warn(&format!("{}; it campaigns again", failure.message));
         lost = Some(failure);
     }
 }

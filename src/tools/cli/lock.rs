@@ -180,7 +180,7 @@ async fn set_permits(context: &Context, name: &str, permits: Option<u32>) -> Don
     context.client.locks().set_permits(name, permits).await?;
     let line = || match permits {
         Some(permits) => format!("up to {permits} may hold {}", escape(name.as_bytes())),
-        None => format!("those who claim {} say how many may hold it", escape(name.as_bytes())),
+        None => format!("the claims on {} give the number of its owners again", escape(name.as_bytes())),
     };
     context.output.either(|| Object::new().field("name", name).field("permits", permits), line)?;
     Ok(exit::DONE)
@@ -220,7 +220,7 @@ async fn list(context: &Context, prefix: &str, read: ReadArgs) -> Done {
     let mut after = Vec::new();
     loop {
         let page = locks.list(prefix, &after, PAGE).await?;
-        context.output.rows(&page.items, object, &table(header), "nobody claims such a lock")?;
+        context.output.rows(&page.items, object, &table(header), "no such lock has a claim")?;
         match page.items.last() {
             Some(last) if page.more => after = last.name.to_vec(),
             _ => return Ok(exit::DONE),
@@ -263,8 +263,8 @@ pub async fn release(context: &Context, args: ReleaseArgs) -> Done {
             released
         }
         _ => {
-            return Err(Failure::usage("say whose claim it is")
-                .next("give --session ID for your own, or --token TOKEN --force to take it away from whoever has it"));
+            return Err(Failure::usage("the claim isn't specified")
+                .next("give --session ID for your own, or --token TOKEN --force for another session's"));
         }
     };
     for claim in &claims {
@@ -282,7 +282,7 @@ pub async fn claims_of(context: &Context, name: &str, session: u64) -> Result<Ve
     if own.is_empty() {
         let message = format!("session {} has no claim to `{}`", session_hex(session), escape(name.as_bytes()));
         return Err(Failure::no("NOT_HELD", message)
-            .next("`ringfence lock show NAME` shows who has; where there are very many, give --token, too"));
+            .next("`ringfence lock show NAME` shows the claims; if there are more than 1000, also give --token"));
     }
     Ok(own)
 }

@@ -1,36 +1,36 @@
-//! What people can do now about an error of the client or a refusal of the cluster.
+//! The user's next step after an error of the client or a refusal of the cluster.
 
 use ringfence_client::Error;
 
 const VERSIONS: &str = "compare `ringfence --version` with the versions in `ringfence cluster status`";
-const SESSIONS: &str = "`ringfence session list` shows the sessions that live";
-const OWNERS: &str = "`ringfence lock show NAME` shows who holds it now, and who waits";
+const SESSIONS: &str = "`ringfence session list` shows the live sessions";
+const OWNERS: &str = "`ringfence lock show NAME` shows its owners and waiters";
 
 /// The next step after an error.
 pub fn next_step(error: &Error) -> &'static str {
     match error {
         Error::Unavailable { .. } => {
             "is a server running there? `ringfenced --dev` starts one for trying, --endpoints names another, and \
-             `ringfence cluster status` shows who answers"
+             `ringfence cluster status` shows which members answer"
         }
         Error::Timeout { .. } => {
             "give it more time with --timeout, or look at the members with `ringfence cluster status`"
         }
         Error::Untrusted { .. } => {
-            "mend what the message names: --cacert is the CA of the members, --cert and --cert-key are this client's own; without TLS \
+            "fix the cause in the message: --cacert is the CA of the members, --cert and --cert-key are this client's own; without TLS \
              leave all three out, and look for RINGFENCE_CACERT in the environment"
         }
         Error::Unknown { .. } => {
             "`ringfence kv get` and `kv history`, `lock show` or `cluster members` show whether it was done"
         }
-        Error::AnswerLost { .. } => "`ringfence kv get` and `kv history` show what it left",
+        Error::AnswerLost { .. } => "`ringfence kv get` and `kv history` show its result",
         Error::SessionLost { .. } => SESSIONS,
         Error::NotHeld { .. } => OWNERS,
-        Error::LockHeld { .. } => "wait for it with --wait, or look who holds it with `ringfence lock show NAME`",
+        Error::LockHeld { .. } => "wait for it with --wait, or find its owner with `ringfence lock show NAME`",
         Error::Compacted { .. } | Error::TooSlow { .. } => {
             "`ringfence watch PREFIX --snapshot` starts from the present state; read without --revision"
         }
-        Error::InvalidArgument { .. } => "`ringfence help NOUN VERB` shows what is acceptable",
+        Error::InvalidArgument { .. } => "`ringfence help NOUN VERB` shows the valid values",
         Error::Refused { reason, message, .. } if reason == "INVALID_KEY" && message.contains("ZooKeeper's tree") => {
             "write the node with a ZooKeeper client, or use a key outside zk/"
         }
@@ -50,15 +50,15 @@ fn after_refusal(reason: &str) -> Option<&'static str> {
         "BACKUPS_RUNNING" => "wait until one is done, or name another member with --endpoints",
         "BACKUP_TOO_SLOW" => "write the file to a faster disk, or nearer to the member",
         "DUPLICATE_KEY" => "write each key once in a list of operations",
-        "FORBIDDEN" => "`ringfence whoami` shows who you are for the cluster; an admin gives roles",
+        "FORBIDDEN" => "`ringfence whoami` shows your user and roles; an admin can grant more",
         "INVALID_ADDRESS" => "write HOST:PORT, as members and clients can reach it, for example 10.0.0.4:7601",
-        "INVALID_ARGUMENT" => "`ringfence help NOUN VERB` shows what is acceptable",
+        "INVALID_ARGUMENT" => "`ringfence help NOUN VERB` shows the valid values",
         "INVALID_KEY" => "a key is 1 to 4096 bytes",
         "INVALID_NAME" => {
             "a name is 1 to 1024 bytes of text without control characters; before feature level 2 it neither begins nor ends with /"
         }
         "INVALID_RANGE" => "the first key must be below the last; a range to delete can't be everything",
-        "KEY_ABSENT" => "write the key whole; `ringfence kv list` shows which there are",
+        "KEY_ABSENT" => "write the key with its value; `ringfence kv list` shows the existing keys",
         "KEY_IS_CLAIM" => "change it through `ringfence lock` or `ringfence elect`",
         "KEY_NOT_CLAIM" => "use another name: an ordinary key has the place of the claim; `ringfence kv list` shows it",
         "LAST_VOTER" => "add another member and promote it first",
@@ -76,26 +76,24 @@ fn after_refusal(reason: &str) -> Option<&'static str> {
         "MEMBER_NOT_ELIGIBLE" => {
             "wait until `ringfence cluster status` shows that it has caught up and that its disk is well, or name another voter"
         }
-        "MEMBER_UNREACHABLE" => "bring it back, or name another voter; without an id whoever can lead takes over",
+        "MEMBER_UNREACHABLE" => "bring it back, or name another voter; without an id, the cluster picks one",
         "MEMBER_UNKNOWN" => "`ringfence cluster members` lists the members",
-        "MODE_MISMATCH" => "all who use the name must use it alike: plain and --shared, or --permits",
+        "MODE_MISMATCH" => "all callers must use the name alike: plain and --shared, or --permits",
         "NOT_A_VOTER" => {
             "name a voter, as `ringfence cluster members` lists them, or `ringfence cluster promote` it first"
         }
         "PASSWORD_WRONG" | "SESSION_FOREIGN" => "open another session",
-        "PERMITS_MISMATCH" => {
-            "all who use the name must give the same --permits, unless `ringfence lock permits` sets one"
-        }
+        "PERMITS_MISMATCH" => "all callers must give the same --permits, unless `ringfence lock permits` sets one",
         "QUORUM_AT_RISK" => {
-            "bring those that the message names back, or remove them first if they are dead; --force removes it all the same"
+            "bring back the members that the message names, or remove them first if they are dead; --force removes it all the same"
         }
         "REVISION_FUTURE" => "`ringfence cluster status` shows the newest revision",
         "ROLE_UNKNOWN" | "USER_UNKNOWN" => "write the name as it was given",
         "RULES_CHANGED" => "run the command again",
-        "SEQUENCE_REUSED" | "SEQUENCE_TOO_OLD" => "run the command again, after a look at what it left",
+        "SEQUENCE_REUSED" | "SEQUENCE_TOO_OLD" => "run the command again, after you have checked its result",
         "SESSION_EXISTS" => "run the command again",
         "STATE_FULL" => {
-            "delete what isn't needed any more, or have the bound raised that the message names: state_bytes_max, if it names none; `ringfence cluster status` shows how full it is"
+            "delete keys that you no longer need, or raise the limit that the message names (state_bytes_max if it names none); `ringfence cluster status` shows how full it is"
         }
         "TTL_OUT_OF_RANGE" => {
             "give a --ttl (of `once` also a --keep) of at least 500ms, and at most what the message names"

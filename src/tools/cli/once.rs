@@ -120,7 +120,7 @@ async fn finish(context: &Context, signals: &mut Signals, args: &OnceArgs, held:
         }
         Err(Error::Refused { reason, message, .. }) => {
             let message = format!("the command of `{name}` ended with 0, which the cluster didn't note: {message}");
-            Failure::new(exit::REFUSED, &reason, message).next("the next caller runs it again, unless you mend that")
+            Failure::new(exit::REFUSED, &reason, message).next("the next caller runs it again, unless you fix that")
         }
         Err(error) => {
             let message =

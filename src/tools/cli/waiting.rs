@@ -214,7 +214,7 @@ impl Wait<'_> {
 
     fn not_granted(&self, error: Error) -> Failure {
         let what = self.request.words();
-        let look = "`ringfence lock show NAME` shows who holds it and who waits; --wait waits longer";
+        let look = "`ringfence lock show NAME` shows its owners and waiters; --wait waits longer";
         match (error, self.request.wait) {
             (Error::Timeout { .. } | Error::LockHeld { .. }, Some(wait)) if !wait.is_zero() => {
                 let wait = humantime::format_duration(wait);

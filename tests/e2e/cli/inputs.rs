@@ -145,7 +145,7 @@ async fn a_backup_goes_wherever_bytes_can_go() {
     assert_eq!(serde_json::from_str::<Value>(&said).unwrap()["checksum"], whole("eight").await["checksum"]);
 
     for (line, code, words) in [
-        ("ringfence backup link", 2, "there already"),
+        ("ringfence backup link", 2, "already exists"),
         ("ringfence backup .", 2, "is a directory"),
         // The pipe's only reader is closed before the program starts.
         ("mkfifo unread; exec 3<>unread 4>unread 3<&-; rm unread; ringfence backup - >&4", 71, "Broken pipe"),

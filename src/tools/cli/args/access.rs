@@ -8,16 +8,15 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::{positive_duration, tls::file};
 
-/// By which token a command says who asks.
+/// The token that identifies the caller.
 #[derive(Debug, Clone, Default, Args)]
 pub struct TokenArgs {
-    /// File with the token that says who you are; by default what `ringfence login` left for these
-    /// members.
+    /// File with your token. By default, the one that `ringfence login` saved for these members.
     #[arg(long, global = true, env = "RINGFENCE_CREDENTIALS", value_name = "FILE", value_parser = file("--credentials or RINGFENCE_CREDENTIALS"))]
     pub credentials: Option<PathBuf>,
 }
 
-/// Where a password comes from: never the command line, which others can read.
+/// The source of a password. It is never the command line, which other users can read.
 #[derive(Debug, Clone, Args)]
 pub struct PasswordArgs {
     /// Read the password from this file, `-` for standard input, instead of asking for it.
@@ -32,38 +31,37 @@ pub struct LoginArgs {
     pub name: String,
     #[command(flatten)]
     pub password: PasswordArgs,
-    /// How long the token is good; a year at most.
+    /// How long the token is valid; a year at most.
     #[arg(long = "for", value_name = "DURATION", default_value = "30days", value_parser = positive_duration)]
     pub life: Duration,
-    /// Write the token into this file, `-` for standard output, and not where the next commands
-    /// find it.
+    /// Write the token to this file, `-` for standard output, instead of saving the login.
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
-    /// Stay, and replace the token whenever a third of its life is left.
+    /// Keep running, and replace the token whenever a third of its life is left.
     #[arg(long, requires = "password_file")]
     pub renew: bool,
 }
 
-/// What is asked about somebody.
+/// The permission to check.
 #[derive(Debug, Clone, Args)]
 pub struct CanArgs {
     /// A user, a certificate's name or a token's subject; "" for anonymous clients.
     pub who: String,
-    /// What to do.
+    /// The action.
     pub verb: Verb,
-    /// The key or the name; with a `*` at its end all that begin so. Not for `admin`.
+    /// The key or the name; a `*` at the end makes it a prefix. Not for `admin`.
     #[arg(required_if_eq_any([("verb", "read"), ("verb", "write"), ("verb", "lock")]))]
     pub key: Option<OsString>,
 }
 
-/// What rules are about.
+/// The actions that rules allow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Verb {
     /// Read and watch keys.
     Read,
     /// Write and delete keys.
     Write,
-    /// Claim and release locks, stand for elections.
+    /// Claim and release locks, and campaign in elections.
     Lock,
     /// Everything else: members, rules, backups, release by force.
     Admin,
@@ -72,21 +70,21 @@ pub enum Verb {
 /// Whether rules are enforced.
 #[derive(Debug, Subcommand)]
 pub enum AccessCommand {
-    /// Enforce the rules: from now on everybody may do what the roles say, and nothing else.
+    /// Enforce the rules: callers may then do only what their roles allow.
     #[command(after_help = "\
 Examples:
   ringfence access on                                with a client certificate, or after `ringfence login`
   ringfence access on --admin alice                  also makes alice an admin, with a password, and logs you in as her
 
-Whoever gives this command becomes an admin first, and can't lock out itself. Look with `ringfence can` before what others may do.")]
+This command first makes you an admin, so you can't lock yourself out. Check other users' rights with `ringfence can` before you run it.")]
     On {
-        /// The user that you are from now on, where no certificate or token says who you are.
+        /// Your user from now on, if no certificate or token identifies you.
         #[arg(long, value_name = "NAME")]
         admin: Option<String>,
         #[command(flatten)]
         password: PasswordArgs,
     },
-    /// Let everybody do everything again. Users and roles stay.
+    /// Stop enforcing the rules. Users and roles stay.
     #[command(after_help = "\
 Examples:
   ringfence access off
@@ -99,7 +97,7 @@ Examples:
     Status,
 }
 
-/// What can be done with users.
+/// The verbs of `user`.
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
     /// List users and their roles.
@@ -121,7 +119,7 @@ Examples:
         roles: Vec<String>,
         #[command(flatten)]
         password: PasswordArgs,
-        /// Others say who it is: a certificate, or a token.
+        /// Identify the user by a certificate or a token instead.
         #[arg(long, conflicts_with = "password_file")]
         no_password: bool,
     },
@@ -155,9 +153,9 @@ Examples:
         #[arg(required = true)]
         roles: Vec<String>,
     },
-    /// Change a user's password. Tokens that were given for the one before are no good any more.
+    /// Change a user's password. Tokens issued for the old one become invalid.
     ///
-    /// Admins change anybody's. Other users must enter their current password.
+    /// Admins can change any password. Other users must enter their current password.
     #[command(after_help = "\
 Examples:
   ringfence user password alice
@@ -168,36 +166,35 @@ Examples:
         name: String,
         #[command(flatten)]
         password: PasswordArgs,
-        /// Read the present password from this file, `-` for standard input, instead of asking for
-        /// it.
+        /// Read the current password from this file, `-` for standard input, instead of asking.
         #[arg(long, value_name = "FILE", value_parser = file("--present-password-file"), conflicts_with = "no_password")]
         present_password_file: Option<PathBuf>,
-        /// Take the password away.
+        /// Remove the password.
         #[arg(long, conflicts_with = "password_file")]
         no_password: bool,
     },
 }
 
-/// What can be done with roles.
+/// The verbs of `role`.
 #[derive(Debug, Subcommand)]
 pub enum RoleCommand {
-    /// List roles and what they allow.
+    /// List the roles and their rules.
     #[command(after_help = "\
 Examples:
   ringfence role list")]
     List,
-    /// Add a role, or put it in the place of the one with this name.
+    /// Add a role, or replace the one with this name.
     #[command(after_help = "\
 Examples:
   ringfence role put app --read 'app/*' --write 'app/*' --lock 'locks/app/*'
   ringfence role put reader --read '*'
   ringfence role put operator --read '*' --admin
 
-A `*` at the end stands for all that begin so. What any of a user's roles allows is allowed.")]
+A `*` at the end makes a prefix. A user may do anything that one of its roles allows.")]
     Put {
         /// Its name.
         name: String,
-        /// Keys that may be read and watched; may be repeated, as the others.
+        /// Keys that may be read and watched; may be repeated, like --write and --lock.
         #[arg(long, value_name = "KEYS")]
         read: Vec<OsString>,
         /// Keys that may be written and deleted.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-/// A backup, or what can be done with one.
+/// Writes a backup, or inspects one.
 #[derive(Debug, Args)]
 #[command(
     subcommand_negates_reqs = true,
@@ -14,12 +14,12 @@ Examples:
   ringfence --json backup ringfence.backup | jq .revision
   ringfence backup - | gzip > ringfence.backup.gz    without a file of its own; or backup >(gzip > x)
   ringfence --endpoints host1:7601 backup --stale last.backup    from a member without a leader
-  ringfence backup inspect ringfence.backup          check the file, and show what is in it
+  ringfence backup inspect ringfence.backup          check the file, and show its contents
 
-The file holds the state at one revision, with all that was acknowledged before. It is written under the name FILE.partial,
-checked, synced, and then gets its name; a link stays, and the file behind it is replaced. `ringfenced restore` makes a new cluster of it.
-Standard output (-), pipes and devices take the bytes as they come: they are whole only if the exit code is 0.
-A file that is called inspect is written ./inspect."
+The file holds the state at one revision, with every write that was acknowledged before. It is written under the name FILE.partial,
+checked, synced, and then gets its name; a link stays, and the file behind it is replaced. `ringfenced restore` builds a new cluster from it.
+Standard output (-), pipes and devices take the bytes as they come: the backup is complete only if the exit code is 0.
+For a file named inspect, write ./inspect."
 )]
 pub struct BackupArgs {
     #[command(subcommand)]
@@ -27,8 +27,7 @@ pub struct BackupArgs {
     /// The file to write; `-` is standard output.
     #[arg(required = true, value_name = "FILE")]
     pub file: Option<PathBuf>,
-    /// Even if there is such a file; it is replaced once the new one is whole. Not needed for pipes
-    /// and devices.
+    /// Replace an existing file once the new one is complete. Not needed for pipes and devices.
     #[arg(long)]
     pub force: bool,
     /// Save the state of the member that answers, even without a leader. It may lack acknowledged
@@ -37,17 +36,17 @@ pub struct BackupArgs {
     pub stale: bool,
 }
 
-/// What can be done with a backup file. No server is asked.
+/// The commands for a backup file. They need no server.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// Check all of a backup file and show what is in it.
+    /// Check a whole backup file and show its contents.
     #[command(after_help = "\
 Examples:
   ringfence backup inspect ringfence.backup
   ringfence --json backup inspect ringfence.backup | jq .taken_wall_ms
   gzip -dc ringfence.backup.gz | ringfence backup inspect -
 
-Exit code 0: the file is whole. 3: it is damaged or was cut off.")]
+Exit code 0: the file is intact. 3: it is damaged or was cut off.")]
     Inspect {
         /// The file; `-` is standard input.
         file: PathBuf,

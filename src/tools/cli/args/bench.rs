@@ -7,36 +7,35 @@ use ringfence_bench::{Workload, workload};
 
 use super::{duration, number, positive_duration};
 
-/// What to do, how often, and for how long.
+/// The workload, its rate and its duration.
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub struct BenchArgs {
-    /// What the clients do.
+    /// The workload.
     pub workload: Workload,
-    /// How many do it at the same time.
+    /// Number of concurrent clients.
     #[arg(long, value_name = "N", default_value_t = workload::CLIENTS, allow_negative_numbers = true, value_parser = number::<u32>(1..=100_000))]
     pub clients: u32,
-    /// For how long it counts.
+    /// Duration of the measurement.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = positive_duration)]
     pub duration: Duration,
     /// The same in whole seconds.
     #[arg(long, value_name = "S", conflicts_with = "duration", allow_negative_numbers = true, value_parser = number::<u64>(1..=1_000_000))]
     pub seconds: Option<u64>,
-    /// For how long the same is done before, without counting.
+    /// Duration of the warm-up, which isn't measured.
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = duration)]
     pub warmup: Duration,
-    /// Begin so many operations a second, of all clients together, and count each from the moment
-    /// when it was to begin. Without it each client begins the next when the last has ended.
+    /// Operations a second, for all clients together; latency counts from each scheduled start.
+    /// Without it, each client starts an operation when its last one has ended.
     #[arg(long, value_name = "R", value_parser = rate)]
     pub rate: Option<f64>,
-    /// Connections to the cluster, which the clients share; as many as clients, up to 64, unless
-    /// said.
+    /// Number of connections, which the clients share. By default one for each client, up to 64.
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = number::<u32>(1..=10_000))]
     pub connections: Option<u32>,
-    /// How many write what is watched, each as fast as it is answered.
+    /// Number of clients that write the watched keys, each as fast as it can.
     #[arg(long, value_name = "N", default_value_t = workload::WRITERS, allow_negative_numbers = true, value_parser = number::<u32>(1..=10_000))]
     pub writers: u32,
-    /// Keys that are written and read.
+    /// Number of keys to write and read.
     #[arg(long, value_name = "N", default_value_t = workload::KEYS, allow_negative_numbers = true, value_parser = number::<u32>(1..=10_000_000))]
     pub keys: u32,
     /// Bytes of each value.
@@ -45,7 +44,7 @@ pub struct BenchArgs {
     /// Leave the keys that were written, instead of deleting them at the end.
     #[arg(long)]
     pub keep: bool,
-    /// Everything that is written begins with this, and is deleted at the end.
+    /// Prefix of the benchmark's keys, which are deleted at the end.
     #[arg(long, value_name = "PREFIX", default_value = workload::PREFIX)]
     pub prefix: String,
 }
@@ -64,6 +63,6 @@ Examples:
   ringfence bench put --rate 2000 --duration 60s       how long users wait at 2000 writes a second
   ringfence --json bench lock | tail -1 | jq .p99_ms
 
-It works on a cluster that runs, and loads it: not on one that others need. Keys under --prefix are overwritten, and deleted at the
-end. Clients and cluster on one machine take time from each other; so do clients that are too many for one processor.
+The benchmark loads a running cluster, so don't use one that others need. Keys under --prefix are overwritten, and deleted at the
+end. Clients compete for CPU time with each other, and with members on the same machine.
 With --json each second is an object on a line, and the last line is the result.";

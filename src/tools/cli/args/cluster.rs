@@ -4,10 +4,10 @@ use clap::Subcommand;
 
 use super::{ReadArgs, any_number, number};
 
-/// What can be done with the cluster's members.
+/// The verbs of `cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show the leader and every member's own account of itself.
+    /// Show the leader and the status of each member.
     #[command(after_help = "\
 Examples:
   ringfence cluster status
@@ -32,10 +32,10 @@ Examples:
         /// Node id, never one that this cluster had before.
         #[arg(value_parser = number::<u64>(1..=i64::MAX as u64))]
         id: u64,
-        /// Where clients reach it.
+        /// Its address for clients.
         #[arg(long, value_name = "HOST:PORT")]
         client: String,
-        /// Where members reach it.
+        /// Its address for members.
         #[arg(long, value_name = "HOST:PORT")]
         peer: String,
     },
@@ -51,7 +51,7 @@ Examples:
         #[arg(long)]
         force: bool,
     },
-    /// Take a member out.
+    /// Remove a member.
     #[command(after_help = "\
 Examples:
   ringfence cluster remove 4
@@ -60,21 +60,21 @@ Examples:
 Stop its process afterwards. A removed node id can't come back: add the machine again under a new one.
 A leader hands its leadership over first.
 
-Refused (QUORUM_AT_RISK) if those of the voters left that answer now are no majority: remove the dead before the living.
-With --force it is tried all the same. No write is done then until enough of the voters left are back; if they
+The cluster refuses (QUORUM_AT_RISK) unless a majority of the remaining voters answers, so remove dead members first.
+With --force it tries anyway. Writes then stop until enough of the remaining voters are back; if they
 aren't within a few seconds, the command ends with exit code 76, and the change is finished once they are.")]
     Remove {
         /// Node id.
         #[arg(value_parser = any_number)]
         id: u64,
-        /// Even if the voters left don't answer: the cluster may stand still.
+        /// Even if the remaining voters don't answer. The cluster may then stop taking writes.
         #[arg(long)]
         force: bool,
     },
     /// Hand leadership over.
     #[command(after_help = "\
 Examples:
-  ringfence cluster transfer-leader                  to whoever is most up to date
+  ringfence cluster transfer-leader                  to the most up-to-date voter
   ringfence cluster transfer-leader 2")]
     TransferLeader {
         /// Node id.

@@ -9,13 +9,13 @@ use super::holding::HoldArgs;
 use super::lock::{ClaimArgs, ReleaseArgs};
 use super::{ReadArgs, RunArgs, duration, name, number};
 
-/// What can be done with elections.
+/// The verbs of `elect`.
 #[derive(Debug, Subcommand)]
 pub enum ElectCommand {
     /// Run a command while, and only while, this candidate leads, again and again.
     #[command(after_help = "\
-When the leadership is lost, the command is ended, and the candidate stands again: the next time that it leads, the command is started anew.
-With --wait it stands so long each time, and ends with 75 if it led before. Otherwise it ends with the command.
+If the candidate loses the leadership, it stops the command and campaigns again. It restarts the command in its next term.
+--wait limits each campaign; the exit code is then 75 if it led before. Otherwise `ringfence` ends with the command.
 
 The command gets RINGFENCE_ELECTION (the name), RINGFENCE_TOKEN (the leader's fencing token), RINGFENCE_SESSION
 and RINGFENCE_ENDPOINTS. All else is as with `ringfence help lock run`: process group, signals, exit code 74.
@@ -28,7 +28,7 @@ Examples:
   ringfence elect run scheduler --value \"$(hostname):8080\" -- ./scheduler
   ringfence elect run scheduler --value a --wait 30s -- ./scheduler")]
     Run(ElectRunArgs),
-    /// Print the leader's value; exit code 3 if nobody leads.
+    /// Print the leader's value; exit code 3 if there is no leader.
     #[command(after_help = "\
 Examples:
   ringfence elect leader scheduler
@@ -49,26 +49,26 @@ Examples:
         /// Name of the election.
         #[arg(value_parser = name())]
         name: String,
-        /// End after so many lines.
+        /// End after this many lines.
         #[arg(long, value_name = "N", value_parser = number::<u64>(1..=u64::MAX))]
         count: Option<u64>,
     },
     /// Change the value that observers see, as the leader.
     #[command(after_help = "\
-Within `elect run` nothing else is needed, also where another `run` is in between. Elsewhere give --session; the token is looked up
-if it isn't given. Exit code 3 if that session doesn't lead.
+Inside `elect run`, even with another `run` in between, the name and value are enough. Elsewhere give --session; --token is
+optional. Exit code 3 if that session doesn't lead.
 
 Examples:
   ringfence elect proclaim scheduler --value \"$(hostname):8080 draining\"
   ringfence elect proclaim scheduler --value b --session 1f0c9a7be23d4455")]
     Proclaim(ProclaimArgs),
-    /// Leave an election, as leader or candidate; with --force make anybody leave.
+    /// Leave an election, as leader or candidate; --force removes any candidate.
     #[command(after_help = "\
 Examples:
   ringfence elect resign scheduler --session 1f0c9a7be23d4455
   ringfence elect resign scheduler --token 42 --force   `ringfence lock show scheduler` shows the tokens
 
-Within `elect run` neither is needed for its own election.")]
+Inside `elect run`, its own election needs neither --session nor --token.")]
     Resign(ReleaseArgs),
 }
 
@@ -77,7 +77,7 @@ Within `elect run` neither is needed for its own election.")]
 pub struct ProclaimArgs {
     #[command(flatten)]
     pub claim: ClaimArgs,
-    /// What others see from now on.
+    /// The leader's new value.
     #[arg(long, value_name = "V")]
     pub value: OsString,
 }
@@ -88,7 +88,7 @@ pub struct ElectRunArgs {
     /// Name of the election.
     #[arg(value_parser = name())]
     pub name: String,
-    /// What others see while this candidate leads: an address, a host name.
+    /// The value that observers see while this candidate leads, such as its address.
     #[arg(long, value_name = "V")]
     pub value: OsString,
     /// This candidate's priority, 0 to 65535; higher is better. Give all candidates one.

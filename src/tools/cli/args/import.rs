@@ -16,14 +16,14 @@ pub enum ImportCommand {
     /// Copy the keys and leases of a running etcd, and follow it until told to switch.
     #[command(after_help = "\
 Examples:
-  ringfence import etcd --from etcd1:2379,etcd2:2379             copies, and follows what changes
-  ringfence import etcd --from etcd1:2379,etcd2:2379 --switch    the same to the end: once etcd's writers are stopped
+  ringfence import etcd --from etcd1:2379,etcd2:2379             copies, then follows the changes
+  ringfence import etcd --from etcd1:2379,etcd2:2379 --switch    ends it, once etcd's writers are stopped
   ringfence import etcd --from https://etcd1:2379 --from-cacert ca.pem --from-user root
 
-You may break off an import and begin it again: it compares all keys, and copies what is missing. An import with --switch takes over from the one that
-follows. Exit code 0 says that all of etcd's keys are here: start the writers with the new endpoints. While programs still write to etcd, it refuses to end.
+You can interrupt an import and repeat it: it compares all keys, and copies the missing ones. With --switch it takes over from the
+running one. Exit code 0 means that all of etcd's keys are here: start the writers with the new endpoints. While programs still write to etcd, it refuses to end.
 
-Until then the keys belong to the import, which deletes what etcd doesn't have. So it refuses a cluster that has keys, unless you give --replace.
+Until then the keys belong to the import, which deletes keys that etcd doesn't have. So it refuses a cluster that has keys, unless you give --replace.
 
 The import first advances the cluster's revisions above those of etcd, so that programs that watch etcd can go on here. While rules are enforced, that
 needs an admin.")]
@@ -48,23 +48,23 @@ compacts the cluster's history. While access rules are enforced, it needs an adm
     Zookeeper(ZookeeperArgs),
 }
 
-/// Which etcd, and how far.
+/// `import etcd`.
 #[derive(Debug, Args)]
 pub struct EtcdArgs {
     /// Members of the etcd, written as --endpoints are.
     #[arg(long, value_name = "LIST", value_parser = members)]
     pub from: Endpoints,
-    /// Copy only keys that begin so.
+    /// Copy only the keys with this prefix.
     #[arg(long, value_name = "KEYS", default_value = "")]
     pub prefix: OsString,
     /// Copy users with their roles, too, without passwords: `ringfence user password` sets them.
     /// Adds to those that the cluster has.
     #[arg(long)]
     pub users: bool,
-    /// End the import once all is here. Refused while etcd is still written to.
+    /// End the import once all keys are here. Refused while programs still write to etcd.
     #[arg(long)]
     pub switch: bool,
-    /// Put etcd's keys in the place of those that the cluster has.
+    /// Replace the cluster's keys with etcd's.
     #[arg(long)]
     pub replace: bool,
     /// CAs of etcd's certificates, a PEM file; switches TLS on towards etcd.
@@ -111,7 +111,7 @@ pub struct ZookeeperArgs {
     /// Discard the nodes that the cluster has at this path.
     #[arg(long)]
     pub replace: bool,
-    /// Read at most so many nodes a second, 1 to 1000000.
+    /// Maximum number of nodes to read each second, 1 to 1000000.
     #[arg(long, value_name = "N", default_value_t = 5000, value_parser = number::<u32>(1..=1_000_000))]
     pub rate: u32,
     /// CAs of ZooKeeper's certificates, a PEM file; switches TLS on towards ZooKeeper.

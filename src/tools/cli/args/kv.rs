@@ -10,7 +10,7 @@ use ringfence_client::SortBy;
 
 use super::{ReadArgs, any_number, holds, number, revisions, session_id, sort, tls::file};
 
-/// What can be done with keys.
+/// The verbs of `kv`.
 #[derive(Debug, Subcommand)]
 pub enum KvCommand {
     /// Write one key.
@@ -39,13 +39,13 @@ Exit code 3 if there is no such key.")]
     #[command(after_help = "\
 Examples:
   ringfence kv list                                every key
-  ringfence kv list config/                        keys that begin so
+  ringfence kv list config/                        keys with this prefix
   ringfence kv list --from a --to m --limit 20     a <= key < m
   ringfence kv list services --children            services/NAME, each NAME once
   ringfence kv list jobs/ --count
   ringfence kv list jobs/ --sort mod --reverse --limit 10
-                                                   what was changed last
-  ringfence kv list jobs/ --modified 4711..        what was changed from this revision on
+                                                   the keys that changed last
+  ringfence kv list jobs/ --modified 4711..        the keys that changed from this revision on
 
 Claims of locks and elections are keys, too, called NAME/SESSION; they are marked.")]
     List(ListArgs),
@@ -53,7 +53,7 @@ Claims of locks and elections are keys, too, called NAME/SESSION; they are marke
     #[command(after_help = "\
 Examples:
   ringfence kv delete config/rate
-  ringfence kv delete config/ --prefix --prev      says what was deleted
+  ringfence kv delete config/ --prefix --prev      prints the deleted keys
   ringfence kv delete a --to m                     a <= key < m
 
 Deleting nothing is no error. Claims of locks and elections are keys, too (NAME/SESSION): --prefix
@@ -90,7 +90,7 @@ Comparisons (--if), all of which must hold; relations are = != < >
   version(KEY)=N   create(KEY)=REV   mod(KEY)=REV   session(KEY)=ID   numbers of an absent key are 0
   value(KEY)=TEXT
   exists(KEY)      absent(KEY)
-  every absent(PREFIX)               `every` before one of these: it holds for each key that begins so
+  every absent(PREFIX)               `every` before one of these: it holds for each key with this prefix
   holds(LOCK)=TOKEN                  the token is a current owner of the lock or the election
 
 Operations (--then, --else), done in order
@@ -116,21 +116,20 @@ Exit code 3 if a comparison doesn't hold, even where --else was done.";
 /// `kv put`.
 #[derive(Debug, Args)]
 pub struct PutArgs {
-    /// The key; with --sequential what it begins with.
+    /// The key; with --sequential, its prefix.
     pub key: OsString,
     /// The value. Without it: standard input.
     pub value: Option<OsString>,
     /// Read the value from this file, byte for byte; `-` is standard input.
     #[arg(long, value_name = "PATH", conflicts_with = "value", value_parser = file("--file"))]
     pub file: Option<PathBuf>,
-    /// Bind the key to this session: it goes when the session ends.
+    /// Bind the key to this session, so that it is deleted when the session ends.
     #[arg(long, value_name = "ID", value_parser = session_id)]
     pub session: Option<u64>,
-    /// Leave the value of the key, which must exist, as it is: only --session, or that there is
-    /// none, is new.
+    /// Keep the value of an existing key, and change only its session.
     #[arg(long, conflicts_with_all = ["value", "file", "sequential", "keep_session"])]
     pub keep_value: bool,
-    /// Leave the key, which must exist, bound as it is.
+    /// Keep the session of an existing key.
     #[arg(long, conflicts_with_all = ["session", "sequential"])]
     pub keep_session: bool,
     /// Append twenty digits of a counter that never goes back, and print the key.
@@ -168,7 +167,7 @@ pub struct GetArgs {
 /// `kv list`.
 #[derive(Debug, Args)]
 pub struct ListArgs {
-    /// Keys that begin so; with --children the path above them.
+    /// The keys' prefix; with --children, their parent path.
     pub prefix: Option<OsString>,
     /// Keys from this one on.
     #[arg(long, value_name = "KEY", conflicts_with_all = ["prefix", "children"])]
@@ -182,17 +181,16 @@ pub struct ListArgs {
     /// Leave values out.
     #[arg(long)]
     pub keys_only: bool,
-    /// Print only how many there are.
+    /// Print only the number of keys.
     #[arg(long, conflicts_with_all = ["limit", "reverse", "keys_only"])]
     pub count: bool,
-    /// At most so many keys. Without it: all, page by page.
+    /// Maximum number of keys. By default, all of them.
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = any_number)]
     pub limit: Option<u64>,
     /// Greatest first.
     #[arg(long)]
     pub reverse: bool,
-    /// In the order of their version, create or mod revision, or value; as many as one answer
-    /// holds.
+    /// Sort by version, create or mod revision, or value. Lists only one answer's worth of keys.
     #[arg(long, value_name = "ORDER", conflicts_with_all = ["children", "count"], value_parser = sort)]
     pub sort: Option<SortBy>,
     /// Only keys that were created in these revisions: 5..9 (both included), 5.., ..9.
@@ -222,7 +220,7 @@ pub struct DeleteArgs {
     /// All keys from KEY on and below this one.
     #[arg(long, value_name = "END")]
     pub to: Option<OsString>,
-    /// Print what was deleted.
+    /// Print the deleted keys.
     #[arg(long)]
     pub prev: bool,
     /// Delete only if this token is a current owner of this lock.
@@ -238,7 +236,7 @@ pub struct DeleteArgs {
 pub struct HistoryArgs {
     /// The key.
     pub key: OsString,
-    /// At most so many versions, 1 to 1000.
+    /// Maximum number of versions, 1 to 1000.
     #[arg(long, value_name = "N", default_value_t = 1000, allow_negative_numbers = true, value_parser = number::<u32>(1..=1000))]
     pub limit: u32,
     #[command(flatten)]

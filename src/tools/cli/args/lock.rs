@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use super::holding::{HoldArgs, LeaseArgs, OtherLocks};
 use super::{ReadArgs, RunArgs, any_number, name, number, session_id};
 
-/// What can be done with locks.
+/// The verbs of `lock`.
 #[derive(Debug, Subcommand)]
 pub enum LockCommand {
     /// Run a command while, and only while, the lock is held.
@@ -22,36 +22,36 @@ Examples:
   ringfence lock try deploy
   ringfence lock try deploy --detach --ttl 10m && echo mine for ten minutes")]
     Try(LockTryArgs),
-    /// Show who holds a lock, and who waits for it.
+    /// Show a lock's owners and waiters.
     #[command(after_help = "\
 Examples:
   ringfence lock show deploy
   ringfence --json lock show deploy | jq '.owners[0].token'
 
-A lock that nobody holds is shown as free; that is no error.")]
+A free lock is not an error.")]
     Show {
         /// Name of the lock.
         #[arg(value_parser = name())]
         name: String,
-        /// At most so many owners, and so many waiters, 1 to 1000.
+        /// Maximum number of owners, and of waiters, 1 to 1000.
         #[arg(long, value_name = "N", default_value_t = 1000, value_parser = number::<u32>(1..=1000))]
         limit: u32,
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// List the locks and elections that somebody claims.
+    /// List the locks and elections that have claims.
     #[command(after_help = "\
 Examples:
   ringfence lock list
   ringfence lock list jobs/")]
     List {
-        /// Names that begin so.
+        /// Only names with this prefix.
         #[arg(default_value = "", value_parser = name())]
         prefix: String,
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// Ask whether a token is a current owner; exit code 3 if not.
+    /// Check whether a token is a current owner; exit code 3 if not.
     #[command(after_help = "\
 Examples:
   ringfence lock validate deploy 42 && echo still mine")]
@@ -65,33 +65,33 @@ Examples:
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// Say how many may hold a semaphore at a time, whatever --permits its users give.
+    /// Set the number of a semaphore's owners, overriding its users' --permits.
     #[command(after_help = "\
 Examples:
-  ringfence lock permits gpu 30        from now on, also while nobody uses it
+  ringfence lock permits gpu 30        from now on, even while it is unused
   ringfence lock permits gpu --unset   --permits counts again
 
-So a limit is changed while programs go on that name the old one. If it shrinks, those who hold the semaphore keep it until they are done.")]
+This changes the limit while programs still give the old one. If you lower it, the current owners stay until they release.")]
     Permits {
         /// Name of the semaphore.
         #[arg(value_parser = name())]
         name: String,
-        /// How many, 1 to 1048576.
+        /// Number of owners, 1 to 1048576.
         #[arg(value_name = "N", required_unless_present = "unset", value_parser = number::<u32>(1..=1_048_576))]
         permits: Option<u32>,
-        /// Let its users say it again; refused while they are counted by the number that was set.
+        /// Let --permits count again. Refused while claims rely on the number that was set.
         #[arg(long, conflicts_with = "permits")]
         unset: bool,
     },
-    /// Give a claim up, one's own or, with --force, anybody's.
+    /// Release your own claim or, with --force, any claim.
     #[command(after_help = "\
 Examples:
   ringfence lock release deploy --session 1f0c9a7be23d4455
-  ringfence lock release deploy --token 42 --force      take it away from whoever holds it with this token
+  ringfence lock release deploy --token 42 --force      release the claim with this token
   ringfence lock release deploy --token 42 --force --reason 'web3 hangs'
 
-Within `lock run` neither is needed for a lock that it holds, also where one `run` is within another. What `lock acquire --detach`
-has left is best ended with its session: `ringfence session close ID`.")]
+Inside `lock run`, even a nested one, its locks need neither --session nor --token. After `lock acquire --detach`, close the
+lock's session instead: `ringfence session close ID`.")]
     Release(ReleaseArgs),
 }
 
@@ -99,7 +99,7 @@ const RUN_HELP: &str = "\
 The command gets RINGFENCE_LOCK (the name), RINGFENCE_TOKEN (the fencing token), RINGFENCE_SESSION and
 RINGFENCE_ENDPOINTS. It runs in a process group of its own, all of which is ended when the lock is lost or the command
 itself has ended. INT, TERM, HUP, QUIT, USR1 and USR2 that reach `ringfence` are passed on, and resume a command that is
-stopped; the lock is given up after the command has ended. `session list` and `lock show` tell everybody the host, the
+stopped; the lock is given up after the command has ended. `session list` and `lock show` reveal the host, the
 process id and the program's name, not its arguments.
 
 With --and and --and-shared, `ringfence` takes up to 32 locks together. Such sets can't deadlock each other. RINGFENCE_TOKENS
@@ -135,7 +135,7 @@ pub struct ModeArgs {
     /// Share the lock with other shared holders.
     #[arg(long, conflicts_with = "permits")]
     pub shared: bool,
-    /// Be one of up to N holders; all who use the name must give the same N, 1 to 1048576, unless
+    /// Be one of up to N owners, 1 to 1048576. All callers must give the same N, unless
     /// `lock permits` has set one.
     #[arg(long, value_name = "N", value_parser = number::<u32>(1..=1_048_576))]
     pub permits: Option<u32>,
@@ -199,16 +199,16 @@ pub struct KeepArgs {
     pub stdin: bool,
 }
 
-/// Which claim; of `lock release`, `elect resign` and `elect proclaim`.
+/// Selects a claim for `lock release`, `elect resign` and `elect proclaim`.
 #[derive(Debug, Args)]
 pub struct ClaimArgs {
     /// Name of the lock or the election.
     #[arg(value_parser = name())]
     pub name: String,
-    /// The claim's token. Without it: whatever the session claims under the name.
+    /// The claim's token. Without it, the session's claims on this name.
     #[arg(long, value_name = "TOKEN", value_parser = any_number)]
     pub token: Option<u64>,
-    /// The session that claimed; proof that the claim is one's own.
+    /// The claim's session, which proves that the claim is yours.
     #[arg(long, value_name = "ID", value_parser = session_id)]
     pub session: Option<u64>,
 }
@@ -218,10 +218,10 @@ pub struct ClaimArgs {
 pub struct ReleaseArgs {
     #[command(flatten)]
     pub claim: ClaimArgs,
-    /// Take the claim away whosever it is; needs --token, so that nobody else's is hit.
+    /// Release another session's claim. Needs --token, so that it can't hit the next owner's.
     #[arg(long)]
     pub force: bool,
-    /// Why you force it, for the audit trail and the operators' page; at most 1024 bytes.
+    /// The reason, for the audit trail and the operators' page; at most 1024 bytes.
     #[arg(long, value_name = "TEXT", requires = "force", allow_hyphen_values = true)]
     pub reason: Option<String>,
 }

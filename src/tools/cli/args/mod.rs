@@ -46,9 +46,9 @@ Examples:
   ringfence once nightly/$(date +%F) -- ./job.sh      run a job once in a fleet
   ringfence lock run deploy --wait 30s -- ./deploy.sh run a command under a lock
   ringfence watch config/                             follow changes
-  ringfence cluster status                            how the cluster is
+  ringfence cluster status                            show the cluster's health
 
-`ringfence help NOUN VERB` explains one command, `ringfence help exit-codes` what scripts can test for.
+`ringfence help NOUN VERB` explains one command, and `ringfence help exit-codes` lists the exit codes.
 With --json every result is one object on a line of its own, and every error is one on standard error."
 )]
 pub struct Cli {
@@ -89,7 +89,7 @@ fn allowing(command: clap::Command, setting: fn(clap::Arg, bool) -> clap::Arg) -
     command.mut_args(allow).mut_subcommands(|subcommand| allowing(subcommand, setting))
 }
 
-/// What every command takes.
+/// The options of every command.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Global options")]
 pub struct Global {
@@ -159,7 +159,7 @@ pub enum Command {
     /// Forward HTTP requests to services, by routes that are stored in the cluster.
     #[command(after_help = gateway::HELP)]
     Gateway(Box<gateway::GatewayArgs>),
-    /// Sessions, the proofs of being alive: list, show, close.
+    /// Sessions, the clients' leases: list, show, close.
     #[command(subcommand)]
     Session(session::SessionCommand),
     /// The members of the cluster: status, members, add, promote, remove, transfer-leader.
@@ -171,32 +171,32 @@ pub enum Command {
     /// Users: list, add, delete, grant, revoke, password.
     #[command(subcommand)]
     User(access::UserCommand),
-    /// Roles, which say what users may do: list, put, delete.
+    /// Roles, which give users their rights: list, put, delete.
     #[command(subcommand)]
     Role(access::RoleCommand),
-    /// Get a token for a password, by which the next commands say who you are.
+    /// Log in with a password, and save a token for later commands.
     #[command(after_help = "\
 Examples:
   ringfence login alice
   ringfence login app --password-file app.txt --for 365days --out app.token
-  ringfence login app --password-file app.txt --out app.token --renew        stays, and keeps the token fresh
+  ringfence login app --password-file app.txt --out app.token --renew        keeps running, and renews the token
 
 The token ends after --for. `ringfence whoami` says when, and commands warn in its last week. Programs that read it from a file
 notice a new one within seconds.")]
     Login(access::LoginArgs),
-    /// Show for whom the cluster takes you.
+    /// Show the current user and its roles.
     #[command(after_help = "\
 Examples:
   ringfence whoami")]
     Whoami,
-    /// Show whether somebody may do something; exit code 3 if not.
+    /// Check whether a user has a right; exit code 3 if not.
     #[command(after_help = "\
 Examples:
   ringfence can alice write app/config
   ringfence can alice read 'app/*'
   ringfence can \"\" lock jobs/nightly                anonymous clients")]
     Can(access::CanArgs),
-    /// Write a backup of the whole state into a file, or look into one.
+    /// Write a backup of the whole state into a file, or inspect one.
     Backup(backup::BackupArgs),
     /// Move in from another system while it runs: etcd or ZooKeeper.
     #[command(subcommand)]
@@ -204,8 +204,7 @@ Examples:
     /// Nodes of ZooKeeper's clients: set-acl.
     #[command(subcommand)]
     Zookeeper(zookeeper::ZookeeperCommand),
-    /// Put clients to work on a cluster, and say how many operations it does and how long they
-    /// take.
+    /// Measure a cluster's throughput and latency.
     Bench(bench::BenchArgs),
     /// Print a completion script for a shell.
     #[command(after_help = "\
@@ -253,7 +252,7 @@ impl Command {
 /// How fresh a read must be.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub struct ReadArgs {
-    /// Answer at once from what the asked member has, even if that is old or it is cut off.
+    /// Answer at once from one member's state, even if it is old or the member is cut off.
     #[arg(long)]
     pub stale: bool,
     /// Like --stale, but not older than this revision.

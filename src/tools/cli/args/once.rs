@@ -9,13 +9,13 @@ use super::{RunArgs, duration, name};
 
 /// The help below the options.
 pub const HELP: &str = "\
-Give every machine the same line of cron. NAME stands for one run: put the date into it, or whatever tells the runs apart.
+Give every machine the same line of cron. NAME stands for one run: put the date into it, or another mark of the run.
 
 The first caller runs the command. The others wait for it, or as long as --wait says, and end with 0 and a line that says when and where
 the run has succeeded. If the command fails, or its machine dies, the next caller takes over.
 
 The command gets the variables of `ringfence help lock run`, and is ended in the same way when the lock is lost. It may run again after an
-attempt that was interrupted: give RINGFENCE_TOKEN to what it writes to, and let that refuse lower ones.
+attempt that was interrupted: pass RINGFENCE_TOKEN to each resource that it writes to, and let that refuse lower tokens.
 
 Exit codes: 0 if the run has succeeded, here or elsewhere; else the command's own; 74 if another caller still runs it after --wait; 75 if
 the lock was lost; 76 if the command ended with 0 and the cluster couldn't be told, so that the next caller may run it again; 143 if
@@ -38,10 +38,10 @@ pub struct OnceArgs {
     pub name: String,
     #[command(flatten)]
     pub hold: HoldArgs,
-    /// How long the cluster remembers the run: longer than any machine may come late with NAME.
+    /// How long the cluster remembers the run. A machine that comes later repeats it.
     #[arg(long, value_name = "DURATION", default_value = "7days", value_parser = duration)]
     pub keep: Duration,
-    /// Say nothing if the run has succeeded before.
+    /// Print nothing if the run has already succeeded.
     #[arg(long, short)]
     pub quiet: bool,
     #[command(flatten)]

@@ -44,7 +44,7 @@ pub struct ServiceRunArgs {
     /// Name of the service.
     #[arg(value_parser = name())]
     pub name: String,
-    /// Where callers reach this instance: host:port, or a URL without a path.
+    /// This instance's address for callers: host:port, or a URL without a path.
     #[arg(long, value_parser = trimmed)]
     pub address: String,
     /// A path at that address that answers GET with 2xx while the instance is ready.

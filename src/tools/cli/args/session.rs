@@ -4,7 +4,7 @@ use clap::Subcommand;
 
 use super::{ReadArgs, session_id};
 
-/// What can be done with sessions.
+/// The verbs of `session`.
 #[derive(Debug, Subcommand)]
 pub enum SessionCommand {
     /// List the sessions.
@@ -27,12 +27,12 @@ Examples:
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// End a session: its keys, locks and candidacies go in one revision.
+    /// End a session, and delete its keys and claims in one revision.
     #[command(after_help = "\
 Examples:
   ringfence session close 1f0c9a7be23d4455
 
-Whoever uses the session loses its locks, and is told so.")]
+The session's client loses its locks, and gets notified.")]
     Close {
         /// The session's id: hex digits as `session list` prints them, or 17 to 19 decimal ones.
         #[arg(value_parser = session_id)]

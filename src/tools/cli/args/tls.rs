@@ -6,13 +6,12 @@ use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use ringfence_input::typed;
 
-/// Takes the name of a file that must be there, however it was quoted. `option` is what an error
-/// calls it.
+/// Parses the name of an existing file, however it was quoted. Errors name it as `option`.
 pub fn file(option: &'static str) -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().try_map(move |name| typed::file(&name).map_err(|why| format!("{option} {why}")))
 }
 
-/// The files of TLS. With a CA, nothing is said without TLS.
+/// The files for TLS. With a CA, the client never connects in plain text.
 #[derive(Debug, Clone, Default, Args)]
 pub struct TlsArgs {
     /// CAs of the members' certificates, a PEM file; switches TLS on.

@@ -10,17 +10,17 @@ use super::number;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ringfence watch config/                     what changes from now on
-  ringfence watch config/ --snapshot          what is there now, then what changes
+  ringfence watch config/                     changes from now on
+  ringfence watch config/ --snapshot          the current keys, then changes
   ringfence watch config/ --from 120          everything since revision 120, then on
   ringfence watch config/rate --key --count 1 wait for the next change of one key
   ringfence watch ''                          every key
   ringfence --json watch jobs/ | jq .key
 
-Every event comes once and in order, over reconnections too. Ends by Ctrl-C, after --count events, or with exit code 1
+Every event comes once and in order, over reconnections too. The watch ends at Ctrl-C, after --count events, or with exit code 1
 if the revisions that are needed next were compacted away.")]
 pub struct WatchArgs {
-    /// Keys that begin so; with --key this one key.
+    /// The keys' prefix; with --key, the one key.
     pub prefix: OsString,
     /// Watch the one key.
     #[arg(long)]
@@ -28,7 +28,7 @@ pub struct WatchArgs {
     /// First revision to print.
     #[arg(long, value_name = "REV", conflicts_with = "snapshot", allow_negative_numbers = true, value_parser = number::<u64>(1..=u64::MAX))]
     pub from: Option<u64>,
-    /// First print what is there.
+    /// First print the current keys.
     #[arg(long)]
     pub snapshot: bool,
     /// Leave deletions out.
@@ -37,13 +37,13 @@ pub struct WatchArgs {
     /// Leave puts out.
     #[arg(long)]
     pub no_put: bool,
-    /// Print the version before, too.
+    /// Also print the previous version.
     #[arg(long)]
     pub prev: bool,
-    /// Print up to which revision everything was seen, while nothing happens.
+    /// Print the current revision while nothing changes.
     #[arg(long)]
     pub progress: bool,
-    /// End after so many events. What a snapshot prints isn't counted.
+    /// End after this many events. A snapshot's keys don't count.
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = number::<u64>(1..=u64::MAX))]
     pub count: Option<u64>,
     /// PREFIX is base64.

@@ -145,7 +145,7 @@ fn unreadable(file: &Path, error: &io::Error) -> Failure {
 }
 
 fn damaged(file: &Path, what: &str) -> Failure {
-    Failure::no("BACKUP_DAMAGED", format!("{} is no whole backup: {what}", file.display()))
+    Failure::no("BACKUP_DAMAGED", format!("{} is not a complete backup: {what}", file.display()))
         .next("nothing can be restored from it: take another copy, or an earlier backup")
 }
 

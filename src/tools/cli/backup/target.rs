@@ -86,14 +86,14 @@ fn refuse_terminal(out: &impl IsTerminal) -> Result<(), Failure> {
         return Ok(());
     }
     let next = "name a file, or pass it on: `ringfence backup - | ssh host 'cat > ringfence.backup'`";
-    Err(Failure::usage("a backup is no text, and would go to a terminal").next(next))
+    Err(Failure::usage("a backup is binary, and would go to a terminal").next(next))
 }
 
 /// Refuses to write over a file that is there, unless that was asked for.
 pub fn may_replace(file: &Path, force: bool) -> Result<(), Failure> {
     match fs::symlink_metadata(file) {
         Ok(_) if force => Ok(()),
-        Ok(_) => Err(Failure::new(exit::USAGE, "FILE_EXISTS", format!("{} is there already", file.display()))
+        Ok(_) => Err(Failure::new(exit::USAGE, "FILE_EXISTS", format!("{} already exists", file.display()))
             .next("name another file, or replace this one with --force")),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(Failure::io(&file.display().to_string(), &error)),

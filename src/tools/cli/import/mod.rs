@@ -77,7 +77,7 @@ async fn run_etcd(context: &Context, args: EtcdArgs) -> Done {
             return Ok(exit::DONE);
         }
     }
-    let words = "all is here, and nothing changes in etcd any more: start the writers with the new endpoints";
+    let words = "all keys are here, and etcd no longer changes: start the writers with the new endpoints";
     import.report.ends("switched", words)?;
     Ok(exit::DONE)
 }
@@ -179,7 +179,7 @@ impl Import {
                 let (keys, _) = self.scope.count(cluster).await?;
                 if keys > 0 {
                     let why = format!("the cluster has {keys} keys already, which an import would replace");
-                    let step = "import into an empty cluster, or only a --prefix that is free here; with --replace these keys go";
+                    let step = "import into an empty cluster, or only a --prefix that is free here; --replace deletes these keys";
                     return Err(refused("NOT_EMPTY", why, step).into());
                 }
             }

@@ -116,7 +116,7 @@ async fn get(context: &Context, args: GetArgs) -> Done {
 
 fn no_key(key: &[u8]) -> Failure {
     Failure::no("NO_SUCH_KEY", format!("there is no key `{}`", escape(key)))
-        .next("`ringfence kv list PREFIX` shows the keys there are")
+        .next("`ringfence kv list PREFIX` shows the existing keys")
 }
 
 async fn delete(context: &Context, args: DeleteArgs) -> Done {
@@ -185,7 +185,7 @@ async fn fenced(context: &Context, holds: &(String, u64), op: Op) -> Result<OpRe
 
 fn not_held((name, token): &(String, u64)) -> Failure {
     let message = format!("token {token} doesn't hold `{}`; nothing was written", escape(name.as_bytes()));
-    Failure::no("NOT_HELD", message).next("`ringfence lock show NAME` shows who holds it now")
+    Failure::no("NOT_HELD", message).next("`ringfence lock show NAME` shows its current owner")
 }
 
 fn odd_answer() -> Failure {
