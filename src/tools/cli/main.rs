@@ -100,6 +100,7 @@ fn run(cli: Cli) -> Done {
         Command::Completions { shell } => return completions(output, *shell),
         Command::ManPages { directory } => return man_pages(directory),
         Command::ExitCodes => return exit_codes(output),
+        Command::Fence(command) => return fence::run(output, command),
         _ => {}
     }
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -152,12 +153,13 @@ async fn command(context: &Context, command: Command) -> Done {
         Command::Whoami => access::who_am_i(context).await,
         Command::Can(args) => access::can(context, args).await,
         Command::Backup(args) => backup::run(context, args).await,
-        Command::Fence(command) => fence::run(context.output, &command),
         Command::Zookeeper(command) => zookeeper::run(context, command).await,
         Command::Import(command) => import::run(context, command).await,
         Command::Bench(args) => bench::run(context, args).await,
         // These need no cluster and were done before.
-        Command::Completions { .. } | Command::ManPages { .. } | Command::ExitCodes => Ok(exit::DONE),
+        Command::Completions { .. } | Command::ManPages { .. } | Command::ExitCodes | Command::Fence(_) => {
+            Ok(exit::DONE)
+        }
     }
 }
 
