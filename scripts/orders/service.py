@@ -77,7 +77,7 @@ class Handler(BaseHTTPRequestHandler):
         if action not in SERVICES[service.name]:
             self.send_error(404)
             return
-        order = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        order = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["input"]
         run = self.headers["Ringfence-Run"]
         time.sleep(service.delay_s * random.uniform(0.5, 1.5))
         with service.lock, service.database:
@@ -91,11 +91,11 @@ class Handler(BaseHTTPRequestHandler):
             time.sleep(0.05)
         # The caller may be dead by now.
         with contextlib.suppress(ConnectionError):
-            self.send_response(409 if result == "refused" else 200)
-            if result == "refused":
-                self.send_header("Ringfence-Refused", f"no delivery to {NO_DELIVERY}")
-            self.send_header("Content-Length", "0")
+            answer = f"no delivery to {NO_DELIVERY}" if result == "refused" else json.dumps({"id": f"{action}-{run}"})
+            self.send_response(422 if result == "refused" else 200)
+            self.send_header("Content-Length", str(len(answer)))
             self.end_headers()
+            self.wfile.write(answer.encode())
 
 
 if __name__ == "__main__":

@@ -24,7 +24,8 @@ mod neighbours;
 pub mod overview;
 pub mod page;
 pub mod problem;
-pub mod shapes;
+pub mod sagas;
+mod shapes;
 
 pub use api::Door;
 pub use guard::Guard;

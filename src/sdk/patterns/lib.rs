@@ -13,7 +13,8 @@
 //! A role for `shop/*` therefore covers them. Anything that lives with a process is a claim, never
 //! a bound key, because a full state still takes claims.
 //!
-//! The crate also runs in the simulation, so it uses no randomness, wall clock or hash map order.
+//! The crate also runs in the simulation, so it uses no randomness or hash map order. Only the
+//! waits and histories of sagas read the wall clock.
 
 #![warn(missing_docs)]
 
@@ -31,7 +32,8 @@ mod view;
 pub use error::{Error, Result};
 pub use names::{check_id, check_name};
 pub use saga::{
-    Asked, Outcome, Refusal, Run, RunInfo, RunState, Runs, Saga, Step, StepError, Stuck, Worker, current_traceparent,
+    Asked, HistoryEntry, OnTimeout, Outcome, Refusal, Report, Run, RunInfo, RunState, Runs, Saga, Step, StepError,
+    Stuck, Wait, WaitKind, Worker, WorkerLoad, current_traceparent,
 };
 pub use service::{Health, Instance, Registration, Service, check_address};
 pub use shards::{Resting, ShardWorker, Shards, ShardsInfo, Share, ShareOwner, share_of};

@@ -22,11 +22,13 @@ async function openShop(base) {
     stdio: ["pipe", "ignore", "inherit"],
   });
   process.on("exit", () => worker.kill("SIGKILL"));
-  worker.stdin.end(`name = "shop/order"
+  worker.stdin.end(`format = 2
+    name = "shop/order"
     version = 1
     step = [
       { name = "reserve", run = "${at}/reserve", undo = "${at}/release" },
       { name = "charge", run = "${at}/charge", undo = "${at}/refund" },
+      { name = "approval", wait = "signal" },
       { name = "ship", run = "${at}/ship", within = "1h" },
     ]`);
   return { calls, close: () => (worker.kill(), service.close(), service.closeAllConnections()) };
@@ -36,6 +38,7 @@ export async function anOperatorResumesStuckRuns({ base, put }) {
   const shop = await openShop(base);
   for (const id of ["paid", "unwanted", "left", "slow"]) await put(`shop/order~saga/new/${id}`, "{}");
   await put("shop/order~saga/new/typo", "{item");
+  for (const id of ["paid", "typo"]) await put(`shop/order~saga/signal/${id}/approval`, "");
   await put("shop/idle~saga/new/early", "{}");
   await put("shop/idle~saga/run/00/damaged", "[");
   await visit(`${base}/#/runs`);
@@ -43,6 +46,11 @@ export async function anOperatorResumesStuckRuns({ base, put }) {
   await page.getByRole("heading", { name: "5 need you" }).waitFor();
   await row("paid").getByText(`503 Service Unavailable: closed ${ODD}`).waitFor();
   await row("paid").getByRole("img", { name: "charge: failed" }).waitFor();
+  await row("slow").getByText("Waits for its signal").waitFor();
+  await row("slow").getByRole("button", { name: "Signal…" }).press("Enter");
+  await page.getByRole("dialog").getByLabel("Data").fill('{"by":"ada"}');
+  await page.getByRole("dialog").getByRole("button", { name: "Send" }).press("Enter");
+  await page.getByRole("dialog").waitFor({ state: "detached" });
   await row("slow").getByRole("img", { name: "ship: now" }).waitFor();
   await row("early").getByText("no living worker").waitFor();
   await row("damaged").getByText("unreadable").waitFor();
@@ -63,6 +71,11 @@ export async function anOperatorResumesStuckRuns({ base, put }) {
   await row("unwanted").getByText("Undone").first().waitFor();
   await page.getByRole("link", { name: "Done", exact: true }).press("Enter");
   for (const id of ["paid", "typo"]) await row(id).getByRole("img", { name: "ship: done" }).waitFor();
+  await row("paid").getByRole("img", { name: "charge: skipped" }).waitFor();
+  await row("paid").getByRole("button", { name: "History" }).press("Enter");
+  await page.getByRole("dialog").getByText("charge: skipped").waitFor();
+  await page.getByRole("dialog").getByRole("button", { name: "Close" }).press("Enter");
+  await page.getByRole("dialog").waitFor({ state: "detached" });
   assert.deepEqual(
     shop.calls.filter((call) => /refund|release/.test(call)),
     ["unwanted /refund", "unwanted /release"],
@@ -76,4 +89,8 @@ export async function anOperatorResumesStuckRuns({ base, put }) {
   await row("left").getByText("No living worker knows version 1").waitFor();
   await row("left").getByRole("button", { name: "Retry" }).press("Enter");
   await row("left").getByText("Asked to retry").waitFor();
+  await page.getByRole("button", { name: "Undo all stuck…" }).press("Enter");
+  await page.getByText("ringfence saga undo shop/order --stuck").waitFor();
+  await page.getByRole("dialog").getByRole("button", { name: "Undo" }).press("Enter");
+  for (const id of ["left", "slow"]) await row(id).getByText("Asked to undo").waitFor();
 }

@@ -6,6 +6,8 @@ mod gateway_failures;
 mod gateway_rules;
 mod sagas;
 mod sagas_bad_days;
+mod sagas_fleet;
+mod sagas_format_2;
 mod sagas_over_http;
 mod sagas_stuck;
 mod shards;

@@ -13,12 +13,25 @@ use ringfence_patterns::{RunState, Runs, Worker};
 
 use crate::shop::{Fault, Order, STEPS, Scene, done, saga, undone};
 
-async fn troubled_by(worker: &Worker, cause: &str) {
+pub async fn troubled_by(worker: &Worker, cause: &str) {
     until(cause, async || match worker.trouble() {
         Some(error) if error.to_string().contains(cause) => Ok(()),
         other => Err(other),
     })
     .await;
+}
+
+/// Fills the state with keys below `filler/`.
+pub async fn fill(scene: &Scene) {
+    let (kv, mut keys) = (scene.client.kv(), 0..);
+    until("the limit to be known", async || {
+        let status = scene.client.cluster().status(true).await.unwrap();
+        if status.members[0].state_bytes_max > 0 { Ok(()) } else { Err(status) }
+    })
+    .await;
+    for bytes in [1 << 19, 1 << 16, 1 << 13, 1 << 10, 1] {
+        while kv.put(format!("filler/{:?}", keys.next()), vec![0; bytes]).await.is_ok() {}
+    }
 }
 
 #[tokio::test]
@@ -30,15 +43,7 @@ async fn in_a_full_state_begun_runs_end_and_new_ones_wait() {
     }
     worker.stop().await;
     scene.start("new").await;
-    let (kv, mut keys) = (scene.client.kv(), 0..);
-    until("the limit to be known", async || {
-        let status = scene.client.cluster().status(true).await.unwrap();
-        if status.members[0].state_bytes_max > 0 { Ok(()) } else { Err(status) }
-    })
-    .await;
-    for bytes in [1 << 19, 1 << 16, 1 << 13, 1 << 10, 1] {
-        while kv.put(format!("filler/{:?}", keys.next()), vec![0; bytes]).await.is_ok() {}
-    }
+    fill(&scene).await;
     scene.mend();
     scene.fault("2", "ship", Fault::Refuse);
 
@@ -46,7 +51,7 @@ async fn in_a_full_state_begun_runs_end_and_new_ones_wait() {
     assert_eq!([scene.outcome("1").await, scene.outcome("2").await], [done(&STEPS), undone("ship", "no money")]);
     troubled_by(&worker, "STATE_FULL").await;
     assert_eq!((scene.runs.get("new").await.unwrap().state, scene.calls("new").len()), (RunState::Waiting, 0));
-    kv.delete_with(DeleteOptions::prefix("filler/")).await.unwrap();
+    scene.client.kv().delete_with(DeleteOptions::prefix("filler/")).await.unwrap();
     assert_eq!(scene.outcome("new").await, done(&STEPS));
 }
 

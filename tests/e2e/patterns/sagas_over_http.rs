@@ -17,7 +17,7 @@ use tokio::process::Command;
 
 use crate::step_service::{SILENCE, StepService};
 
-const NAME: &str = "shop/order";
+pub const NAME: &str = "shop/order";
 const ORDER: &str = r#"
 name = "shop/order"
 version = 1
@@ -28,35 +28,39 @@ step = [
 ]
 "#;
 
-struct Shop {
-    world: TestCluster,
-    cli: Cli,
+pub struct Shop {
+    pub world: TestCluster,
+    pub cli: Cli,
     place: TempDir,
 }
 
 impl Shop {
     async fn open() -> Self {
+        Self::with(ORDER).await
+    }
+
+    pub async fn with(file: &str) -> Self {
         let (world, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
         world.level().await;
         // As PowerShell saves it.
-        let text = format!("\u{feff}{}", ORDER.replace('\n', "\r\n"));
+        let text = format!("\u{feff}{}", file.replace('\n', "\r\n"));
         let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         fs::write(place.path().join("order.toml"), bytes).unwrap();
         Self { cli: Cli::of(&world), world, place }
     }
 
-    fn worker(&self, at: &str, ttl: &str) -> Command {
+    pub fn worker(&self, at: &str, ttl: &str) -> Command {
         let mut command = self.cli.command(&["saga", "work", "order.toml", "--ttl", ttl]);
         command.current_dir(self.place.path()).env("AT", at).stdout(Stdio::null());
         command
     }
 
-    async fn saga(&self, verb: &str, id: &str) -> Value {
+    pub async fn saga(&self, verb: &str, id: &str) -> Value {
         self.cli.object(&["saga", verb, NAME, id]).await
     }
 
     /// Waits until a field of the run contains this text.
-    async fn shows(&self, id: &str, field: &str, text: &str) -> Value {
+    pub async fn shows(&self, id: &str, field: &str, text: &str) -> Value {
         until(text, async || {
             let run = self.saga("show", id).await;
             if run[field].to_string().contains(text) { Ok(run) } else { Err(run) }
@@ -64,7 +68,7 @@ impl Shop {
         .await
     }
 
-    async fn ends(&self, id: &str, outcome: &str) {
+    pub async fn ends(&self, id: &str, outcome: &str) {
         assert_eq!(self.shows(id, "state", "done").await["state"], outcome);
     }
 }

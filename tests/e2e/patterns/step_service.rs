@@ -10,6 +10,7 @@ use ringfence_cluster::certs::Certificate;
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
     net::TcpListener,
+    sync::watch,
 };
 use tokio_rustls::{
     TlsAcceptor,
@@ -21,9 +22,12 @@ use tokio_rustls::{
 
 /// As a status: the service never answers.
 pub const SILENCE: &str = "";
+/// As a status: the service answers once the path has another status.
+pub const HELD: &str = "held";
 
 #[derive(Clone, Debug)]
 pub struct Call {
+    pub method: String,
     pub path: String,
     pub headers: BTreeMap<String, String>,
     pub body: String,
@@ -31,7 +35,7 @@ pub struct Call {
 
 pub struct StepService {
     pub address: String,
-    answers: Mutex<BTreeMap<&'static str, (&'static str, &'static str)>>,
+    answers: watch::Sender<BTreeMap<&'static str, (&'static str, &'static str)>>,
     calls: Mutex<Vec<Call>>,
 }
 
@@ -46,7 +50,7 @@ impl StepService {
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let service = Arc::new(Self { address, answers: Mutex::default(), calls: Mutex::default() });
+        let service = Arc::new(Self { address, answers: watch::Sender::default(), calls: Mutex::default() });
         let serving = service.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -64,7 +68,7 @@ impl StepService {
 
     /// Sets a path's answer. Header lines may follow the status.
     pub fn answer(&self, path: &'static str, status: &'static str, body: &'static str) {
-        self.answers.lock().unwrap().insert(path, (status, body));
+        self.answers.send_modify(|answers| _ = answers.insert(path, (status, body)));
     }
 
     /// The requests of one run.
@@ -82,15 +86,21 @@ impl StepService {
     async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
         let mut lines = BufReader::new(stream).lines();
         let Some(first) = lines.next_line().await? else { return Ok(()) };
-        let path = first.strip_prefix("POST ").unwrap().trim_end_matches(" HTTP/1.1").to_owned();
+        let (method, path) = first.trim_end_matches(" HTTP/1.1").split_once(' ').unwrap();
         let mut headers = BTreeMap::new();
         while let Some((name, value)) = lines.next_line().await?.unwrap_or_default().split_once(": ") {
             headers.insert(name.to_lowercase(), value.to_owned());
         }
-        let (stream, mut body) = (lines.get_mut(), vec![0; headers["content-length"].parse().unwrap()]);
+        let length = headers.get("content-length").map_or(0, |length| length.parse().unwrap());
+        let (stream, mut body) = (lines.get_mut(), vec![0; length]);
         stream.read_exact(&mut body).await?;
-        let (status, answer) = self.answers.lock().unwrap().get(path.as_str()).copied().unwrap_or(("200 OK", ""));
-        self.calls.lock().unwrap().push(Call { path, headers, body: String::from_utf8(body).unwrap() });
+        let call = Call { method: method.into(), path: path.into(), headers, body: String::from_utf8(body).unwrap() };
+        let mut answers = self.answers.subscribe();
+        let (mut status, mut answer) = answers.borrow().get(path).copied().unwrap_or(("200 OK", ""));
+        self.calls.lock().unwrap().push(call);
+        if status == HELD {
+            (status, answer) = answers.wait_for(|answers| answers[path].0 != HELD).await.unwrap()[path];
+        }
         if status == SILENCE {
             return stream.read_u8().await.map(drop);
         }

@@ -16,6 +16,7 @@ mod params;
 mod path;
 mod route;
 mod sessions;
+mod signals;
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -69,6 +70,7 @@ fn all() -> impl Iterator<Item = &'static Route> {
         locks::ROUTES,
         elections::ROUTES,
         sessions::ROUTES,
+        signals::ROUTES,
         cluster::ROUTES,
         browse::ROUTES,
         access::ROUTES,

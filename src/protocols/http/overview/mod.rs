@@ -6,6 +6,7 @@
 
 mod cluster_troubles;
 mod nodes;
+mod stuck_runs;
 mod summary;
 mod troubles;
 
@@ -62,7 +63,7 @@ pub struct View {
     leader_since_wall_ms: Option<u64>,
     /// This member's data ends with its process.
     temporary: bool,
-    /// Worst first, with the stuck queues that the caller may see.
+    /// Worst first, with the stuck queues and runs that the caller may see.
     problems: Vec<Finding>,
     nodes: Vec<Node>,
     counts: Counts,

@@ -1,4 +1,4 @@
-//! The part of the overview that depends on the caller's rights: counts and queues.
+//! The part of the overview that depends on the caller's rights: counts, queues and stuck runs.
 
 use std::time::Duration;
 
@@ -12,7 +12,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::{sync::Mutex, time::Instant};
 
-use super::troubles::{Finding, Kind, Severity};
+use super::{
+    stuck_runs,
+    troubles::{Finding, Kind, Severity},
+};
 use crate::browse::{lock::LockRow, locks::waiting_since_wall_ms};
 
 /// Queues in a summary, and findings about them.
@@ -90,8 +93,8 @@ fn summarize(visible: &Visible) -> Summary {
     let stuck = queued.iter().take(EXAMINED_MAX).filter(|(since_ms, queue)| {
         is_stuck(wall_ms().saturating_sub(*since_ms), || visible.history_of(queue.name).usual_hold_ms())
     });
-    let stuck = stuck.take(QUEUES).filter_map(|(since_ms, queue)| finding(visible, *queue, *since_ms)).collect();
-    Summary { counts, queues, stuck }
+    let stuck = stuck.take(QUEUES).filter_map(|(since_ms, queue)| finding(visible, *queue, *since_ms));
+    Summary { counts, queues, stuck: stuck.chain(stuck_runs::findings(visible)).collect() }
 }
 
 fn is_stuck(waited_ms: u64, usual_hold_ms: impl FnOnce() -> Option<u64>) -> bool {

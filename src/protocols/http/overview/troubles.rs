@@ -78,6 +78,7 @@ pub enum Kind {
     Memory,
     Upgrade,
     Queue,
+    Saga,
 }
 
 /// A problem with its cause, its start and its subject.

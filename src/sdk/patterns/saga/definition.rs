@@ -2,63 +2,28 @@
 
 use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::FutureExt as _;
 use ringfence_client::{Client, SessionOptions};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::{
-    input::{DATA_BYTES_MAX, Data},
     keys::Keys,
-    record::STEP_NAME_BYTES_MAX,
+    report::{Observer, Report},
     runs::{Run, Runs},
+    settings::{Attempt, Keep, OnTimeout, Settings, StepKind, StepSettings, Steps},
     step::{Step, StepError},
     worker::Worker,
 };
-use crate::{
-    error::{Error, Result},
-    names::{check_id, check_name},
-};
+use crate::error::Result;
 
-/// Every record of a run lists all steps.
-const STEPS_MAX: usize = 64;
-
-/// A step yields new data, and an undo none.
-pub(super) type Attempt = BoxFuture<'static, Result<Option<Data>, StepError>>;
 /// A step or an undo over JSON. It fails at once if the data doesn't fit the application's type.
-pub(super) type Call<C> = Box<dyn Fn(Arc<C>, Step, &RawValue) -> serde_json::Result<Attempt> + Send + Sync>;
+type Call<C> = Box<dyn Fn(Arc<C>, Step, &RawValue) -> serde_json::Result<Attempt> + Send + Sync>;
 
-pub(super) struct Calls<C> {
-    pub(super) run: Call<C>,
-    pub(super) undo: Option<Call<C>>,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct StepSettings {
-    pub(super) name: String,
-    pub(super) within: Duration,
-    is_last: bool,
-}
-
-/// All of a definition that doesn't depend on the application's types.
-#[derive(Clone, Debug)]
-pub(super) struct Settings {
-    pub(super) keys: Keys,
-    pub(super) version: u32,
-    pub(super) steps: Vec<StepSettings>,
-    pub(super) check_data: fn(&RawValue) -> serde_json::Result<()>,
-    pub(super) session: SessionOptions,
-    pub(super) room: usize,
-    pub(super) at_once: usize,
-    pub(super) pause_max: Duration,
-    pub(super) keep: u64,
-    within: Duration,
-}
-
-impl Settings {
-    pub(super) fn step_names(&self) -> impl Iterator<Item = &String> {
-        self.steps.iter().map(|step| &step.name)
-    }
+/// A step that waits has neither.
+struct Calls<C> {
+    run: Option<Call<C>>,
+    undo: Option<Call<C>>,
 }
 
 /// A list of steps over data of type `D`. Steps reach their services through a context `C`.
@@ -78,16 +43,31 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
         let settings = Settings {
             keys: Keys { name: name.into() },
             version,
+            has_results: false,
             steps: Vec::new(),
             check_data: |data| serde_json::from_str::<D>(data.get()).map(drop),
             session: SessionOptions::new(),
             room: 1024,
             at_once: 256,
             pause_max: Duration::from_secs(300),
-            keep: 100_000,
+            grace: Duration::from_secs(5),
+            keep: Keep { runs: 100_000, age: None, bytes: None },
+            observer: None,
             within: Duration::from_secs(60),
+            deadline: None,
         };
         Self { settings, calls: Vec::new(), data: PhantomData }
+    }
+
+    /// Begins a definition whose runs keep their input and each step's result, and can wait.
+    ///
+    /// Each step and undo gets `{"input": …, "results": {"STEP": …}}`, and a step returns only its
+    /// own result. So `D` must take any JSON, as `serde_json::Value` does. Ended runs are kept for
+    /// seven days. A version can't change between this and [`Saga::define`].
+    pub fn with_results(name: impl Into<String>, version: u32) -> Self {
+        let mut saga = Self::define(name, version).room(256).keep_for(Duration::from_secs(7 * 24 * 3600));
+        saga.settings.has_results = true;
+        saga
     }
 
     /// Adds a step and its undo. The undo must succeed if there is nothing to undo.
@@ -101,7 +81,7 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
         let undo: Call<C> = Box::new(move |context, step, data| {
             Ok(undo(context, step, serde_json::from_str(data.get())?).map(|undone| undone.map(|()| None)).boxed())
         });
-        self.push(name, run, Some(undo), false)
+        self.push(name, run, Some(undo), StepKind::Call)
     }
 
     /// Adds a step that leaves nothing to undo, such as a check.
@@ -110,7 +90,7 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
         F: Fn(Arc<C>, Step, D) -> A + Send + Sync + 'static,
         A: Future<Output = Result<D, StepError>> + Send + 'static,
     {
-        self.push(name, run, None, false)
+        self.push(name, run, None, StepKind::Call)
     }
 
     /// Adds a final step that can't be undone. If it refuses, the steps before it are undone.
@@ -119,10 +99,21 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
         F: Fn(Arc<C>, Step, D) -> A + Send + Sync + 'static,
         A: Future<Output = Result<D, StepError>> + Send + 'static,
     {
-        self.push(name, run, None, true)
+        self.push(name, run, None, StepKind::Last)
     }
 
-    fn push<F, A>(mut self, name: &str, run: F, undo: Option<Call<C>>, is_last: bool) -> Self
+    /// Adds a step that waits for this long. It needs [`Saga::with_results`].
+    pub fn wait(self, name: &str, time: Duration) -> Self {
+        self.add(name, StepKind::Pause(time), Calls { run: None, undo: None })
+    }
+
+    /// Adds a step that waits for [`Runs::signal`] with its name, whose data is the step's result.
+    /// It needs [`Saga::with_results`].
+    pub fn wait_for_signal(self, name: &str, timeout: Option<(Duration, OnTimeout)>) -> Self {
+        self.add(name, StepKind::Signal(timeout), Calls { run: None, undo: None })
+    }
+
+    fn push<F, A>(self, name: &str, run: F, undo: Option<Call<C>>, kind: StepKind) -> Self
     where
         F: Fn(Arc<C>, Step, D) -> A + Send + Sync + 'static,
         A: Future<Output = Result<D, StepError>> + Send + 'static,
@@ -131,8 +122,13 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
             let attempt = run(context, step, serde_json::from_str(data.get())?);
             Ok(attempt.map(|data| Ok(Some(to_raw_value(&data?)?))).boxed())
         });
-        self.settings.steps.push(StepSettings { name: name.to_owned(), within: self.settings.within, is_last });
-        self.calls.push(Arc::new(Calls { run, undo }));
+        self.add(name, kind, Calls { run: Some(run), undo })
+    }
+
+    fn add(mut self, name: &str, kind: StepKind, calls: Calls<C>) -> Self {
+        let Settings { within, deadline, .. } = self.settings;
+        self.settings.steps.push(StepSettings { name: name.to_owned(), kind, within, deadline });
+        self.calls.push(Arc::new(calls));
         self
     }
 
@@ -143,7 +139,15 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
         self
     }
 
-    /// How many bytes of JSON the steps may add to the input. 1024 by default.
+    /// The time for all attempts of the step that was added last, after which the run is undone.
+    /// Before the first step, it sets the time for each. It needs [`Saga::with_results`].
+    pub fn deadline(mut self, time: Duration) -> Self {
+        *self.settings.steps.last_mut().map_or(&mut self.settings.deadline, |step| &mut step.deadline) = Some(time);
+        self
+    }
+
+    /// How many bytes of JSON the steps may add to the input. 1024 by default. A saga with results
+    /// only reserves this much, 256 by default, and takes more while the state has space.
     pub fn room(mut self, bytes: usize) -> Self {
         self.settings.room = bytes;
         self
@@ -174,25 +178,50 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
         self
     }
 
+    /// How long [`Worker::stop`] lets running steps continue. 5 s by default.
+    pub fn grace(mut self, grace: Duration) -> Self {
+        self.settings.grace = grace;
+        self
+    }
+
     /// How many ended runs the cluster remembers. 100 000 by default.
     pub fn keep(mut self, runs: u64) -> Self {
-        self.settings.keep = runs;
+        self.settings.keep.runs = runs;
+        self
+    }
+
+    /// How long the cluster remembers an ended run.
+    pub fn keep_for(mut self, age: Duration) -> Self {
+        self.settings.keep.age = Some(age);
+        self
+    }
+
+    /// How much of the state the ended runs may take. By default, a quarter of its limit.
+    pub fn keep_bytes(mut self, bytes: u64) -> Self {
+        self.settings.keep.bytes = Some(bytes);
+        self
+    }
+
+    /// Calls `observer` for each event of this worker, for metrics and spans. It must not block.
+    pub fn observe(mut self, observer: impl Fn(Report<'_>) + Send + Sync + 'static) -> Self {
+        self.settings.observer = Some(Observer(Arc::new(observer)));
         self
     }
 
     /// Checks the definition, without a cluster.
     ///
     /// # Errors
-    /// [`Error::Invalid`], which names the first fault.
+    /// [`Error::Invalid`](crate::Error::Invalid), which names the first fault.
     pub fn check(&self) -> Result<()> {
-        check(&self.settings)
+        self.settings.check()
     }
 
     /// Starts a worker in the background, and waits until it has joined the others.
     ///
     /// # Errors
-    /// As [`Saga::check`]; [`Error::Client`] if the cluster is unreachable or refuses the worker.
-    /// The worker waits out later outages.
+    /// As [`Saga::check`]; [`Error::Conflict`](crate::Error::Conflict) if the version was used with
+    /// the other format; [`Error::Client`](crate::Error::Client) if the cluster is unreachable or
+    /// refuses the worker. The worker waits out later outages.
     pub async fn work(&self, client: &Client, context: Arc<C>) -> Result<Worker> {
         self.check()?;
         Worker::start(client, self.settings.clone(), Box::new(Bound { context, calls: self.calls.clone() })).await
@@ -219,41 +248,15 @@ impl<C, D> fmt::Debug for Saga<C, D> {
     }
 }
 
-/// The steps with their context, so that the worker needs no type parameters.
-pub(super) trait Steps: Send + Sync {
-    fn call(&self, index: usize, step: Step, data: &RawValue) -> serde_json::Result<Attempt>;
-}
-
 struct Bound<C> {
     context: Arc<C>,
     calls: Vec<Arc<Calls<C>>>,
 }
 
 impl<C: Send + Sync> Steps for Bound<C> {
-    fn call(&self, index: usize, step: Step, data: &RawValue) -> serde_json::Result<Attempt> {
+    fn call(&self, index: usize, step: Step, data: &RawValue) -> Option<serde_json::Result<Attempt>> {
         let Calls { run, undo } = &*self.calls[index];
-        match if step.is_undo() { undo.as_ref() } else { Some(run) } {
-            Some(call) => call(self.context.clone(), step, data),
-            None => Ok(async { Ok(None) }.boxed()),
-        }
+        let call = if step.is_undo() { undo } else { run };
+        call.as_ref().map(|call| call(self.context.clone(), step, data))
     }
-}
-
-fn check(settings: &Settings) -> Result<()> {
-    let Settings { keys, steps, room, at_once, pause_max, keep, .. } = settings;
-    let require = |holds: bool, message: String| if holds { Ok(()) } else { Err(Error::invalid(message)) };
-    check_name(&keys.name)?;
-    require((1..=STEPS_MAX).contains(&steps.len()), format!("a saga has 1 to {STEPS_MAX} steps, not {}", steps.len()))?;
-    for (index, StepSettings { name, within, is_last }) in steps.iter().enumerate() {
-        let too_long = format!("step {} has a name of more than {STEP_NAME_BYTES_MAX} bytes", index + 1);
-        require(name.len() <= STEP_NAME_BYTES_MAX, too_long)?;
-        check_id("step name", name)?;
-        require(steps[..index].iter().all(|step| step.name != *name), format!("two steps are called {name:?}"))?;
-        require(!within.is_zero(), format!("`within` of the step {name:?} must be more than 0"))?;
-        require(!is_last || index + 1 == steps.len(), format!("a step follows {name:?}, which can't be undone"))?;
-    }
-    require(*room <= DATA_BYTES_MAX, format!("`room` is at most {DATA_BYTES_MAX} bytes, not {room}"))?;
-    require((1..=1_000_000).contains(at_once), format!("`at_once` must be 1 to 1000000, not {at_once}"))?;
-    require(!pause_max.is_zero(), "`pause_max` must be more than 0".to_owned())?;
-    require(*keep > 0, "`keep` must be more than 0".to_owned())
 }

@@ -1,4 +1,4 @@
-//! The requests under `new/` and `ask/`, sorted by share.
+//! The requests under `new/`, `ask/` and `signal/`, sorted by share.
 //!
 //! The inbox only says when to look. It may be out of date, so every write that handles a request
 //! compares the request's revision.
@@ -20,6 +20,16 @@ use crate::error::Result;
 pub(super) enum Kind {
     New,
     Ask,
+    Signal,
+}
+
+impl Kind {
+    fn id_in(self, entry: &str) -> &str {
+        match self {
+            Self::Signal => entry.split_once('/').map_or(entry, |(id, _)| id),
+            Self::New | Self::Ask => entry,
+        }
+    }
 }
 
 pub(super) struct Inbox {
@@ -29,7 +39,8 @@ pub(super) struct Inbox {
 /// The requests for one share.
 #[derive(Default)]
 pub(super) struct Tray {
-    requests: Mutex<[BTreeMap<String, KeyValue>; 2]>,
+    /// For each kind, by id. Signals are listed as `ID/NAME`.
+    requests: Mutex<[BTreeMap<String, KeyValue>; 3]>,
     /// The ids whose requests the share's task hasn't seen yet.
     unseen: Mutex<BTreeSet<String>>,
     arrival: Notify,
@@ -47,8 +58,12 @@ impl Inbox {
     /// Fills the trays until the watch fails.
     pub(super) async fn follow(&self, client: &Client, kind: Kind, prefix: &str) -> Result<Infallible> {
         let deliver = |event: EventKind, kv: &KeyValue| {
-            if let Some(id) = id_in(kv, prefix) {
-                self.tray(share_of_run(id)).deliver(kind, id, (event == EventKind::Put).then(|| kv.clone()));
+            if let Some(entry) = id_in(kv, prefix) {
+                self.tray(share_of_run(kind.id_in(entry))).deliver(
+                    kind,
+                    entry,
+                    (event == EventKind::Put).then(|| kv.clone()),
+                );
             }
         };
         let mut watcher = match client.watch(WatchOptions::prefix(prefix).snapshot()).await {
@@ -75,19 +90,18 @@ impl Inbox {
 }
 
 impl Tray {
-    fn deliver(&self, kind: Kind, id: &str, request: Option<KeyValue>) {
-        let mut requests = self.requests.lock();
-        match request {
-            Some(request) => {
-                requests[kind as usize].insert(id.to_owned(), request);
-                self.unseen.lock().insert(id.to_owned());
-                self.arrival.notify_one();
-            }
-            None => {
-                requests[kind as usize].remove(id);
-                if !requests.iter().any(|requests| requests.contains_key(id)) {
-                    self.unseen.lock().remove(id);
-                }
+    fn deliver(&self, kind: Kind, entry: &str, request: Option<KeyValue>) {
+        let id = kind.id_in(entry);
+        if let Some(request) = request {
+            self.requests.lock()[kind as usize].insert(entry.to_owned(), request);
+            self.unseen.lock().insert(id.to_owned());
+            self.arrival.notify_one();
+        } else {
+            self.requests.lock()[kind as usize].remove(entry);
+            // Held during the check, so that a request which arrives meanwhile stays unseen.
+            let mut unseen = self.unseen.lock();
+            if !self.has(id) && !self.has_signals(id) {
+                unseen.remove(id);
             }
         }
     }
@@ -96,15 +110,34 @@ impl Tray {
         self.requests.lock()[kind as usize].get(id).cloned()
     }
 
+    /// Whether the id has a start or an operator's request.
     pub(super) fn has(&self, id: &str) -> bool {
-        self.requests.lock().iter().any(|requests| requests.contains_key(id))
+        let [new, ask, _] = &*self.requests.lock();
+        new.contains_key(id) || ask.contains_key(id)
+    }
+
+    pub(super) fn signal(&self, id: &str, name: &str) -> Option<KeyValue> {
+        self.get(Kind::Signal, &format!("{id}/{name}"))
+    }
+
+    pub(super) fn has_signals(&self, id: &str) -> bool {
+        // `0` is the character after the slash.
+        self.requests.lock()[Kind::Signal as usize].range(format!("{id}/")..format!("{id}0")).next().is_some()
     }
 
     /// The ids of all requests, oldest first.
     pub(super) fn ids(&self) -> Vec<String> {
         let requests = self.requests.lock();
-        let by_age: BTreeSet<_> = requests.iter().flatten().map(|(id, kv)| (kv.create_revision, id)).collect();
-        by_age.into_iter().map(|(_, id)| id.clone()).collect()
+        let mut by_age = BTreeSet::new();
+        for (kind, requests) in [Kind::New, Kind::Ask, Kind::Signal].into_iter().zip(&*requests) {
+            by_age.extend(requests.iter().map(|(entry, kv)| (kv.create_revision, kind.id_in(entry))));
+        }
+        by_age.into_iter().map(|(_, id)| id.to_owned()).collect()
+    }
+
+    /// As [`Tray::settle`], for a signal.
+    pub(super) fn settle_signal(&self, id: &str, name: &str, signal: &KeyValue) {
+        self.settle(Kind::Signal, &format!("{id}/{name}"), signal);
     }
 
     /// Forgets a request that is no longer stored, without waiting for the watch to say so.

@@ -1,14 +1,16 @@
 //! Runs as operators see them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ringfence_client::KeyValue;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::{
+    history::HistoryEntry,
     input,
     record::{Ended, Record, Refusal, RunState, Stuck},
+    wait::Wait,
 };
 use crate::names::check_id;
 
@@ -36,7 +38,7 @@ pub struct RunInfo {
     pub stuck: Option<Stuck>,
     /// Why it is undone.
     pub refused: Option<Refusal>,
-    /// Its data, if that is readable.
+    /// Its data, if that is readable. In a saga with results: `input` and `results`.
     pub data: Option<Box<RawValue>>,
     /// The id of its trace.
     pub trace: Option<String>,
@@ -44,6 +46,12 @@ pub struct RunInfo {
     pub started_ms: u64,
     /// The leader's wall clock at its last change.
     pub changed_ms: u64,
+    /// Set while it waits for a time, a signal or a service.
+    pub wait: Option<Wait>,
+    /// Its events, oldest first.
+    pub history: Vec<HistoryEntry>,
+    /// The number of events that no longer fit into `history`.
+    pub forgotten: u32,
 }
 
 impl RunInfo {
@@ -68,14 +76,23 @@ impl RunInfo {
         }
     }
 
-    pub(super) fn open(kv: &KeyValue, prefix: &str, workers: &BTreeMap<u32, usize>) -> Self {
+    /// `signals` are the stored signals of the saga, or at least of this run, as `ID/NAME`.
+    pub(super) fn open(
+        kv: &KeyValue,
+        prefix: &str,
+        workers: &BTreeMap<u32, usize>,
+        signals: &BTreeSet<String>,
+    ) -> Self {
         let info = Self::of(kv, prefix, RunState::Running);
         let record = match Record::decode(kv) {
             Ok(record) => record,
             Err(why) => return info.stuck(Stuck::Record, format!("the record is unreadable: {why}")),
         };
         let is_orphan = !record.is_parked() && !workers.contains_key(&record.version);
+        let is_signalled = || signals.contains(&format!("{}/{}", info.id, record.step()));
+        let needs_worker = record.waits().is_none_or(|wait| wait.is_due()) || is_signalled();
         let info = Self {
+            wait: record.waits(),
             state: record.state,
             version: Some(record.version),
             step: Some(record.step().to_owned()),
@@ -88,10 +105,14 @@ impl RunInfo {
             data: (record.stuck != Some(Stuck::Input)).then_some(record.data),
             trace: Some(record.trace),
             started_ms: record.started_ms,
+            history: record.history,
+            forgotten: record.forgotten,
             ..info
         };
+        let why = format!("no living worker has version {}", record.version);
         match is_orphan {
-            true => info.stuck(Stuck::Version, format!("no living worker has version {}", record.version)),
+            true if needs_worker => info.stuck(Stuck::Version, why),
+            true => Self { error: Some(why), ..info },
             false => info,
         }
     }
@@ -108,6 +129,8 @@ impl RunInfo {
                 data: Some(ended.data),
                 trace: Some(ended.trace),
                 started_ms: ended.started_ms,
+                history: ended.history,
+                forgotten: ended.forgotten,
                 ..info
             },
             Err(why) => info.stuck(Stuck::Record, format!("the record is unreadable: {why}")),

@@ -50,6 +50,28 @@ impl Keys {
         format!("{}~saga/input/{id}", self.name)
     }
 
+    pub(super) fn all_signals(&self) -> String {
+        format!("{}~saga/signal/", self.name)
+    }
+
+    pub(super) fn signals(&self, id: &str) -> String {
+        format!("{}{id}/", self.all_signals())
+    }
+
+    pub(super) fn signal(&self, id: &str, name: &str) -> String {
+        self.signals(id) + name
+    }
+
+    /// Exists if the version has format 2.
+    pub(super) fn format(&self, version: u32) -> String {
+        format!("{}~saga/format/v{version}", self.name)
+    }
+
+    /// Exists if the share's last owner has handed it over in order.
+    pub(super) fn left(&self, version: u32, share: u32) -> String {
+        format!("{}~saga/left/v{version}/{share:02}", self.name)
+    }
+
     pub(super) fn shards(&self, version: u32) -> shards::Keys {
         shards::Keys::of(&format!("{}~saga/v{version}", self.name))
     }
@@ -76,12 +98,18 @@ pub(super) fn id_in<'a>(kv: &'a KeyValue, prefix: &str) -> Option<&'a str> {
     str::from_utf8(kv.key.get(prefix.len()..)?).ok().filter(|id| id.len() <= 2048)
 }
 
-/// Reads a prefix that ends with an ASCII character, page by page.
-pub(super) async fn read_all(client: &Client, prefix: &str) -> Result<Vec<KeyValue>> {
-    let (mut start, mut end) = (prefix.as_bytes().to_vec(), prefix.as_bytes().to_vec());
+/// The first key after all that have this prefix, which ends with an ASCII character.
+pub(super) fn end_of(prefix: &str) -> Vec<u8> {
+    let mut end = prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {
         *last += 1;
     }
+    end
+}
+
+/// Reads a prefix that ends with an ASCII character, page by page.
+pub(super) async fn read_all(client: &Client, prefix: &str) -> Result<Vec<KeyValue>> {
+    let (mut start, end) = (prefix.as_bytes().to_vec(), end_of(prefix));
     let mut all = Vec::new();
     loop {
         let page = client.kv().get_with(GetOptions::range(&start, &end)).await?;

@@ -1,6 +1,10 @@
 //! Starting and listing runs, and an operator's requests. None of this needs the definition.
 
-use std::{collections::BTreeMap, marker::PhantomData, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    marker::PhantomData,
+    time::Duration,
+};
 
 use ringfence_client::{
     Client, Compare, Error as ClientError, GetOptions, KeyValue, Op, SortBy, Txn, WatchItem, WatchOptions,
@@ -11,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     info::RunInfo,
     input,
-    keys::{Keys, found, read_all},
+    keys::{Keys, found, id_in, read_all},
     record::{Action, Ask, Ended, Record, RunState, Stuck, json},
     unowned,
 };
@@ -28,8 +32,8 @@ const START_ATTEMPTS: u32 = 3;
 /// The runs of a saga.
 #[derive(Clone, Debug)]
 pub struct Runs {
-    client: Client,
-    keys: Keys,
+    pub(super) client: Client,
+    pub(super) keys: Keys,
     reason: Option<String>,
 }
 
@@ -52,7 +56,7 @@ impl Runs {
         Ok(Self { client: client.clone(), keys: Keys { name: name.to_owned() }, reason: None })
     }
 
-    /// Gives a reason for retries, skips and undos. Workers log it, and an undone run keeps it.
+    /// Gives a reason for retries, skips and undos. The run's history keeps it.
     #[must_use]
     pub fn because(self, reason: impl Into<String>) -> Self {
         Self { reason: Some(reason.into()), ..self }
@@ -103,10 +107,10 @@ impl Runs {
         // In the order in which runs move, so that none is missed.
         let waiting = read_all(&self.client, &new).await?;
         let open = read_all(&self.client, &self.keys.runs()).await?;
-        let workers = self.workers().await?;
+        let (workers, signals) = (self.workers().await?, self.signals(&self.keys.all_signals()).await?);
         let mut by_id = BTreeMap::new();
         let waiting = waiting.iter().map(|kv| RunInfo::waiting(kv, &new, &workers));
-        for info in waiting.chain(open.iter().map(|kv| RunInfo::open(kv, &run, &workers))) {
+        for info in waiting.chain(open.iter().map(|kv| RunInfo::open(kv, &run, &workers, &signals))) {
             by_id.insert(info.id.clone(), info);
         }
         let mut all: Vec<_> = by_id.into_values().collect();
@@ -140,12 +144,21 @@ impl Runs {
     pub async fn get(&self, id: &str) -> Result<RunInfo> {
         Ok(match self.find(id).await? {
             Place::Ended(kv) => RunInfo::ended(&kv, &self.keys.done("")),
-            Place::Open(kv) => RunInfo::open(&kv, &self.keys.runs_of(0), &self.workers().await?),
+            Place::Open(kv) => {
+                let (workers, signals) = (self.workers().await?, self.signals(&self.keys.signals(id)).await?);
+                RunInfo::open(&kv, &self.keys.runs_of(0), &workers, &signals)
+            }
             Place::Waiting(kv) => RunInfo::waiting(&kv, &self.keys.waiting(""), &self.workers().await?),
         })
     }
 
-    /// Tries the present step or undo again at once.
+    /// Lists the stored signals below a prefix as `ID/NAME`.
+    async fn signals(&self, prefix: &str) -> Result<BTreeSet<String>> {
+        let (stored, all) = (read_all(&self.client, prefix).await?, self.keys.all_signals());
+        Ok(stored.iter().filter_map(|kv| id_in(kv, &all)).map(str::to_owned).collect())
+    }
+
+    /// Tries the present step or undo again at once. A wait for a time or a signal continues.
     ///
     /// # Errors
     /// [`Error::NotFound`]; [`Error::Conflict`] if the run has ended or not begun;
@@ -215,6 +228,7 @@ impl Runs {
         let mut record = Record { state: RunState::Running, data, started_ms, ..Record::default() };
         record.obey(ask);
         record.state = RunState::Undone;
+        record.reserve(0);
         let [done, run, new] = self.places(id);
         let txn = Txn::new().when(Compare::absent(done)).when(Compare::absent(run)).when(Compare::exists(&new));
         Ok(self.client.kv().txn(record.store(txn.then(Op::delete(new)), &self.keys, id)).await?.succeeded)
@@ -225,7 +239,7 @@ impl Runs {
     }
 
     /// Also finds runs with bad ids, which other programs may have stored.
-    async fn find(&self, id: &str) -> Result<Place> {
+    pub(super) async fn find(&self, id: &str) -> Result<Place> {
         let txn = self.places(id).into_iter().map(Op::get).fold(Txn::new(), Txn::then);
         let [done, run, new] = found(self.client.kv().txn(txn).await?);
         if let Some(place) = done.map(Place::Ended).or(run.map(Place::Open)).or(new.map(Place::Waiting)) {
@@ -236,11 +250,11 @@ impl Runs {
     }
 }
 
-fn conflict(id: &str, state: &str) -> Error {
+pub(super) fn conflict(id: &str, state: &str) -> Error {
     Error::Conflict { message: format!("the run {id:?} {state}") }
 }
 
-enum Place {
+pub(super) enum Place {
     Waiting(KeyValue),
     Open(KeyValue),
     Ended(KeyValue),
@@ -258,7 +272,7 @@ pub struct Run<D> {
 /// How a run ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome<D> {
-    /// All steps are done, and the last one returned this.
+    /// All steps are done. This is the last one's data, or else the input and all results.
     Done(D),
     /// All steps that had begun are undone.
     Undone {

@@ -1,6 +1,9 @@
 //! The argument and the error of a step.
 
-use std::fmt::{self, Display};
+use std::{
+    fmt::{self, Display},
+    time::Duration,
+};
 
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use ringfence_client::Token;
@@ -23,6 +26,8 @@ pub struct Step {
     token: Token,
     attempt: u32,
     traceparent: String,
+    pending: Option<String>,
+    was_refused: bool,
 }
 
 impl Step {
@@ -30,8 +35,11 @@ impl Step {
         let (name, attempt) = (record.step().to_owned(), record.failures.saturating_add(1));
         let undo = if record.state == RunState::Undoing { UNDO } else { "" };
         let key = utf8_percent_encode(&format!("{saga}/{id}/{name}{undo}"), ESCAPED).to_string();
-        let traceparent = trace::traceparent(&record.trace, &format!("{key} {token} {attempt}"));
-        Self { id: id.to_owned(), name, key, token, attempt, traceparent }
+        let polls = record.pending.as_ref().map(|pending| format!(" {}", pending.polls)).unwrap_or_default();
+        let traceparent = trace::traceparent(&record.trace, &format!("{key} {token} {attempt}{polls}"));
+        let pending = record.pending.as_ref().map(|pending| pending.note.clone());
+        let was_refused = record.declined && record.refused.as_ref().is_some_and(|refusal| refusal.step == name);
+        Self { id: id.to_owned(), name, key, token, attempt, traceparent, pending, was_refused }
     }
 
     /// The idempotency key, the same for all attempts of all workers: `shop/order/4711/charge`.
@@ -75,30 +83,62 @@ impl Step {
     pub fn traceparent(&self) -> &str {
         &self.traceparent
     }
+
+    /// The note of the last [`StepError::pending`], if the service has accepted this step or undo.
+    pub fn pending(&self) -> Option<&str> {
+        self.pending.as_deref()
+    }
+
+    /// Whether this undoes a step that has refused, as opposed to one that was done, timed out or
+    /// was cancelled. Only sagas [with results](crate::Saga::with_results) record that.
+    pub fn was_refused(&self) -> bool {
+        self.was_refused
+    }
 }
 
 /// Why a step did not succeed. `?` turns any error into a retry with the same key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StepError {
-    refused: bool,
-    why: String,
+    pub(super) setback: Setback,
+    pub(super) why: String,
+    pub(super) pause: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Setback {
+    Refused,
+    Failed,
+    Pending,
 }
 
 impl StepError {
     /// The step will never succeed: the worker undoes it and all steps before it. An undo can't
     /// refuse, so there this causes a retry.
     pub fn refused(why: impl Display) -> Self {
-        Self { refused: true, why: why.to_string() }
+        Self { setback: Setback::Refused, why: why.to_string(), pause: None }
     }
 
     /// The worker tries the step again after a pause.
     pub fn retry(why: impl Display) -> Self {
-        Self { refused: false, why: why.to_string() }
+        Self { setback: Setback::Failed, why: why.to_string(), pause: None }
+    }
+
+    /// A service has accepted the work, and isn't done yet. The run waits without failing, and the
+    /// next attempt finds the note, such as a job's id, in [`Step::pending`]. In a saga without
+    /// [results](crate::Saga::with_results), this is a plain retry.
+    pub fn pending(note: impl Display) -> Self {
+        Self { setback: Setback::Pending, why: note.to_string(), pause: None }
+    }
+
+    /// Delays the next attempt by at least this long, up to one day.
+    #[must_use]
+    pub fn after(self, pause: Duration) -> Self {
+        Self { pause: Some(pause), ..self }
     }
 
     /// Whether this is a refusal.
     pub fn is_refused(&self) -> bool {
-        self.refused
+        self.setback == Setback::Refused
     }
 }
 
@@ -117,6 +157,6 @@ impl<E: Into<Box<dyn std::error::Error + Send + Sync>>> From<E> for StepError {
                 why = format!("{why}: {cause}");
             }
         }
-        Self { refused: false, why }
+        Self::retry(why)
     }
 }

@@ -3,9 +3,9 @@
 use ringfence_client::{Client, Compare, Error as ClientError, KeyValue, Txn};
 
 use super::{
+    engine::Engine,
     keys::{Keys, share_of_run},
     record::Record,
-    worker::Engine,
 };
 use crate::{
     error::{Error, Result},
@@ -44,6 +44,9 @@ pub(super) async fn hand_over(engine: &Engine, share: &Share, id: &str, stored: 
         return Ok(false);
     }
     let txn = Txn::new().when_holds(share.lock(), share.token()).when(Compare::exists(settings.keys.ask(id)));
-    let adopt = |record: &mut Record| (record.version, record.by_name) = (settings.version, true);
+    let adopt = |record: &mut Record| {
+        (record.version, record.by_name) = (settings.version, true);
+        record.convert(settings.has_results);
+    };
     change(client, &settings.keys, id, stored, txn, adopt).await
 }

@@ -25,6 +25,8 @@ use crate::{
 /// Changes come in bursts, and each plan looks at all shares.
 const PLAN_PAUSE: Duration = Duration::from_millis(25);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The time after which a process tries again to give up shares that were busy.
+const BUSY_PAUSE: Duration = Duration::from_millis(250);
 /// Claims under way at a time; the cluster commits them together.
 const CLAIMS_AT_ONCE: usize = 64;
 
@@ -47,6 +49,7 @@ pub(super) struct Status {
 pub(super) struct Member {
     pub(super) settings: Settings,
     pub(super) work: Work,
+    pub(super) cost_of_move: Box<dyn Fn(u32) -> Option<usize> + Send + Sync>,
     pub(super) status: watch::Sender<Status>,
     pub(super) stopping: watch::Receiver<bool>,
 }
@@ -234,12 +237,19 @@ impl Tenure<'_> {
         }
         self.release_strays(&info).await?;
         let plan = self.planner.plan(&info, Instant::now());
-        if let Some(keep) = plan.keep {
-            let staying = self.held.values_mut().filter(|held| held.stay.is_some());
-            staying.skip(keep as usize).for_each(|held| held.stay = None);
-        }
+        let has_surplus = plan.keep.is_some_and(|keep| self.shed(keep as usize));
         self.take(plan.take).await?;
-        Ok(plan.until)
+        Ok(plan.until.into_iter().chain(has_surplus.then(|| Instant::now() + BUSY_PAUSE)).min())
+    }
+
+    /// Asks the shares beyond this number to leave. Returns whether some had to stay.
+    fn shed(&mut self, keep: usize) -> bool {
+        let staying: Vec<_> = self.held.iter_mut().rev().filter(|(_, held)| held.stay.is_some()).collect();
+        let (surplus, cost) = (staying.len().saturating_sub(keep), &self.member.cost_of_move);
+        let mut movable: Vec<_> = staying.into_iter().filter_map(|(share, held)| Some((cost(*share)?, held))).collect();
+        movable.sort_by_key(|(cost, _)| *cost);
+        movable.iter_mut().take(surplus).for_each(|(_, held)| held.stay = None);
+        movable.len() < surplus
     }
 
     /// A request that arrived late, or a release that failed, leaves a claim without work.

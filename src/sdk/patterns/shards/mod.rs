@@ -80,11 +80,26 @@ impl Shards {
         F: Fn(Share) -> W + Send + Sync + 'static,
         W: Future<Output = ()> + Send + 'static,
     {
+        self.run_weighed(work, |_| Some(0))
+    }
+
+    /// As [`Shards::run`], but a process with too many shares gives up those that cost least. It
+    /// keeps a share for as long as `cost_of_move` returns `None` for it.
+    pub(crate) fn run_weighed<F, W>(
+        self,
+        work: F,
+        cost_of_move: impl Fn(u32) -> Option<usize> + Send + Sync + 'static,
+    ) -> ShardWorker
+    where
+        F: Fn(Share) -> W + Send + Sync + 'static,
+        W: Future<Output = ()> + Send + 'static,
+    {
         let checked = self.check();
         let (reports, status) = watch::channel(Status::default());
         let (stop, stopping) = watch::channel(false);
         let work = Arc::new(move |share| work(share).boxed());
-        let member = Member { settings: self.settings, work, status: reports, stopping };
+        let cost_of_move = Box::new(cost_of_move);
+        let member = Member { settings: self.settings, work, cost_of_move, status: reports, stopping };
         ShardWorker { status, stop, task: Task::spawn(member.run(checked)) }
     }
 

@@ -42,7 +42,7 @@ impl Keys {
         &self.prefix
     }
 
-    pub(super) fn count(&self) -> String {
+    pub(crate) fn count(&self) -> String {
         format!("{}count", self.prefix)
     }
 

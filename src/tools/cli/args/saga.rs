@@ -1,10 +1,11 @@
 //! `ringfence saga …`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
-use super::{TtlArgs, name, number};
+use super::{TtlArgs, duration, name, number};
 
 /// The verbs of `saga`.
 #[derive(Debug, Subcommand)]
@@ -13,15 +14,18 @@ pub enum SagaCommand {
     #[command(
         after_help = r#"Start it on as many machines as you like. If a worker dies, the others continue its runs.
 
+  format = 2
   name = "shop/order"
   version = 1
   step = [
-    { name = "charge", run = "shop/bank:/charge", undo = "shop/bank:/refund" },
-    { name = "ship", run = "https://parcels.example/orders", within = "30s" },
+    { name = "charge", run = "shop/bank:/charge", undo = "shop/bank:/refund", refused = [402] },
+    { name = "approval", wait = "signal", timeout = "3d" },
+    { name = "ship", run = "https://parcels.example/orders/{run.id}", method = "PUT", body = "{input}" },
   ]
 
-A step is a POST of the run's data to a URL or a registered service, with an Idempotency-Key.
-Status 2xx means done, and a JSON body is the new data. The header `Ringfence-Refused: why` undoes
+A step calls a URL or a registered service, with an Idempotency-Key. By default it posts
+{"input": …, "results": {…}}. Status 2xx means done, and the body is the step's result; after 202
+the worker polls the Location. A status in `refused` or the header `Ringfence-Refused: why` undoes
 the run. After any other answer, or none, the worker tries again.
 
 Examples:
@@ -35,6 +39,11 @@ Examples:
   ringfence saga start shop/order 4712 --file order.json --wait
   ringfence saga start reports/nightly $(date +%F)        on every machine: it runs once"#)]
     Start(StartArgs),
+    /// Send a signal to a step that waits for it, now or later; exit code 3 if the run is unknown.
+    #[command(after_help = r#"Examples:
+  ringfence saga signal shop/order 4711 approval
+  ringfence saga signal shop/order 4711 approval '{"by":"ada"}'"#)]
+    Signal(SignalArgs),
     /// List the open runs, stuck ones first, with the reason.
     #[command(after_help = "\
 Examples:
@@ -42,7 +51,7 @@ Examples:
   ringfence saga list shop/order --ended --limit 20
   ringfence --json saga list shop/order --stuck | jq -r .id")]
     List(ListArgs),
-    /// Show a run's steps and data; exit code 3 if there is no such run.
+    /// Show a run's steps, data and history; exit code 3 if there is no such run.
     #[command(after_help = "\
 Examples:
   ringfence saga show shop/order 4711")]
@@ -50,24 +59,63 @@ Examples:
     /// Try a run's current step, or its undo, again now.
     #[command(after_help = "\
 Examples:
-  ringfence saga retry shop/order 4711")]
-    Retry(RunName),
+  ringfence saga retry shop/order 4711
+  ringfence saga retry shop/order --stuck        after a service was repaired")]
+    Retry(AskArgs),
     /// Count a run's current step, or its undo, as done, and continue.
     #[command(after_help = "\
 Examples:
   ringfence saga skip shop/order 4711        after you did the step by hand")]
-    Skip(RunName),
+    Skip(AskArgs),
     /// Give up an open run, and undo its steps in reverse order.
     #[command(after_help = "\
 Examples:
-  ringfence saga undo shop/order 4711 --reason 'the customer cancelled'")]
-    Undo {
-        #[command(flatten)]
-        run: RunName,
-        /// The reason that the run's outcome gives.
-        #[arg(long, value_name = "TEXT", default_value = "an operator undid it")]
-        reason: String,
-    },
+  ringfence saga undo shop/order 4711 --reason 'the customer cancelled'
+  ringfence saga undo shop/order --all --step approval --dry-run")]
+    Undo(AskArgs),
+}
+
+/// `saga retry`, `skip` and `undo`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("runs").required(true).args(["ids", "stuck", "all"])))]
+pub struct AskArgs {
+    /// Name of the saga.
+    #[arg(value_parser = name())]
+    pub name: String,
+    /// Ids of the runs.
+    #[arg(value_name = "ID", value_parser = name())]
+    pub ids: Vec<String>,
+    /// All stuck runs.
+    #[arg(long)]
+    pub stuck: bool,
+    /// All open runs.
+    #[arg(long)]
+    pub all: bool,
+    /// With --stuck or --all: only the runs that are at this step.
+    #[arg(long, value_name = "NAME", conflicts_with = "ids", value_parser = name())]
+    pub step: Option<String>,
+    /// The reason, for each run's history and the outcome of an undo.
+    #[arg(long, value_name = "TEXT")]
+    pub reason: Option<String>,
+    /// List the runs, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+/// `saga signal`.
+#[derive(Debug, Args)]
+pub struct SignalArgs {
+    #[command(flatten)]
+    pub run: RunName,
+    /// Name of the step that waits for the signal.
+    #[arg(value_name = "STEP", value_parser = name())]
+    pub signal: String,
+    /// The step's result, up to 64 KiB; null if not given.
+    #[arg(value_name = "JSON", conflicts_with = "file")]
+    pub data: Option<String>,
+    /// Read the JSON from this file; - is standard input.
+    #[arg(long, value_name = "FILE")]
+    pub file: Option<PathBuf>,
 }
 
 /// One run of a saga.
@@ -91,6 +139,15 @@ pub struct WorkArgs {
     /// Most steps that this worker executes at the same time.
     #[arg(long, value_name = "N", default_value = "256", value_parser = number::<usize>(1..=10_000))]
     pub at_once: usize,
+    /// Time that calls get to finish after TERM. Without it, each gets its step's `within`.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub grace: Option<Duration>,
+    /// Serve /metrics and /health on this address. It has no login, so keep it private.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub admin: Option<String>,
+    /// Send spans to this collector, with OTLP over gRPC. Default: OTEL_EXPORTER_OTLP_ENDPOINT.
+    #[arg(long, value_name = "URL")]
+    pub otlp_endpoint: Option<String>,
     /// Check the file and exit. Needs no cluster.
     #[arg(long)]
     pub check: bool,
@@ -101,7 +158,7 @@ pub struct WorkArgs {
 pub struct StartArgs {
     #[command(flatten)]
     pub run: RunName,
-    /// The run's data, up to 64 KiB; null if not given.
+    /// The run's input, up to 64 KiB; null if not given.
     #[arg(value_name = "JSON", conflicts_with = "file")]
     pub data: Option<String>,
     /// Read the data from this file; - is standard input.

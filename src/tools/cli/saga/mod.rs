@@ -1,22 +1,21 @@
-//! Sagas: start, list, show, retry, skip and undo runs. `work` is the worker, and `shown` has the
-//! forms in which runs are printed.
+//! Sagas: start, signal, list and show runs. `ask` retries, skips and undoes them, `work` is the
+//! worker, and `shown` has the forms in which runs are printed.
 
+mod ask;
+mod file;
 mod shown;
+mod spans;
 mod work;
 
-use std::path::Path;
+use ringfence_patterns::{Error, Outcome, Runs};
 
-use ringfence_patterns::{Asked, Error, Outcome, Runs};
-use serde_json::value::RawValue;
-
-use crate::args::saga::{ListArgs, RunName, SagaCommand, StartArgs};
+use self::ask::Verb;
+use crate::args::saga::{ListArgs, RunName, SagaCommand, SignalArgs, StartArgs};
 use crate::context::{Context, Done};
 use crate::exit;
 use crate::failure::Failure;
 use crate::output::{Object, escape};
 
-/// Far above any definition or data, also in UTF-16.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Ended runs that are listed without `--limit`.
 const ENDED_LIMIT: u32 = 100;
 
@@ -27,32 +26,16 @@ pub async fn run(context: &Context, command: SagaCommand) -> Done {
         SagaCommand::Start(args) => start(context, args).await,
         SagaCommand::List(args) => list(context, args).await,
         SagaCommand::Show(run) => show(context, &run).await,
-        SagaCommand::Retry(run) => ask(context, &run, "retry", Runs::retry).await,
-        SagaCommand::Skip(run) => ask(context, &run, "skip", Runs::skip).await,
-        SagaCommand::Undo { run, reason } => {
-            ask(context, &run, "undo", async |runs, id| runs.clone().because(reason).undo(id).await).await
-        }
+        SagaCommand::Signal(args) => signal(context, args).await,
+        SagaCommand::Retry(args) => ask::run(context, Verb::Retry, args).await,
+        SagaCommand::Skip(args) => ask::run(context, Verb::Skip, args).await,
+        SagaCommand::Undo(args) => ask::run(context, Verb::Undo, args).await,
     }
-}
-
-/// Reads a file as text, whichever editor saved it.
-fn read_text(file: &Path) -> Result<String, Failure> {
-    let name = file.display().to_string();
-    let path = ringfence_input::typed::file(file.as_os_str()).map_err(|why| Failure::usage(format!("{name} {why}")))?;
-    let bytes = ringfence_input::read(&path, FILE_BYTES_MAX).map_err(|error| Failure::io(&name, &error))?;
-    ringfence_input::text(&bytes).map_err(|why| Failure::usage(format!("{name} {why}")))
 }
 
 async fn start(context: &Context, args: StartArgs) -> Done {
     let RunName { name, id } = &args.run;
-    let text = match &args.file {
-        Some(file) => read_text(file)?,
-        None => args.data.unwrap_or_else(|| "null".to_owned()),
-    };
-    let data: Box<RawValue> = serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
-        Failure::usage(format!("the data is not JSON: {error}"))
-            .next(r#"write it like '{"item":"tea"}', with straight quotes, or name a file with --file"#)
-    })?;
+    let data = file::json(args.file.as_deref(), args.data.as_deref())?;
     let runs = Runs::of(&context.client, name)?;
     let run = runs.start(id, &data).await?;
     if run.is_new() {
@@ -75,7 +58,24 @@ async fn start(context: &Context, args: StartArgs) -> Done {
     }
 }
 
-/// A mistyped name would otherwise wait without a word.
+async fn signal(context: &Context, args: SignalArgs) -> Done {
+    let (RunName { name, id }, signal) = (&args.run, args.signal.as_str());
+    let data = file::json(args.file.as_deref(), args.data.as_deref())?;
+    let runs = Runs::of(&context.client, name)?;
+    let is_new = runs.signal(id, signal, &data).await.map_err(|error| match error {
+        Error::Conflict { .. } => {
+            Failure::from(error).next("the signal was not stored; `ringfence saga show` has the run")
+        }
+        error => error.into(),
+    })?;
+    warn_without_workers(context, &runs, name).await;
+    let object = Object::new().field("name", name.as_str()).field("id", id.as_str()).field("signal", signal);
+    let line = if is_new { "the signal is stored" } else { "the run has this signal already; the first one counts" };
+    context.output.either(|| object.field("new", is_new), || line.to_owned())?;
+    Ok(exit::DONE)
+}
+
+/// Without a warning, the runs of a mistyped name would wait unnoticed.
 async fn warn_without_workers(context: &Context, runs: &Runs, name: &str) {
     if runs.workers().await.is_ok_and(|workers| workers.is_empty()) {
         context.output.warn(&format!("`{name}` has no worker now; its runs wait for one"));
@@ -102,18 +102,5 @@ async fn show(context: &Context, RunName { name, id }: &RunName) -> Done {
     let run = Runs::of(&context.client, name)?.get(id).await?;
     let text = if context.output.is_json() { shown::json_with_data(name, &run) } else { shown::lines(name, &run) };
     context.output.line(&text)?;
-    Ok(exit::DONE)
-}
-
-async fn ask(
-    context: &Context,
-    RunName { name, id }: &RunName,
-    verb: &str,
-    send: impl AsyncFnOnce(&Runs, &str) -> Result<Asked, Error>,
-) -> Done {
-    let applied = matches!(send(&Runs::of(&context.client, name)?, id).await?, Asked::Applied);
-    let object = Object::new().field("name", name.as_str()).field("id", id.as_str()).field("asked", verb);
-    let state = if applied { "was applied" } else { "is stored, and waits for a worker" };
-    context.output.either(|| object.field("applied", applied), || format!("the {verb} {state}"))?;
     Ok(exit::DONE)
 }

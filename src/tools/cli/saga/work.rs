@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringfence_gateway::steps::{Caller, Definition, Setback};
-use ringfence_patterns::{Error, Step, Worker};
+use ringfence_gateway::steps::{Caller, Data, Definition, Metrics, Setback};
+use ringfence_patterns::{Error, Saga, Step, Worker};
+use tokio::net::TcpListener;
 
+use super::{file, spans};
 use crate::args::saga::WorkArgs;
 use crate::context::{Context, Done};
 use crate::failure::Failure;
@@ -18,44 +20,84 @@ const POLL: Duration = Duration::from_secs(1);
 
 /// Works until a signal asks it to end.
 pub async fn run(context: &Context, args: WorkArgs) -> Done {
-    let definition =
-        Definition::parse(&super::read_text(&args.file)?, ringfence_input::typed::variable).map_err(|why| {
-            Failure::usage(escape(format!("{}: {why}", args.file.display()).as_bytes()))
-                .next("`ringfence help saga work` shows a definition")
-        })?;
+    let definition = Definition::parse(&file::text(&args.file)?, ringfence_input::typed::variable).map_err(|why| {
+        Failure::usage(escape(format!("{}: {why}", args.file.display()).as_bytes()))
+            .next("`ringfence help saga work` shows a definition")
+    })?;
     if args.check {
-        announce(context.output, "valid", &definition)?;
+        announce(context.output, "valid", &definition, None)?;
         return Ok(exit::DONE);
     }
     let mut signals = Signals::new()?;
+    crate::log::start(context.output.is_json());
+    ringfence_listen::open_files::raise_limit();
+    let metrics = Metrics::new(definition.name());
+    let admin = match &args.admin {
+        Some(address) => Some(serve(&metrics, address).await?),
+        None => None,
+    };
+    let (spans, export) = match spans::start(definition.name(), args.otlp_endpoint.as_deref()) {
+        Err(why) if args.otlp_endpoint.is_some() => return Err(Failure::usage(format!("--otlp-endpoint: {why}"))),
+        // The variables may be meant for other programs on this machine.
+        started => started.inspect_err(|why| tracing::warn!("no spans are sent: {why}")).ok().flatten().unzip(),
+    };
+    let counted = metrics.clone();
+    let saga = definition.saga().ttl(args.ttl.ttl).at_once(args.at_once).owner(owner::owner("saga work"));
+    let saga = args.grace.into_iter().fold(saga, Saga::grace).observe(move |report| {
+        counted.count(report);
+        spans.iter().for_each(|spans| spans.add(report));
+    });
     let worker = tokio::select! {
-        worker = join(context, &definition, &args) => worker?,
+        worker = join(context, &definition, saga) => worker?,
         _ = signals.next_end() => return Ok(exit::DONE),
     };
-    announce(context.output, "working", &definition)?;
+    metrics.sample(&worker);
+    announce(context.output, "working", &definition, admin.as_deref())?;
     tokio::select! {
-        error = supervise(context.output, &worker) => return Err(error.into()),
+        error = supervise(context.output, &worker, &metrics) => return Err(error.into()),
         _ = signals.next_end() => {}
     }
-    context.output.progress("finishing the calls in progress; Ctrl-C again stops at once");
+    if let calls @ 1.. = worker.load().calls {
+        let line = format!("stopping: waiting for {calls} calls in progress; a second signal stops at once");
+        log(context.output, Object::new().field("event", "stopping").field("calls", calls), &line);
+    }
+    let stop = async {
+        worker.stop().await;
+        if let Some(export) = export {
+            export.finish().await;
+        }
+    };
     tokio::select! {
-        () = worker.stop() => Ok(exit::DONE),
+        () = stop => Ok(exit::DONE),
         signal = signals.next_end() => Ok(exit_code(signal as i32)),
     }
 }
 
-fn announce(output: Output, event: &str, definition: &Definition) -> Result<(), Failure> {
+/// Serves the metrics in the background. Returns the bound address, which differs for port 0.
+async fn serve(metrics: &Arc<Metrics>, address: &str) -> Result<String, Failure> {
+    let failed = |error| {
+        Failure::io(&format!("--admin {address:?}"), &error)
+            .next("give a free port on this machine, such as 127.0.0.1:9464")
+    };
+    let listener = TcpListener::bind(address.trim()).await.map_err(failed)?;
+    let bound = listener.local_addr().map_err(failed)?;
+    tokio::spawn(metrics.clone().serve(listener));
+    Ok(bound.to_string())
+}
+
+fn announce(output: Output, event: &str, definition: &Definition, admin: Option<&str>) -> Result<(), Failure> {
     let (name, version, steps) = (definition.name(), definition.version(), definition.step_names());
-    let line = format!("{event}: {name}, version {version}: {}", steps.join(", "));
-    let object = Object::new().field("event", event).field("name", name).field("version", version);
-    output.either(|| object.field("steps", steps), || line)
+    let metrics = admin.map(|admin| format!("; metrics on http://{admin}/metrics")).unwrap_or_default();
+    let line = format!("{event}: {name}, version {version}: {}{metrics}", steps.join(", "));
+    let object =
+        Object::new().field("event", event).field("name", name).field("version", version).field("steps", steps);
+    output.either(|| admin.into_iter().fold(object, |object, admin| object.field("admin", admin)), || line)
 }
 
 /// Waits out an outage, unless no member answers at all: that is more likely a wrong address.
-async fn join(context: &Context, definition: &Definition, args: &WorkArgs) -> Result<Worker, Error> {
+async fn join(context: &Context, definition: &Definition, saga: Saga<Caller, Data>) -> Result<Worker, Error> {
     let output = context.output;
     let caller = Arc::new(Caller::new(&context.client, definition, move |step, setback| report(output, step, setback)));
-    let saga = definition.saga().ttl(args.ttl.ttl).at_once(args.at_once).owner(owner::owner("saga work"));
     let attempt = async || {
         caller.ready().await?;
         saga.work(&context.client, caller.clone()).await
@@ -72,12 +114,13 @@ async fn join(context: &Context, definition: &Definition, args: &WorkArgs) -> Re
 }
 
 /// Reports each change of the worker's condition, and returns when the worker gives up.
-async fn supervise(output: Output, worker: &Worker) -> Error {
+async fn supervise(output: Output, worker: &Worker, metrics: &Metrics) -> Error {
     let mut reported = None;
     loop {
         if let Ok(error) = tokio::time::timeout(POLL, worker.failed()).await {
             return error;
         }
+        metrics.sample(worker);
         let trouble = worker.trouble().map(|error| error.to_string());
         if trouble != reported {
             let event = if trouble.is_some() { "waiting" } else { "resumed" };

@@ -31,7 +31,7 @@ const WARNING_PAUSE: Duration = Duration::from_secs(10);
 
 type Answer = futures::future::BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
-pub(super) async fn serve<A: Future<Output = Response<Body>> + Send + 'static>(
+pub(crate) async fn serve<A: Future<Output = Response<Body>> + Send + 'static>(
     listener: TcpListener,
     tls: Option<Acceptor>,
     answer: impl Fn(Request<Incoming>, IpAddr) -> A + Clone + Send + Sync + 'static,

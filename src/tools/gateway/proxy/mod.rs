@@ -15,7 +15,7 @@ mod cors;
 mod exchange;
 mod forward;
 mod headers;
-mod listen;
+pub(crate) mod listen;
 mod lists;
 mod metrics;
 mod redirects;

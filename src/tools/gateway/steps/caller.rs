@@ -1,30 +1,41 @@
 //! Sends the requests of steps.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use http::header::{ACCEPT, CONTENT_TYPE, USER_AGENT};
-use http::{Request, Uri};
+use http::{HeaderMap, HeaderValue, Method, Request};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use ringfence_client::Client;
 use ringfence_patterns::{CallError, Error, Step, StepError, Upstream};
 
-use super::Data;
-use super::answer::{self, Setback};
-use super::definition::{Call, Definition};
-use super::target::Target;
+use super::answer::{self, Progress, Setback};
+use super::definition::{Call, Definition, Format};
+use super::target::{Origin, resolve};
+use super::template::{Data, Values, find};
 use crate::outgoing::{HttpClient, full, uri};
 
 /// Encoded in headers, as is everything beyond ASCII.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 type Report = dyn Fn(&Step, &Setback) + Send + Sync;
-type Answer = Result<Option<Data>, Setback>;
+type Answer = Result<Progress, Setback>;
 
 /// The connections and the lists of instances that the steps of one saga share.
 pub struct Caller {
     http: HttpClient,
     services: BTreeMap<String, Upstream>,
     report: Box<Report>,
+}
+
+/// One request and its answer.
+struct Exchange<'a> {
+    call: &'a Call,
+    step: &'a Step,
+    /// The path at which the service reports on work that it has accepted.
+    poll: Option<&'a str>,
+    /// The pause that the answer asked for.
+    pause: Option<Duration>,
 }
 
 impl Caller {
@@ -36,8 +47,8 @@ impl Caller {
         report: impl Fn(&Step, &Setback) + Send + Sync + 'static,
     ) -> Self {
         let mut services = BTreeMap::new();
-        for call in definition.steps.iter().flat_map(|step| step.undo.iter().chain([&step.run])) {
-            if let Target::Service { name, .. } = &call.target {
+        for call in definition.calls() {
+            if let Origin::Service(name) = &call.target.origin {
                 services.entry(name.clone()).or_insert_with(|| Upstream::to(client, name).start());
             }
         }
@@ -52,29 +63,43 @@ impl Caller {
         futures::future::try_join_all(self.services.values().map(Upstream::ready)).await.map(drop)
     }
 
-    /// Makes one attempt, and returns the run's new data if the service sent any.
-    pub(super) async fn post(&self, call: &Call, step: &Step, data: &Data) -> Result<Option<Data>, StepError> {
-        let answer = match &call.target {
-            Target::Url(url) => self.post_to_url(url.clone(), call, step, data).await,
-            Target::Service { name, path } => self.post_to_service(name, path.as_str(), call, step, data).await,
+    /// Makes one attempt, and returns the step's result if the service sent one.
+    pub(super) async fn attempt(&self, call: &Call, step: &Step, data: &Data) -> Result<Option<Data>, StepError> {
+        if step.was_refused() && needs_own_result(call, step) {
+            // The service made nothing that the undo could name.
+            return Ok(None);
+        }
+        let mut exchange = Exchange { call, step, poll: step.pending().filter(|path| !path.is_empty()), pause: None };
+        let error = match self.send(&mut exchange, data).await {
+            Ok(Progress::Done(result)) => return Ok(result),
+            // Without a path, the next attempt repeats the request.
+            Ok(Progress::Pending(path)) => StepError::pending(path.as_deref().or(exchange.poll).unwrap_or_default()),
+            Err(Setback::Refused(why)) => {
+                (self.report)(step, &Setback::Refused(why.clone()));
+                StepError::refused(why)
+            }
+            Err(Setback::Failed(why)) => {
+                let poll = if exchange.poll.is_some() { "accepted the call; its Location " } else { "" };
+                let why = format!("{} {poll}{why}", call.target);
+                (self.report)(step, &Setback::Failed(why.clone()));
+                StepError::retry(why)
+            }
         };
-        let setback = match answer {
-            Ok(data) => return Ok(data),
-            Err(Setback::Failed(why)) => Setback::Failed(format!("{} {why}", call.target)),
-            Err(refused) => refused,
-        };
-        (self.report)(step, &setback);
-        Err(match setback {
-            Setback::Refused(why) => StepError::refused(why),
-            Setback::Failed(why) => StepError::retry(why),
-        })
+        Err(exchange.pause.into_iter().fold(error, StepError::after))
     }
 
-    async fn post_to_service(&self, name: &str, path: &str, call: &Call, step: &Step, data: &Data) -> Answer {
-        let upstream = self.services.get(name).ok_or_else(|| not_called("the caller is for another definition"))?;
+    async fn send(&self, exchange: &mut Exchange<'_>, data: &Data) -> Answer {
+        let (path, body) = match exchange.poll {
+            Some(path) => (path.to_owned(), None),
+            None => fill_in(exchange.call, exchange.step, data).map_err(not_called)?,
+        };
+        let upstream = match &exchange.call.target.origin {
+            Origin::Url(origin) => return self.send_to(origin, &path, body, exchange).await,
+            Origin::Service(name) => self.services.get(name),
+        };
+        let upstream = upstream.ok_or_else(|| not_called("the caller is for another definition"))?;
         let called = upstream.call(|address| async move {
-            let url = uri(&address, path).map_err(|error| format!("has a bad address: {error}"))?;
-            match self.post_to_url(url, call, step, data).await {
+            match self.send_to(&address, &path, body, exchange).await {
                 Err(Setback::Failed(why)) => Err(why),
                 // An instance that refuses a step is healthy.
                 answer => Ok(answer),
@@ -87,9 +112,13 @@ impl Caller {
         }
     }
 
-    async fn post_to_url(&self, url: Uri, call: &Call, step: &Step, data: &Data) -> Answer {
-        let mut request = Request::post(url)
-            .header(CONTENT_TYPE, "application/json")
+    async fn send_to(&self, address: &str, path: &str, body: Option<String>, exchange: &mut Exchange<'_>) -> Answer {
+        let Exchange { call, step, poll, .. } = *exchange;
+        // The error would quote the query, which may carry a key.
+        let url = uri(address, path).map_err(|_| not_called(format!("the URL at {address} is invalid or too long")))?;
+        let mut request = Request::builder()
+            .method(if poll.is_some() { Method::GET } else { call.method.clone() })
+            .uri(url.clone())
             .header(ACCEPT, "application/json, */*;q=0.5")
             .header(USER_AGENT, concat!("ringfence/", env!("CARGO_PKG_VERSION")))
             .header("idempotency-key", step.key())
@@ -99,16 +128,60 @@ impl Caller {
         if step.is_undo() {
             request = request.header("ringfence-undoes", step.effect_key());
         }
-        let mut request = request.body(full(data.get().to_owned())).map_err(not_called)?;
-        request.headers_mut().extend(call.headers.clone());
-        let exchange = async {
+        let has_body = body.is_some();
+        let mut request = request.body(full(body.unwrap_or_default())).map_err(not_called)?;
+        let headers = request.headers_mut();
+        headers.extend(call.headers.clone());
+        if !has_body {
+            headers.remove(CONTENT_TYPE);
+        } else if !headers.contains_key(CONTENT_TYPE)
+            || (call.body.is_none() && call.format == Format::Two && is_form(headers))
+        {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        }
+        let answer = async {
             let response =
                 self.http.send(request).await.map_err(|error| Setback::Failed(format!("failed: {error}")))?;
-            answer::read(response, step.is_undo()).await
+            exchange.pause = answer::retry_after(response.headers());
+            answer::read(response, call, step.is_undo(), poll.is_some()).await
         };
         let late = |_| Err(Setback::Failed(format!("did not answer within {:?}", call.within)));
-        tokio::time::timeout(call.within, exchange).await.unwrap_or_else(late)
+        match tokio::time::timeout(call.within, answer).await.unwrap_or_else(late)? {
+            Progress::Pending(Some(location)) => match resolve(&url, &location) {
+                Ok(path) => Ok(Progress::Pending(Some(path))),
+                Err(why) => Err(Setback::Failed(format!("answered with a Location that {why}"))),
+            },
+            progress => Ok(progress),
+        }
     }
+}
+
+pub(super) fn is_form(headers: &HeaderMap) -> bool {
+    let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    kind.to_ascii_lowercase().starts_with("application/x-www-form-urlencoded")
+}
+
+fn needs_own_result(call: &Call, step: &Step) -> bool {
+    call.target.path.needs_result_of(step.name()) || call.body.iter().any(|body| body.needs_result_of(step.name()))
+}
+
+/// The path and the body of a call for one run.
+fn fill_in(call: &Call, step: &Step, data: &Data) -> Result<(String, Option<String>), String> {
+    let (values, result) = (Values { id: step.id(), key: step.key(), data }, || find(data, &["results", step.name()]));
+    if step.is_undo() && needs_own_result(call, step) && result().is_none() {
+        return Err("the undo needs the step's result, and there is none; check the service, then skip the undo".into());
+    }
+    let body = match &call.body {
+        Some(body) if is_form(&call.headers) => Some(body.as_form(&values)?),
+        Some(body) => Some(body.as_json(&values)?),
+        None if matches!(call.method, Method::GET | Method::DELETE) => None,
+        None if call.format == Format::Two && step.is_undo() => {
+            let (others, result) = (data.get().strip_suffix('}').unwrap_or_default(), result());
+            Some(format!("{others},\"result\":{}}}", result.map_or("null", |result| result.get())))
+        }
+        None => Some(data.get().to_owned()),
+    };
+    Ok((call.target.path(&values)?, body))
 }
 
 fn not_called(why: impl std::fmt::Display) -> Setback {

@@ -1,21 +1,26 @@
-// The runs of sagas: stuck ones first, with the reason and the buttons that resume them.
+// The runs of sagas: stuck ones first, with their history and the buttons that resume them.
 
 import { html } from "../lit/lit-html.js";
 import { hasStatus } from "../core/api.js";
-import { commandLine, number, shown } from "../core/format.js";
+import { clock, commandLine, counted, number, shown } from "../core/format.js";
 import { filtered, here } from "../core/place.js";
 import { mayWrite } from "../core/rights.js";
 import { actionButton } from "../ui/action.js";
+import { explain } from "../ui/dialog.js";
 import { LIMIT, searchField, tabs } from "../ui/filters.js";
 import { table } from "../ui/table.js";
 import { ago, beside, failure, heading, link, since } from "../ui/text.js";
-import { endedRuns, findSagas, openRuns, request, requestKey } from "./sagas.js";
+import { endedRuns, findSagas, openRuns, request, requestKey, signal, signalKey } from "./sagas.js";
 
 /** @typedef {import("./sagas.js").Run} Run */
 /** @typedef {{runs: Run[], next?: string, note: string, refusal?: string}} Found */
 
-/** Sagas that one refresh reads: each takes four requests. */
+/** Sagas that one refresh reads: each takes five requests. */
 const SAGAS_MAX = 50;
+/** Requests for many runs that are under way at a time. */
+const AT_ONCE = 20;
+/** @type {Record<string, string>} */
+const WAITS = { signal: "Waits for its signal", service: "Waits for the service" };
 const TABS = { "": "Open", done: "Done", undone: "Undone" };
 
 /** @param {Place} place @returns {Promise<Found>} */
@@ -64,6 +69,7 @@ export function view({ runs, next, note, refusal }, place) {
       tools: tabs("Outcome", choices),
     }),
     searchField("Saga and id", "the start of a saga's name, a space, the start of an id", "prefix"),
+    allButtons(runs.filter(mayResume)),
     refusal ? failure(refusal) : runTable(runs, place.name, whyEmpty(place, next)),
     html`<p class="more row">
       <small class="grow">${note}</small>${place.params.after && link(filtered({}), "First page")}
@@ -80,7 +86,10 @@ function whyEmpty(place, next) {
 }
 
 /** @param {Run} run */
-const groupOf = (run) => (run.stuck ? "Stuck" : run.state === "waiting" ? "Waiting" : "Running");
+const groupOf = (run) => (run.stuck ? "Stuck" : run.state === "waiting" || run.waitsFor ? "Waiting" : "Running");
+
+/** @param {Run} run */
+const mayResume = (run) => Boolean(run.stuck) && run.stuck !== "record" && mayWrite(requestKey(run));
 
 /** @param {Run} run */
 const hasEnded = (run) => run.state === "done" || run.state === "undone";
@@ -129,22 +138,54 @@ function runTable(runs, outcome, empty) {
         head: "",
         kind: "figure",
         width: outcome ? 8 : 216,
-        cell: (run) => (run.stuck && run.stuck !== "record" && mayWrite(requestKey(run)) ? buttons(run) : ""),
+        cell: (run) => (mayResume(run) ? buttons(run) : signalButton(run)),
       },
     ],
   });
 }
 
 /** @param {Run} run */
-const progress = (run) => [
-  now(run),
-  run.why && html`<p class="quiet">Stopped at ${shown(run.refused)}: ${shown(run.why)}</p>`,
-  run.error &&
-    html`<p class="critical">
-      ${run.failures > 1 ? `Failed ${number(run.failures)} times: ` : ""}${shown(run.error)}
-    </p>`,
-  run.asked && html`<p role="status">Asked to ${shown(run.asked)}; waiting for a worker</p>`,
-];
+const progress = (run) =>
+  [
+    now(run),
+    run.history.length > 0 &&
+      html` <button class="small" aria-label="History of ${shown(run.id)}" @click=${() => showHistory(run)}>
+        History
+      </button>`,
+    run.waitsFor &&
+      !run.stuck &&
+      html`<p class="quiet">
+        ${WAITS[run.waitsFor] ?? "Waits"}${run.until && run.waitsFor !== "service" ? ` until ${clock(run.until)}` : ""}
+      </p>`,
+    run.signalled.length > 0 && html`<p class="quiet">Signal stored: ${shown(run.signalled.join(", "))}</p>`,
+    run.why && html`<p class="quiet">Stopped at ${shown(run.refused)}: ${shown(run.why)}</p>`,
+    run.error &&
+      html`<p class="critical">
+        ${run.failures > 1 ? `Failed ${number(run.failures)} times: ` : ""}${shown(run.error)}
+      </p>`,
+    run.asked && html`<p role="status">Asked to ${shown(run.asked)}; waiting for a worker</p>`,
+  ].filter(Boolean);
+
+/** @param {Run} run */
+function showHistory(run) {
+  const events = run.history.map(
+    ({ ms, step, undo, event, why, repeats }) =>
+      html`<li>
+        <small>${clock(ms, true)}</small> <b>${undo ? "undo of " : ""}${shown(step)}</b>:
+        ${shown(event)}${repeats ? ` ${number(repeats + 1)} times` : ""}${why && `: ${shown(why)}`}
+      </li>`,
+  );
+  const forgotten = run.forgotten
+    ? html`<p class="quiet">Not kept: ${counted(run.forgotten, "earlier event")}.</p>`
+    : "";
+  explain(
+    `History of ${shown(`${run.saga} ${run.id}`)}`,
+    html`${forgotten}
+      <ol>
+        ${events}
+      </ol>`,
+  );
+}
 
 /** @param {string} step @param {string} state */
 function dot(step, state) {
@@ -154,8 +195,12 @@ function dot(step, state) {
 
 /** @param {Run} run @param {number} index */
 function stepState(run, index) {
-  if (run.state === "done" || index < run.at) return "done";
-  if (index === run.at && !hasEnded(run)) return run.stuck ? "failed" : "now";
+  const isPast = run.state === "done" || index < run.at;
+  const isIt = (/** @type {import("./sagas.js").Entry} */ entry) =>
+    entry.step === run.steps[index] && entry.undo !== isPast;
+  if (run.history.some((entry) => entry.event === "skipped" && isIt(entry))) return "skipped";
+  if (isPast) return "done";
+  if (index === run.at && !hasEnded(run)) return run.stuck ? "failed" : run.waitsFor ? "waiting" : "now";
   return index <= run.steps.indexOf(run.refused) ? "undone" : "open";
 }
 
@@ -166,25 +211,84 @@ function now(run) {
   return (run.state === "undoing" ? "Undoing: " : "") + shown(run.steps[run.at] ?? "");
 }
 
+/**
+ * Offers the next signal that the run lacks, also before it waits for it.
+ * @param {Run} run
+ */
+function signalButton(run) {
+  const step = run.steps.slice(run.at).find((name) => run.signals.includes(name) && !run.signalled.includes(name));
+  if (run.state !== "running" || !step || !mayWrite(signalKey(run, step))) return "";
+  const name = shown(`${run.saga} ${run.id}`);
+  /** @returns {Action} */
+  const action = () => ({
+    title: `Send “${shown(step)}” to ${name}?`,
+    command: ({ data }) => commandLine("saga signal", [run.saga, run.id, step, ...(data ? [data] : [])]),
+    send: ({ data = "" }) => signal(run, step, data).then(() => `Sent “${shown(step)}” to ${name}`),
+    body: html`<label class="field"
+      ><b>Data</b> <small>JSON that later steps get; may be empty</small
+      ><input name="data" autofocus autocomplete="off"
+    /></label>`,
+    verb: "Send",
+  });
+  return html`${actionButton("Signal…", action)} ${mayWrite(requestKey(run)) ? undoButton(run) : ""}`;
+}
+
+/** @param {Run} run */
+function undoButton(run) {
+  const name = shown(`${run.saga} ${run.id}`);
+  const effect =
+    run.stuck === "input"
+      ? "No step has begun. The run ends as undone."
+      : `The run stops. A worker undoes “${shown(run.steps[run.at] ?? "")}” and the steps before it, in reverse order. Steps without an undo keep their effect.`;
+  return actionButton("Undo…", () => ({
+    title: `Undo ${name}?`,
+    command: () => commandLine("saga undo", [run.saga, run.id]),
+    send: () => request(run, "undo").then(() => `Asked a worker to undo ${name}`),
+    body: html`<p>${effect}</p>`,
+    final: true,
+    verb: "Undo",
+  }));
+}
+
+/** @param {Run[]} stuck */
+function allButtons(stuck) {
+  if (stuck.length < 2) return "";
+  const sagas = [...new Set(stuck.map((run) => run.saga))];
+  /** @param {"retry" | "undo"} asked @param {string} verb @param {string} effect @returns {() => Action} */
+  const act = (asked, verb, effect) => () => ({
+    title: `${verb} ${number(stuck.length)} stuck runs?`,
+    command: () => sagas.map((saga) => commandLine(`saga ${asked}`, [saga], ["--stuck"])).join("; "),
+    send: async () => {
+      for (let from = 0; from < stuck.length; from += AT_ONCE)
+        await Promise.all(stuck.slice(from, from + AT_ONCE).map((run) => request(run, asked)));
+      return `Asked the workers to ${asked} ${number(stuck.length)} runs`;
+    },
+    body: html`<p>This concerns the stuck runs of ${shown(sagas.join(", "))} that match the search. ${effect}</p>`,
+    final: asked === "undo",
+    verb,
+  });
+  return html`<p class="row">
+    ${actionButton("Retry all stuck…", act("retry", "Retry", "The workers try again now, with the same keys."))}
+    ${actionButton("Undo all stuck…", act("undo", "Undo", "The workers undo their steps, in reverse order."))}
+  </p>`;
+}
+
 /** @param {Run} run */
 function buttons(run) {
   const isUndoing = run.state === "undoing";
   const hasBegun = run.stuck !== "input";
   const name = shown(`${run.saga} ${run.id}`);
   const step = `${isUndoing ? "the undo of " : ""}“${shown(run.steps[run.at] ?? "")}”`;
-  /** @param {"retry" | "skip" | "undo"} asked @param {string} verb @param {string} effect */
+  /** @param {"retry" | "skip"} asked @param {string} verb @param {string} effect */
   const act = (asked, verb, effect) => () => ({
-    title: asked === "undo" ? `Undo ${name}?` : `${verb} ${step} of ${name}?`,
+    title: `${verb} ${step} of ${name}?`,
     command: () => commandLine(`saga ${asked}`, [run.saga, run.id]),
-    send: () =>
-      request(run, asked).then(() => `Asked a worker to ${asked} ${asked === "undo" ? "" : `${step} of `}${name}`),
+    send: () => request(run, asked).then(() => `Asked a worker to ${asked} ${step} of ${name}`),
     body: html`<p>${effect}</p>`,
     final: asked !== "retry",
     verb,
   });
   const skip = `The run continues as if ${step} had succeeded. Do this if you did it by hand, or if it isn't needed.`;
-  const undo = `The run stops. A worker undoes ${step} and the steps before it, in reverse order. Steps without an undo keep their effect.`;
   return html`${actionButton("Retry", act("retry", "Retry", "A worker tries again now, with the same key."), "small harmless", { immediate: true })}
-  ${hasBegun ? actionButton("Skip…", act("skip", "Skip", skip)) : ""}
-  ${isUndoing ? "" : actionButton("Undo…", act("undo", "Undo", hasBegun ? undo : "No step has begun. The run ends as undone."))}`;
+  ${hasBegun ? actionButton("Skip…", act("skip", "Skip", skip)) : ""} ${isUndoing ? "" : undoButton(run)}`;
 }

@@ -2,16 +2,21 @@
 
 import { ask, hasStatus, read, token } from "../core/api.js";
 import { spans } from "../core/rights.js";
+import { now } from "../core/state.js";
 
 /**
  * @typedef {{saga: string, id: string, state: string, version: number, steps: string[], at: number,
  *   stuck: string, error: string, failures: number, refused: string, why: string, since: number,
- *   key: string, asked: string}} Run
+ *   key: string, asked: string, waitsFor: string, until: number, signals: string[],
+ *   signalled: string[], history: Entry[], forgotten: number}} Run
+ * @typedef {{ms: number, step: string, undo: boolean, event: string, why: string,
+ *   repeats: number}} Entry
  */
 
 const MARK = "~saga/";
 /** The largest page of the API. */
 const PAGE = 1000;
+const SHARES = 64;
 /** Pages that one refresh reads of a list, so that a large store can't stall the page. */
 const PAGES_MAX = 5;
 /** A finished search is repeated after this long for each page that it took. */
@@ -106,6 +111,20 @@ function parse(key) {
 const text = (value) => (typeof value === "string" ? value : "");
 /** @param {unknown} value */
 const count = (value) => (typeof value === "number" ? value : 0);
+/** @param {unknown} value @returns {any[]} */
+const items = (value) => (Array.isArray(value) ? value.slice(0, 200) : []);
+/** @param {unknown} value Zero unless it is a time that a date can hold. */
+const time = (value) => new Date(count(value)).getTime() || 0;
+
+/** @param {any} entry @returns {Entry} */
+const toEntry = (entry) => ({
+  ms: time(entry?.ms),
+  step: text(entry?.step),
+  undo: entry?.undo === true,
+  event: text(entry?.event),
+  why: text(entry?.why),
+  repeats: count(entry?.repeats),
+});
 
 /**
  * Any client with the right may write these keys, so no field is trusted to have its type.
@@ -127,10 +146,32 @@ function toRun(saga, key, record = parse(key)) {
     failures: count(record.failures),
     refused: text((record.refused ?? record).step),
     why: text((record.refused ?? record).why),
-    since: (!record.outcome && new Date(count(record.started_ms)).getTime()) || key.modified_wall_ms,
+    since: (!record.outcome && time(record.started_ms)) || key.modified_wall_ms,
     asked: "",
+    waitsFor: text(record.wait?.for),
+    until: time(record.wait?.until_ms),
+    signals: items(record.signals).map(text),
+    signalled: [],
+    history: items(record.history).map(toEntry),
+    forgotten: count(record.forgotten),
   };
 }
+
+/**
+ * Reads the records of open runs. If there are too many, it looks for the id in each share.
+ * @param {string} base @param {string} id
+ */
+async function records(base, id) {
+  const all = await list(`${base}run/`, {}, PAGES_MAX);
+  if (!all.more || !id) return all;
+  const shares = Array.from({ length: SHARES }, (_, share) => String(share).padStart(2, "0"));
+  const found = await Promise.all(shares.map((share) => list(`${base}run/${share}/${id}`, { limit: 20 })));
+  return { keys: found.flatMap(({ keys }) => keys), more: found.some(({ more }) => more) };
+}
+
+/** @param {Run} run */
+const needsWorker = (run) =>
+  !run.waitsFor || (run.until > 0 && run.until <= now()) || run.signalled.includes(run.steps[run.at] ?? "");
 
 /**
  * Reads the runs of a saga that have not ended, and whose ids begin with `id`.
@@ -138,19 +179,23 @@ function toRun(saga, key, record = parse(key)) {
  */
 export async function openRuns(saga, id) {
   const base = saga + MARK;
-  const [waiting, taken, asks, claims] = await Promise.all([
+  const [waiting, taken, asks, signals, claims] = await Promise.all([
     list(`${base}new/${id}`, { keys_only: "true" }),
-    list(`${base}run/`, {}, PAGES_MAX),
+    records(base, id),
     list(`${base}ask/${id}`),
+    list(`${base}signal/${id}`, { keys_only: "true" }),
     list(`${base}v`, { keys_only: "true" }, PAGES_MAX),
   ]);
   const versions = new Set(claims.keys.flatMap(({ key }) => /\/v(\d+)~shards\/members\//.exec(key ?? "")?.[1] ?? []));
   const asked = new Map(asks.keys.map((key) => [key.key, text(parse(key).do)]));
+  const stored = new Set(signals.keys.map(({ key }) => key));
   const runs = taken.keys.map((key) => toRun(saga, key)).filter((run) => run.id.startsWith(id));
   for (const run of runs) {
     run.asked = asked.get(`${base}ask/${run.id}`) ?? "";
-    if (run.stuck !== "record" && !versions.has(String(run.version)))
-      Object.assign(run, { stuck: "version", failures: 0, error: `No living worker knows version ${run.version}` });
+    run.signalled = run.signals.filter((step) => stored.has(signalKey(run, step)));
+    if (run.stuck === "record" || versions.has(String(run.version))) continue;
+    Object.assign(run, { failures: 0, error: `No living worker knows version ${run.version}` });
+    if (needsWorker(run)) run.stuck = "version";
   }
   const ids = new Set(runs.map((run) => run.id));
   const record = { state: "waiting", steps: [], error: versions.size ? "" : "This saga has no living worker" };
@@ -177,6 +222,13 @@ export async function endedRuns(sagas, { id, outcome, after, limit }) {
 
 /** @param {Run} run */
 export const requestKey = (run) => `${run.saga}${MARK}ask/${run.id}`;
+
+/** @param {Run} run @param {string} step */
+export const signalKey = (run, step) => `${run.saga}${MARK}signal/${run.id}/${step}`;
+
+/** @param {Run} run @param {string} step @param {string} data */
+export const signal = (run, step, data) =>
+  ask("POST", `/v1/signals/${encodeURIComponent(`${run.saga}/${run.id}/${step}`)}`, data);
 
 /**
  * Asks a run's worker to act. A skip names the step, so it never hits a later one.

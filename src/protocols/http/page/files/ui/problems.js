@@ -7,7 +7,8 @@ import { sign } from "./icons.js";
 import { moment } from "./text.js";
 
 /** @param {Problem} problem */
-function nextStep({ lock, node }) {
+function nextStep({ kind, lock, node }) {
+  if (kind === "saga") return html`<a class="button small" href="#/runs">Open runs</a>`;
   if (lock) return html`<a class="button small" href="#/locks/${lockId(lock)}">Open lock</a>`;
   if (here().part === "cluster") return "";
   return html`<a class="button small" href="#/cluster${node ? `?node=${node}` : ""}"

@@ -1,0 +1,341 @@
+//! The driver's loop, and its reads and writes of the record.
+//!
+//! The driver acts only on a record that it knows to be stored. When it isn't sure of a write, it
+//! reads the record again and continues from there.
+
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use ringfence_client::{Compare, KeyValue, Op, Revision, Txn, TxnResult};
+use tokio::{
+    sync::{Notify, SemaphorePermit},
+    time::{Instant, sleep, sleep_until, timeout},
+};
+
+use crate::{
+    error::{Error, Result},
+    saga::{
+        engine::{Engine, LOOK_AGAIN},
+        inbox::{Kind, Tray},
+        input,
+        keys::{Keys, found},
+        record::{Record, Stuck},
+        report::Report,
+        trace,
+        wait::{Wait, WaitKind},
+    },
+    shards::Share,
+};
+
+/// The reason why an id gets a driver.
+pub(in crate::saga) enum Origin {
+    /// The share's last owner left this record. It either handed the share over or died.
+    Inherited { stored: KeyValue, was_clean: bool },
+    /// The run's wait is over, or a request or signal has come for it.
+    Woken,
+    /// A request has come for an id without a known run.
+    Request,
+}
+
+/// A run as its driver leaves it.
+pub(in crate::saga) struct Left {
+    pub(in crate::saga) id: String,
+    pub(in crate::saga) wait: Option<Wait>,
+    /// The signal that it waits for.
+    pub(in crate::saga) signal: Option<String>,
+    /// The run is open, and the share's next owner may call its step.
+    pub(in crate::saga) is_active: bool,
+}
+
+pub(in crate::saga) struct Driver<'a> {
+    pub(super) engine: &'a Engine,
+    pub(super) keys: &'a Keys,
+    pub(super) tray: &'a Tray,
+    pub(super) share: &'a Share,
+    pub(super) id: String,
+    /// Rings when a request for this id arrives.
+    pub(super) bell: Arc<Notify>,
+    /// The stored record, if it is readable and of this worker's version.
+    pub(super) record: Option<Record>,
+    /// The revision of the stored record; 0 if there is none.
+    pub(super) revision: Revision,
+    /// The record must be read again before anything else.
+    pub(super) is_unsure: bool,
+    /// The end of the pause after a failed attempt.
+    pub(super) paused_until: Option<Instant>,
+    /// Kept from step to step, so that begun runs end before new ones take up space in the state.
+    pub(super) slot: Option<SemaphorePermit<'a>>,
+    /// Kept during the pause after a failure, which bounds the calls to a full cluster.
+    admission: Option<SemaphorePermit<'a>>,
+    /// Set while the record is still that of an earlier owner: whether that one left in order.
+    inherited: Option<bool>,
+}
+
+impl<'a> Driver<'a> {
+    pub(in crate::saga) fn new(engine: &'a Engine, share: &'a Share, id: String, bell: Arc<Notify>) -> Self {
+        Self {
+            engine,
+            keys: &engine.settings.keys,
+            tray: engine.inbox.tray(share.number()),
+            share,
+            id,
+            bell,
+            record: None,
+            revision: 0,
+            is_unsure: false,
+            paused_until: None,
+            slot: None,
+            admission: None,
+            inherited: None,
+        }
+    }
+
+    /// Works until nothing is left to do for the id, the run waits, or the share leaves.
+    pub(in crate::saga) async fn drive(mut self, origin: Origin) -> Left {
+        match origin {
+            Origin::Inherited { stored, was_clean } => {
+                self.adopt(Some(&stored));
+                self.inherited = Some(was_clean);
+            }
+            Origin::Woken => {
+                self.is_unsure = true;
+                // The slots bound the reads when many waits end together. Operators don't queue.
+                while !self.share.is_leaving() && !self.tray.has(&self.id) && !self.take_slot().await {}
+            }
+            Origin::Request => {}
+        }
+        let mut has_failed = false;
+        while !self.share.is_leaving() {
+            if !self.is_unsure && !self.has_work() {
+                // A write that seemed to fail may have arrived late, and changed the run after all.
+                self.is_unsure = std::mem::take(&mut has_failed);
+                if !self.is_unsure {
+                    break;
+                }
+            }
+            if let Err(error) = self.turn().await {
+                self.engine.report(error);
+                (self.is_unsure, has_failed, self.slot) = (true, true, None);
+                let _ = timeout(LOOK_AGAIN / 2, self.share.leaving()).await;
+            }
+            self.admission = None;
+        }
+        if self.revision == 0 && !self.share.is_leaving() && self.tray.has_signals(&self.id) {
+            self.drop_stray_signals().boxed().await;
+        }
+        let wait = self.record.as_ref().and_then(Record::waits);
+        let is_active = self.record.as_ref().is_some_and(|record| !record.is_parked());
+        Left { wait, signal: self.awaited_signal().map(str::to_owned), is_active, id: self.id }
+    }
+
+    fn has_work(&self) -> bool {
+        let is_signalled = self.awaited_signal().is_some_and(|name| self.tray.signal(&self.id, name).is_some());
+        let is_due = self.record.as_ref().is_some_and(|record| record.waits().is_none_or(|wait| wait.is_due()));
+        is_signalled || is_due || self.tray.has(&self.id)
+    }
+
+    fn awaited_signal(&self) -> Option<&str> {
+        let record = self.record.as_ref()?;
+        record.waits().filter(|wait| wait.kind == WaitKind::Signal).map(|_| record.step())
+    }
+
+    /// Does the next thing. The large futures are boxed, because many drivers may be waiting.
+    async fn turn(&mut self) -> Result<()> {
+        if self.is_unsure {
+            return self.reload().boxed().await.map(drop);
+        }
+        if let Some(request) = self.tray.get(Kind::New, &self.id) {
+            if self.record.is_none() && !self.engine.is_newest() {
+                self.rest(Some(Instant::now() + LOOK_AGAIN)).await;
+            } else if self.record.is_some() || self.admit().await {
+                self.take(request).boxed().await?;
+            }
+            return Ok(());
+        }
+        if let Some(request) = self.tray.get(Kind::Ask, &self.id) {
+            return self.answer(request).boxed().await;
+        }
+        let Some(record) = self.record.clone().filter(|_| self.has_work()) else { return Ok(()) };
+        if let Some(was_clean) = self.inherited {
+            return self.inherit(record, was_clean).boxed().await;
+        }
+        if record.is_parked() {
+            self.rest(None).await;
+        } else if self.paused_until.is_some_and(|end| end > Instant::now()) {
+            self.rest(self.paused_until).await;
+        } else if record.is_suspect() || self.take_slot().await {
+            self.execute(record).boxed().await?;
+        }
+        Ok(())
+    }
+
+    /// Counts a takeover after a crash before any step, because that step may kill this process.
+    async fn inherit(&mut self, mut record: Record, was_clean: bool) -> Result<()> {
+        let is_mended = record.stuck == Some(Stuck::Changed) && self.index_of(&record).is_ok();
+        if is_mended {
+            record.clear_trouble();
+        }
+        if record.is_parked() {
+            self.log_stuck(&record);
+        } else if is_mended || !was_clean {
+            if !was_clean {
+                record.resume();
+            }
+            self.save(record, Txn::new()).await?;
+        }
+        self.inherited = None;
+        Ok(())
+    }
+
+    /// Waits for a new run's turn. Returns false if something else needs attention first.
+    async fn admit(&mut self) -> bool {
+        self.slot = None;
+        self.admission = self.unless_interrupted(self.engine.admissions.acquire()).await.and_then(Result::ok);
+        self.admission.is_some() && self.take_slot().await
+    }
+
+    /// Returns false if something else needs attention first.
+    pub(super) async fn take_slot(&mut self) -> bool {
+        if self.slot.is_none() {
+            self.slot = self.unless_interrupted(self.engine.slots.acquire()).await.and_then(Result::ok);
+        }
+        self.slot.is_some()
+    }
+
+    pub(super) async fn rest(&mut self, until: Option<Instant>) {
+        self.slot = None;
+        match until {
+            Some(until) => self.unless_interrupted(sleep_until(until)).await,
+            None => self.unless_interrupted(std::future::pending()).await,
+        };
+    }
+
+    pub(super) async fn unless_interrupted<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.share.leaving() => None,
+            done = wait => Some(done),
+            () = self.bell.notified() => None,
+        }
+    }
+
+    pub(super) fn guarded(&self) -> Txn {
+        Txn::new().when_holds(self.share.lock(), self.share.token())
+    }
+
+    fn adopt(&mut self, stored: Option<&KeyValue>) {
+        let settings = &self.engine.settings;
+        self.revision = stored.map_or(0, |kv| kv.mod_revision);
+        let stored = stored.filter(|kv| kv.key == self.keys.run(&self.id));
+        let record = stored.and_then(|kv| Record::decode(kv).ok()).filter(|record| record.version == settings.version);
+        // An older command line drops the fields that it doesn't know.
+        self.set_record(record.map(|record| Record { has_results: settings.has_results, ..record }));
+    }
+
+    fn set_record(&mut self, record: Option<Record>) {
+        self.engine.tally(self.share.number()).note(&self.id, record.as_ref().and_then(|record| record.stuck));
+        self.record = record;
+    }
+
+    /// Reads the record, and drops requests that are no longer stored.
+    pub(super) async fn reload(&mut self) -> Result<Option<KeyValue>> {
+        let known = [Kind::New, Kind::Ask].map(|kind| (kind, self.tray.get(kind, &self.id)));
+        let keys = [Keys::run, Keys::waiting, Keys::ask].map(|key| Op::get(key(self.keys, &self.id)));
+        let answer = self.engine.client.kv().txn(keys.into_iter().fold(self.guarded(), Txn::then)).await?;
+        if !answer.succeeded {
+            let message = format!("{} has another owner", self.share.lock());
+            return Err(ringfence_client::Error::NotHeld { token: self.share.token(), message }.into());
+        }
+        let [run, new, ask] = found(answer);
+        for ((kind, known), stored) in known.into_iter().zip([new, ask]) {
+            if let Some(known) = known.filter(|known| stored.is_none_or(|kv| kv.mod_revision != known.mod_revision)) {
+                self.tray.settle(kind, &self.id, &known);
+            }
+        }
+        self.adopt(run.as_ref());
+        self.is_unsure = false;
+        Ok(run)
+    }
+
+    /// Sends a write until it is answered. Its comparisons make a second copy fail, so a step's
+    /// result survives a short outage, and a copy that arrives late does nothing.
+    pub(super) async fn write(&mut self, txn: Txn, record: &Record) -> Result<TxnResult> {
+        let kv = self.share.session().kv();
+        loop {
+            let traceparent = trace::traceparent(&record.trace, &self.id);
+            match trace::scope(traceparent, kv.txn(txn.clone())).await {
+                Ok(answer) => {
+                    self.is_unsure = !answer.succeeded;
+                    return Ok(answer);
+                }
+                Err(error) if error.kind() == "STATE_FULL" => return Err(error.into()),
+                Err(error) => match Error::from(error) {
+                    error if error.is_transient() => self.engine.report(error),
+                    error => return Err(error),
+                },
+            }
+            sleep(LOOK_AGAIN / 10).await;
+        }
+    }
+
+    /// Stores the next record together with the rest of `txn`. Returns whether it was stored.
+    ///
+    /// If a full state keeps the record from growing, the history gives way. If that isn't enough,
+    /// the driver keeps the result and waits for space, so that the step isn't called again.
+    pub(super) async fn save(&mut self, mut record: Record, txn: Txn) -> Result<bool> {
+        self.prepare_wait(&mut record);
+        let (txn, old_size, grown_size) = (self.fenced(txn), record.size, record.grown_size());
+        record.size = grown_size;
+        let answer = loop {
+            match self.write(record.store(txn.clone(), self.keys, &self.id), &record).await {
+                Err(Error::Client(error)) if error.kind() == "STATE_FULL" && grown_size > old_size => {
+                    if record.size == grown_size && record.smallest_size() <= old_size {
+                        record.size = old_size;
+                        continue;
+                    }
+                    self.engine.report(error.clone().into());
+                    if timeout(LOOK_AGAIN, self.share.leaving()).await.is_ok() {
+                        return Err(error.into());
+                    }
+                }
+                answer => break answer?,
+            }
+        };
+        if answer.succeeded {
+            self.stored(record, answer.revision);
+        }
+        Ok(answer.succeeded)
+    }
+
+    pub(super) fn fenced(&self, txn: Txn) -> Txn {
+        #[cfg(madsim)]
+        if ringfence_probes::on(ringfence_probes::Bug::RunWithoutGuard) {
+            return txn;
+        }
+        let unchanged = Compare::mod_revision(self.keys.run(&self.id)).equals(self.revision);
+        txn.when_holds(self.share.lock(), self.share.token()).when(unchanged)
+    }
+
+    pub(super) fn stored(&mut self, record: Record, revision: Revision) {
+        if record.stuck.is_some() && record.stuck != self.record.as_ref().and_then(|before| before.stuck) {
+            self.log_stuck(&record);
+        }
+        if record.state.has_ended() && self.engine.settings.observer.is_some() {
+            self.engine.observe(Report::Ended {
+                id: &self.id,
+                outcome: record.state,
+                why: record.refused.as_ref().map(|refusal| refusal.why.as_str()),
+                started_ms: record.started_ms,
+                traceparent: &trace::traceparent(&record.trace, &self.id),
+                parent: input::traceparent_in(record.input()).as_deref(),
+            });
+        }
+        self.set_record(Some(record).filter(|record| !record.state.has_ended()));
+        (self.revision, self.inherited) = (revision, None);
+    }
+
+    fn log_stuck(&self, record: &Record) {
+        let (saga, cause) = (&self.keys.name, record.stuck.map(Stuck::as_str));
+        tracing::warn!(saga, id = self.id, step = record.step(), cause, why = record.error, "a run is stuck");
+    }
+}

@@ -1,0 +1,48 @@
+//! The data of a run in format 2: its input, and the result of each step.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
+
+use super::input::Data;
+
+/// The limit for an input and all results together. Each step writes them again.
+pub(super) const RESULTS_BYTES_MAX: usize = 256 << 10;
+
+/// Both are inside the record's `data`, which workers and commands of all versions preserve.
+#[derive(Serialize, Deserialize)]
+struct Results<'a> {
+    #[serde(borrow)]
+    input: &'a RawValue,
+    #[serde(borrow)]
+    results: BTreeMap<String, &'a RawValue>,
+}
+
+impl<'a> Results<'a> {
+    fn before_any_step(input: &'a RawValue) -> Self {
+        Self { input, results: BTreeMap::new() }
+    }
+
+    fn of(data: &'a RawValue) -> Self {
+        serde_json::from_str(data.get()).unwrap_or_else(|_| Self::before_any_step(data))
+    }
+
+    fn encode(&self) -> Data {
+        to_raw_value(self).expect("the keys are strings, and the values are JSON")
+    }
+}
+
+pub(super) fn first(input: &RawValue) -> Data {
+    Results::before_any_step(input).encode()
+}
+
+pub(super) fn with(data: &RawValue, step: &str, result: &RawValue) -> Data {
+    let mut all = Results::of(data);
+    all.results.insert(step.to_owned(), result);
+    all.encode()
+}
+
+pub(super) fn input_in(data: &RawValue) -> &RawValue {
+    Results::of(data).input
+}

@@ -1,0 +1,133 @@
+//! Deletes the oldest ended runs, by their number, age and size.
+//!
+//! The worker that owns share 0 keeps an index of `done/`, and reads only the new records in each
+//! round. It needs no watch.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+use ringfence_client::{Compare, GetOptions, Op, Revision, Txn};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    engine::Engine,
+    keys::end_of,
+    wait::{later, now_ms},
+};
+use crate::error::Result;
+
+/// The pause between rounds while runs end, and while none does.
+const PAUSE_BUSY: Duration = Duration::from_secs(1);
+const PAUSE_IDLE: Duration = Duration::from_secs(3);
+/// The cluster's limit for the operations of a transaction.
+const OPERATIONS_MAX: usize = 128;
+/// A member's memory for one key besides its name and value, rounded up.
+const KEY_BYTES: u64 = 256;
+/// By default, ended runs may take the state's limit divided by this.
+const STATE_PARTS: u64 = 4;
+/// Less than this fills no state, so the worker doesn't ask for the limit.
+const HARMLESS_BYTES: u64 = 256 << 10;
+/// The time for which the worker relies on the state's limit, which changes with the members.
+const LIMIT_VALID: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+struct Index {
+    /// The size and the wall clock of each ended run, oldest first.
+    runs: BTreeMap<(Revision, Bytes), (u64, u64)>,
+    bytes: u64,
+    /// The index has all runs that ended up to this revision.
+    revision: Revision,
+}
+
+/// Trims until the future is dropped.
+pub(super) async fn run(engine: &Engine) {
+    let (mut index, mut state_limit) = (Index::default(), None);
+    loop {
+        let before = index.runs.last_key_value().map(|((revision, _), _)| *revision);
+        if !engine.is_newest() {
+            index = Index::default();
+        } else if let Err(error) = index.trim(engine, &mut state_limit).await {
+            engine.report(error);
+        }
+        let is_idle = index.runs.last_key_value().map(|((revision, _), _)| *revision) == before;
+        sleep(if is_idle { PAUSE_IDLE } else { PAUSE_BUSY }).await;
+    }
+}
+
+impl Index {
+    async fn trim(&mut self, engine: &Engine, state_limit: &mut Option<(Instant, u64)>) -> Result<()> {
+        if !self.catch_up(engine).await? {
+            *self = Self::default();
+            self.catch_up(engine).await?;
+        }
+        let keep = engine.settings.keep;
+        let bytes_max = match keep.bytes {
+            Some(bytes) => bytes,
+            None if self.bytes <= HARMLESS_BYTES => u64::MAX,
+            None => limit_of_state(engine, state_limit).await? / STATE_PARTS,
+        };
+        loop {
+            let (mut runs, mut bytes, now_ms) = (self.runs.len() as u64, self.bytes, now_ms());
+            let (mut txn, mut batch) = (Txn::new(), 0);
+            for ((revision, key), (size, ended_ms)) in self.runs.iter().take(OPERATIONS_MAX) {
+                let is_old = keep.age.is_some_and(|age| later(*ended_ms, age) <= now_ms);
+                if !is_old && runs <= keep.runs && bytes <= bytes_max {
+                    break;
+                }
+                txn = txn.when(Compare::mod_revision(key).equals(*revision)).then(Op::delete(key));
+                (runs, bytes, batch) = (runs - 1, bytes - size, batch + 1);
+            }
+            if batch == 0 {
+                return Ok(());
+            }
+            if !engine.client.kv().txn(txn).await?.succeeded {
+                *self = Self::default();
+                return Ok(());
+            }
+            (0..batch).for_each(|_| drop(self.runs.pop_first()));
+            self.bytes = bytes;
+        }
+    }
+
+    /// Adds the runs that have ended since the last round. Returns false if the index is wrong,
+    /// because another program has deleted or changed records.
+    async fn catch_up(&mut self, engine: &Engine) -> Result<bool> {
+        let prefix = engine.settings.keys.done("");
+        let (mut start, end, mut first) = (prefix.clone().into_bytes(), end_of(&prefix), None);
+        loop {
+            let new = GetOptions::range(&start, &end).modified_in(self.revision + 1..);
+            let page = engine.client.kv().get_with(new).await?;
+            // Later pages may be newer. The next round reads those records.
+            let (revision, count) = *first.get_or_insert((page.revision, page.count));
+            for kv in page.kvs.iter().filter(|kv| kv.mod_revision <= revision) {
+                let size = KEY_BYTES + (kv.key.len() + kv.value.len()) as u64;
+                // A slice would keep the whole page in memory.
+                let place = (kv.mod_revision, Bytes::copy_from_slice(&kv.key));
+                if self.runs.insert(place, (size, kv.modified_wall_ms)).is_none() {
+                    self.bytes += size;
+                }
+            }
+            match page.kvs.last() {
+                Some(last) if page.more => start = [&last.key[..], &[0]].concat(),
+                _ => {
+                    self.revision = revision;
+                    return Ok(self.runs.len() as u64 == count);
+                }
+            }
+        }
+    }
+}
+
+async fn limit_of_state(engine: &Engine, known: &mut Option<(Instant, u64)>) -> Result<u64> {
+    if let Some((_, bytes)) = known.filter(|(at, _)| at.elapsed() < LIMIT_VALID) {
+        return Ok(bytes);
+    }
+    let status = engine.client.cluster().status(true).await?;
+    *known = status
+        .members
+        .iter()
+        .map(|member| member.state_bytes_max)
+        .find(|bytes| *bytes > 0)
+        .map(|bytes| (Instant::now(), bytes));
+    Ok(known.map_or(u64::MAX, |(_, bytes)| bytes))
+}

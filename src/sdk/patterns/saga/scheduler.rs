@@ -1,0 +1,153 @@
+//! The runs of one share. An active run has a driver, and a waiting one only an entry in a timer.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::pending,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use ringfence_client::{KeyValue, Op, OpResult, Txn};
+use tokio::{
+    sync::Notify,
+    time::{sleep, timeout},
+};
+
+use super::{
+    driver::{Driver, Origin},
+    engine::{Engine, LOOK_AGAIN, Tally},
+    keys::{id_in, read_all},
+    record::Record,
+    wait::{now_ms, time_until},
+};
+use crate::{error::Result, shards::Share};
+
+/// A timer checks the wall clock this often, because that clock can be set.
+const TIMER_MAX: Duration = Duration::from_secs(10);
+
+/// Works on the share's runs until the share leaves.
+pub(super) async fn run(engine: &Engine, share: &Share) {
+    let tray = engine.inbox.tray(share.number());
+    let mut waiting = Waiting { tally: engine.tally(share.number()), by_id: BTreeMap::new(), by_time: BTreeSet::new() };
+    let (mut open, was_clean) = loop {
+        match load(engine, share, &mut waiting).await {
+            Ok(loaded) => break loaded,
+            Err(error) => engine.report(error),
+        }
+        if timeout(LOOK_AGAIN, share.leaving()).await.is_ok() {
+            return;
+        }
+    };
+    let mut due: Vec<String> = open.keys().cloned().chain(tray.ids()).collect();
+    let (mut bells, mut drivers) = (BTreeMap::<String, Arc<Notify>>::new(), FuturesUnordered::new());
+    while !share.is_leaving() {
+        for id in due.drain(..) {
+            if let Some(bell) = bells.get(&id) {
+                bell.notify_one();
+                continue;
+            }
+            let was_waiting = waiting.remove(&id);
+            let origin = match open.remove(&id) {
+                Some(stored) => Origin::Inherited { stored, was_clean },
+                None if was_waiting || tray.has_signals(&id) => Origin::Woken,
+                None => Origin::Request,
+            };
+            let bell = bells.entry(id.clone()).or_default().clone();
+            drivers.push(Driver::new(engine, share, id, bell).drive(origin));
+        }
+        tokio::select! {
+            biased;
+            () = share.leaving() => {}
+            ids = tray.arrivals() => due.extend(ids),
+            Some(left) = drivers.next() => {
+                bells.remove(&left.id);
+                if let Some(wait) = left.wait {
+                    waiting.insert(&left.id, wait.until_ms);
+                }
+                let is_signalled = left.signal.is_some_and(|name| tray.signal(&left.id, &name).is_some());
+                due.extend((is_signalled || tray.has(&left.id)).then_some(left.id));
+            }
+            ids = waiting.due() => due.extend(ids),
+        }
+    }
+    let mut has_active = !open.is_empty() || !waiting.by_id.is_empty();
+    while let Some(left) = drivers.next().await {
+        has_active |= left.is_active;
+    }
+    if has_active {
+        // Without this mark, the next owner counts a takeover, as after a crash.
+        let mark = Op::put(engine.settings.keys.left(engine.settings.version, share.number()), "");
+        let _ = share.session().kv().txn(Txn::new().when_holds(share.lock(), share.token()).then(mark)).await;
+    }
+}
+
+/// Reads the share's records. Returns those that need a driver, and whether the last owner left in
+/// order.
+async fn load(engine: &Engine, share: &Share, waiting: &mut Waiting<'_>) -> Result<(BTreeMap<String, KeyValue>, bool)> {
+    let (keys, version) = (&engine.settings.keys, engine.settings.version);
+    let (prefix, mut open) = (keys.runs_of(share.number()), BTreeMap::new());
+    let turn = engine.loads.acquire().await;
+    for kv in read_all(&engine.client, &prefix).await? {
+        let (Some(id), Ok(record)) = (id_in(&kv, &prefix), Record::decode(&kv)) else { continue };
+        if record.version != version {
+            continue;
+        }
+        waiting.tally.note(id, record.stuck);
+        match record.waits().filter(|wait| wait.kind.is_step() || !wait.is_due()) {
+            Some(wait) => waiting.insert(id, wait.until_ms),
+            None => drop(open.insert(id.to_owned(), kv.clone())),
+        }
+    }
+    drop(turn);
+    if open.is_empty() && waiting.by_id.is_empty() {
+        return Ok((open, true));
+    }
+    // The mark goes before the first step, which may kill this process.
+    let txn = Txn::new().when_holds(share.lock(), share.token()).then(Op::delete(keys.left(version, share.number())));
+    let answer = share.session().kv().txn(txn).await?;
+    Ok((open, matches!(answer.results.first(), Some(OpResult::Delete(mark)) if mark.deleted > 0)))
+}
+
+/// The runs without a driver, each with the end of its wait.
+struct Waiting<'a> {
+    tally: &'a Tally,
+    by_id: BTreeMap<String, Option<u64>>,
+    by_time: BTreeSet<(u64, String)>,
+}
+
+impl Waiting<'_> {
+    fn insert(&mut self, id: &str, until_ms: Option<u64>) {
+        self.remove(id);
+        self.by_id.insert(id.to_owned(), until_ms);
+        self.by_time.extend(until_ms.map(|until_ms| (until_ms, id.to_owned())));
+        self.tally.waiting.store(self.by_id.len(), Ordering::Relaxed);
+    }
+
+    /// Returns whether the run was waiting.
+    fn remove(&mut self, id: &str) -> bool {
+        let removed = self.by_id.remove_entry(id);
+        self.tally.waiting.store(self.by_id.len(), Ordering::Relaxed);
+        let Some((id, until_ms)) = removed else { return false };
+        if let Some(until_ms) = until_ms {
+            self.by_time.remove(&(until_ms, id));
+        }
+        true
+    }
+
+    /// Sleeps until the first wait may be over, and returns the runs that are due. Cancel safe.
+    async fn due(&self) -> Vec<String> {
+        let Some((first_ms, _)) = self.by_time.first() else { return pending().await };
+        sleep(time_until(*first_ms).min(TIMER_MAX)).await;
+        let now_ms = now_ms();
+        self.by_time.iter().take_while(|(until_ms, _)| *until_ms <= now_ms).map(|(_, id)| id.clone()).collect()
+    }
+}
+
+/// The share's next owner counts its runs from now on.
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.tally.waiting.store(0, Ordering::Relaxed);
+        self.tally.stuck.lock().clear();
+    }
+}

@@ -1,0 +1,98 @@
+//! `saga retry`, `skip` and `undo`, for one run or many.
+
+use futures::{StreamExt as _, stream};
+use ringfence_patterns::{Asked, Error, RunState, Runs};
+
+use crate::args::saga::AskArgs;
+use crate::context::{Context, Done};
+use crate::exit;
+use crate::failure::Failure;
+use crate::output::{Object, escape};
+
+/// Requests that are under way at a time.
+const AT_ONCE: usize = 32;
+
+/// The action that an operator asks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Verb {
+    /// Try the present step again.
+    Retry,
+    /// Count it as done.
+    Skip,
+    /// Undo the run.
+    Undo,
+}
+
+impl Verb {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Retry => "retry",
+            Self::Skip => "skip",
+            Self::Undo => "undo",
+        }
+    }
+
+    async fn send(self, runs: &Runs, id: &str) -> Result<Asked, Error> {
+        match self {
+            Self::Retry => runs.retry(id).await,
+            Self::Skip => runs.skip(id).await,
+            Self::Undo => runs.undo(id).await,
+        }
+    }
+}
+
+/// Asks for each chosen run. One run's refusal doesn't keep the others from being asked.
+pub async fn run(context: &Context, verb: Verb, args: AskArgs) -> Done {
+    let (output, name, asked) = (context.output, args.name.as_str(), verb.as_str());
+    let reason = args.reason.as_deref().or((verb == Verb::Undo).then_some("an operator undid it"));
+    let runs = reason.into_iter().fold(Runs::of(&context.client, name)?, Runs::because);
+    let ids = if args.ids.is_empty() { select(&runs, verb, &args).await? } else { args.ids.clone() };
+    let object = |id: &str| Object::new().field("name", name).field("id", id).field("asked", asked);
+    if ids.is_empty() {
+        output.warn("no open run matches; nothing was changed");
+    }
+    if args.dry_run {
+        for id in &ids {
+            output
+                .either(|| object(id).field("applied", false), || format!("would {asked} {}", escape(id.as_bytes())))?;
+        }
+        return Ok(exit::DONE);
+    }
+    let (runs, is_single) = (&runs, args.ids.len() == 1);
+    // Without a worker, each request takes its share's lock, and two of one share would collide.
+    let at_once = if is_single || runs.workers().await?.is_empty() { 1 } else { AT_ONCE };
+    let mut answers = stream::iter(&ids).map(|id| async move { (id, verb.send(runs, id).await) }).buffered(at_once);
+    let mut refused = 0;
+    while let Some((id, answer)) = answers.next().await {
+        match answer {
+            Ok(answer) => {
+                let state = if answer == Asked::Applied { "was applied" } else { "is stored, and waits for a worker" };
+                let run = if is_single { String::new() } else { format!("{}: ", escape(id.as_bytes())) };
+                let object = || object(id).field("applied", answer == Asked::Applied);
+                output.either(object, || format!("{run}the {asked} {state}"))?;
+            }
+            Err(error) if is_single || matches!(error, Error::Client(_)) => return Err(error.into()),
+            // A run that has ended since it was listed needs nothing more.
+            Err(Error::Conflict { .. }) if args.ids.is_empty() && verb != Verb::Undo => {}
+            Err(error) => {
+                output.failure(&error.into());
+                refused += 1;
+            }
+        }
+    }
+    if refused == 0 {
+        return Ok(exit::DONE);
+    }
+    let message = format!("the {asked} failed for {refused} of {} runs", ids.len());
+    Err(Failure::new(exit::REFUSED, "CONFLICT", message).next("the errors above name them; the others were asked"))
+}
+
+async fn select(runs: &Runs, verb: Verb, args: &AskArgs) -> Result<Vec<String>, Error> {
+    let mut open = runs.open().await?;
+    open.retain(|run| {
+        // A run that no worker has taken has no step to retry or skip.
+        let can_obey = verb == Verb::Undo || run.state != RunState::Waiting;
+        can_obey && (args.all || run.stuck.is_some()) && (args.step.is_none() || run.step == args.step)
+    });
+    Ok(open.into_iter().map(|run| run.id).collect())
+}

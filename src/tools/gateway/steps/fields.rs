@@ -1,0 +1,77 @@
+//! Reads the single fields of a saga's file. Errors give the cause, and `file` adds the line.
+
+use std::time::Duration;
+
+use http::{HeaderName, HeaderValue, Method};
+use ringfence_input::{typed, values};
+use toml::Value;
+
+use super::template::Variables;
+
+/// No HTTP request should stay open longer; a higher value is probably a wrong unit.
+const WITHIN_MAX: Duration = Duration::from_secs(24 * 3600);
+/// Headers that only the worker may set, besides those that begin with `Ringfence-`.
+const RESERVED: [&str; 4] = ["content-length", "idempotency-key", "traceparent", "transfer-encoding"];
+
+/// The text of a string, or a number as it would be written.
+pub(super) fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), |text| text.trim().to_owned())
+}
+
+pub(super) fn duration(value: &Value) -> Result<Duration, String> {
+    values::positive_duration(&text(value))
+}
+
+pub(super) fn within(value: &Value) -> Result<Duration, String> {
+    Some(duration(value)?).filter(|within| *within <= WITHIN_MAX).ok_or_else(|| "the limit is one day".to_owned())
+}
+
+pub(super) fn bytes(value: &Value) -> Result<u64, String> {
+    const FORMS: &str = "write a whole number of bytes above 0, or a size such as \"500kB\", \"64MiB\" or \"2GB\"";
+    let text = text(value).to_ascii_lowercase();
+    let (number, unit) = text.split_at(text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len()));
+    let unit: u64 = match unit.trim().trim_end_matches('b') {
+        "" => 1,
+        "k" => 1_000,
+        "m" => 1_000_000,
+        "g" => 1_000_000_000,
+        "ki" => 1 << 10,
+        "mi" => 1 << 20,
+        "gi" => 1 << 30,
+        _ => return Err(FORMS.to_owned()),
+    };
+    let bytes = number.parse::<u64>().ok().and_then(|number| number.checked_mul(unit));
+    bytes.filter(|bytes| *bytes > 0).ok_or_else(|| FORMS.to_owned())
+}
+
+pub(super) fn method(value: &Value) -> Result<Method, String> {
+    let known = [Method::GET, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
+    let found = known.into_iter().find(|method| method.as_str().eq_ignore_ascii_case(&text(value)));
+    found.ok_or_else(|| "write GET, POST, PUT, PATCH or DELETE".to_owned())
+}
+
+/// Reads one status, or a list of them.
+pub(super) fn statuses(value: &Value) -> Result<Vec<u16>, String> {
+    let status = |value: &Value| {
+        let status = text(value).parse().ok().filter(|status| (200..600).contains(status));
+        status.ok_or_else(|| format!("{value} is no status from 200 to 599; write a list like [402, 409]"))
+    };
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().map(status).collect()
+}
+
+/// Replaces variables as a shell would.
+pub(super) fn expand(text: &str, variable: Variables<'_>) -> Result<String, String> {
+    // Environment files leave quotes and line ends around values.
+    let bare = |name: &str| variable(name).map(|value| values::bare(&value).to_owned());
+    typed::value(text, bare).map_err(|why| format!("it {why}"))
+}
+
+pub(super) fn header(name: &str, value: &str, variable: Variables<'_>) -> Result<(HeaderName, HeaderValue), String> {
+    let name = HeaderName::try_from(name.trim()).map_err(|_| "a header's name has only letters, digits and dashes")?;
+    if RESERVED.contains(&name.as_str()) || name.as_str().starts_with("ringfence-") {
+        return Err("the worker sets it".to_owned());
+    }
+    let mut value = HeaderValue::try_from(expand(value, variable)?).map_err(|_| "it contains a control character")?;
+    value.set_sensitive(true);
+    Ok((name, value))
+}

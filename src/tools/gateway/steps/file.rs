@@ -1,0 +1,254 @@
+//! The TOML file that defines a saga. Each refusal names a line.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderMap, Method};
+use ringfence_patterns::{Error, OnTimeout, check_name};
+use serde::Deserialize;
+use toml::{Spanned, Value};
+
+use super::definition::{Action, Call, Definition, Format, NamedStep};
+use super::fields;
+use super::target::Target;
+use super::template::{Json, Piece, Scope, Text, Variables};
+
+/// The time for one attempt, unless the step has `within`.
+const WITHIN: Duration = Duration::from_secs(60);
+
+type Field<T = Value> = Option<Spanned<T>>;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    format: Field,
+    name: Spanned<String>,
+    version: u32,
+    room: Field,
+    keep: Field<u64>,
+    keep_for: Field,
+    keep_bytes: Field,
+    step: Spanned<Vec<FileStep>>,
+}
+
+/// Unknown fields are refused: a mistyped `undo` would otherwise leave effects behind.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a step with `name`, and `run` or `wait`")]
+struct FileStep {
+    name: Spanned<String>,
+    run: Field<String>,
+    method: Field,
+    body: Field,
+    refused: Field,
+    done: Field,
+    keep_result: Field<bool>,
+    undo: Field<String>,
+    undo_method: Field,
+    undo_body: Field,
+    undo_done: Field,
+    headers: Field<BTreeMap<String, String>>,
+    within: Field,
+    deadline: Field,
+    wait: Field,
+    timeout: Field,
+    on_timeout: Field,
+}
+
+/// A mistake, and its place in the file.
+struct Mistake {
+    at: Range<usize>,
+    why: String,
+}
+
+fn mistake<T>(field: &Spanned<T>, why: impl ToString) -> Mistake {
+    Mistake { at: field.span(), why: why.to_string() }
+}
+
+/// Reads a field if the file has it.
+fn read<T, R>(name: &str, field: &Field<T>, parse: impl Fn(&T) -> Result<R, String>) -> Result<Option<R>, Mistake> {
+    field.as_ref().map(|it| parse(it.get_ref()).map_err(|why| mistake(it, format!("`{name}`: {why}")))).transpose()
+}
+
+fn span<T>(field: &Field<T>) -> Option<Range<usize>> {
+    field.as_ref().map(Spanned::span)
+}
+
+impl Definition {
+    /// Reads a definition. `variable` looks up each `${NAME}` in it.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], which names the line and the cause.
+    pub fn parse(text: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
+        let file = toml::from_str::<File>(text)
+            .map_err(|error| Mistake { at: error.span().unwrap_or_default(), why: error.message().trim().to_owned() });
+        file.and_then(|file| file.check(&variable)).map_err(|Mistake { at, why }| {
+            let index = text.get(..at.start).unwrap_or_default().matches('\n').count();
+            let pasted = text.lines().nth(index).and_then(ringfence_input::pasted);
+            let hint = pasted.map(|hint| format!("; {hint}")).unwrap_or_default();
+            Error::Invalid { message: format!("line {}: {why}{hint}", index + 1) }
+        })
+    }
+}
+
+impl File {
+    fn check(&self, variable: Variables<'_>) -> Result<Definition, Mistake> {
+        let format = read("format", &self.format, |format| match fields::text(format).as_str() {
+            "1" => Ok(Format::One),
+            "2" => Ok(Format::Two),
+            _ => Err("this version of ringfence reads the formats 1 and 2".to_owned()),
+        })?;
+        let name = self.name.get_ref().trim();
+        check_name(name).map_err(|why| mistake(&self.name, why))?;
+        let mut definition = Definition {
+            name: name.to_owned(),
+            version: self.version,
+            format: format.unwrap_or(Format::One),
+            room: None,
+            keep: None,
+            keep_for: read("keep_for", &self.keep_for, fields::duration)?,
+            keep_bytes: read("keep_bytes", &self.keep_bytes, fields::bytes)?,
+            steps: Vec::new(),
+        };
+        // The saga checks itself after each addition, which tells the line of a mistake.
+        let check = |definition: &Definition, at: Option<Range<usize>>| {
+            definition.saga().check().map_err(|why| Mistake { at: at.unwrap_or_default(), why: why.to_string() })
+        };
+        for step in self.step.get_ref() {
+            let name = step.name.get_ref().trim();
+            let scope = Scope { variable, earlier: &definition.step_names(), undone: None };
+            let action = step.check(definition.format, scope);
+            let action = action.map_err(|it| Mistake { why: format!("step `{name}`, {}", it.why), ..it })?;
+            definition.steps.push(NamedStep { name: name.to_owned(), action });
+            check(&definition, Some(step.name.span()))?;
+        }
+        check(&definition, Some(self.step.span()))?;
+        let room =
+            read("room", &self.room, |room| if room.as_integer() == Some(0) { Ok(0) } else { fields::bytes(room) })?;
+        definition.room = room.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
+        check(&definition, span(&self.room))?;
+        definition.keep = self.keep.as_ref().map(|keep| *keep.get_ref());
+        check(&definition, span(&self.keep))?;
+        Ok(definition)
+    }
+}
+
+impl FileStep {
+    fn check(&self, format: Format, scope: Scope<'_>) -> Result<Action, Mistake> {
+        if format == Format::One {
+            let names = ["body", "undo_body", "keep_result", "deadline", "wait"];
+            self.refuse(&names, "it needs `format = 2` at the top of the file")?;
+        }
+        if self.undo.is_none() {
+            self.refuse(&["undo_method", "undo_body", "undo_done"], "the step has no `undo`")?;
+        }
+        if let Some(wait) = &self.wait {
+            let names = ["run", "method", "body", "refused", "done", "keep_result", "undo", "headers", "within"];
+            self.refuse(&names, "a step that waits calls nothing; put the call into a step of its own")?;
+            self.refuse(&["deadline"], "a step that waits for a signal has a `timeout` instead")?;
+            return self.check_wait(wait);
+        }
+        self.refuse(&["timeout", "on_timeout"], "it is for `wait = \"signal\"`; a call has `within` and `deadline`")?;
+        let run = self.call(format, scope)?.ok_or_else(|| mistake(&self.name, "missing field `run`"))?;
+        let undo = self.call(format, Scope { undone: Some(self.name.get_ref().trim()), ..scope })?;
+        Ok(Action::Call { run, undo, deadline: read("deadline", &self.deadline, fields::duration)? })
+    }
+
+    /// Fails if the step has any of these fields.
+    fn refuse(&self, names: &[&str], why: &str) -> Result<(), Mistake> {
+        let all = [
+            ("run", span(&self.run)),
+            ("method", span(&self.method)),
+            ("body", span(&self.body)),
+            ("refused", span(&self.refused)),
+            ("done", span(&self.done)),
+            ("keep_result", span(&self.keep_result)),
+            ("undo", span(&self.undo)),
+            ("undo_method", span(&self.undo_method)),
+            ("undo_body", span(&self.undo_body)),
+            ("undo_done", span(&self.undo_done)),
+            ("headers", span(&self.headers)),
+            ("within", span(&self.within)),
+            ("deadline", span(&self.deadline)),
+            ("wait", span(&self.wait)),
+            ("timeout", span(&self.timeout)),
+            ("on_timeout", span(&self.on_timeout)),
+        ];
+        let found = all.into_iter().filter(|(name, _)| names.contains(name)).find_map(|(name, at)| Some((name, at?)));
+        found.map_or(Ok(()), |(name, at)| Err(Mistake { at, why: format!("`{name}`: {why}") }))
+    }
+
+    fn check_wait(&self, wait: &Spanned<Value>) -> Result<Action, Mistake> {
+        if !fields::text(wait.get_ref()).eq_ignore_ascii_case("signal") {
+            let why = |why| mistake(wait, format!("`wait` is \"signal\" or a time: {why}"));
+            let time = fields::duration(wait.get_ref()).map_err(why)?;
+            self.refuse(&["timeout", "on_timeout"], "it is for `wait = \"signal\"`")?;
+            return Ok(Action::Pause(time));
+        }
+        let timeout = read("timeout", &self.timeout, fields::duration)?;
+        let then = read("on_timeout", &self.on_timeout, |then| match fields::text(then).to_lowercase().as_str() {
+            _ if timeout.is_none() => Err("the step has no `timeout`".to_owned()),
+            "undo" => Ok(OnTimeout::Undo),
+            "continue" => Ok(OnTimeout::Continue),
+            _ => Err("write \"undo\" or \"continue\"".to_owned()),
+        })?;
+        Ok(Action::Signal(timeout.map(|time| (time, then.unwrap_or(OnTimeout::Undo)))))
+    }
+
+    /// Reads the step's call, or its undo if the scope is that of an undo.
+    fn call(&self, format: Format, scope: Scope<'_>) -> Result<Option<Arc<Call>>, Mistake> {
+        let (name, prefix, target, method, body, done, refused) = match scope.undone {
+            None => ("run", "", &self.run, &self.method, &self.body, &self.done, &self.refused),
+            Some(_) => ("undo", "undo_", &self.undo, &self.undo_method, &self.undo_body, &self.undo_done, &None),
+        };
+        let target = read(name, target, |text| match format {
+            Format::One => Target::parse(Text(vec![Piece::Literal(fields::expand(text, scope.variable)?)])),
+            Format::Two => Target::parse(Text::checked(text.trim(), scope)?),
+        })?;
+        let Some(target) = target else { return Ok(None) };
+        let method = read(&format!("{prefix}method"), method, fields::method)?.unwrap_or(Method::POST);
+        let headers = self.headers(format, scope)?;
+        let is_form = super::caller::is_form(&headers);
+        let body = read(&format!("{prefix}body"), body, |body| match body.as_str() {
+            _ if method == Method::GET => Err("a GET has no body; put the fields into the URL".to_owned()),
+            Some(text) if text.contains("\":") => Err("write a table, like { amount = \"{input.cents}\" }".to_owned()),
+            _ => Some(Json::parse(body, scope)?)
+                .filter(|body| !is_form || body.form().is_some())
+                .ok_or_else(|| "a form is a table without lists or tables in it".to_owned()),
+        })?;
+        let done = read(&format!("{prefix}done"), done, fields::statuses)?.unwrap_or_default();
+        let refused = read("refused", refused, |list| match fields::statuses(list)? {
+            list if list.iter().any(|status| done.contains(status)) => Err("a status is also in `done`".to_owned()),
+            list => Ok(list),
+        })?;
+        Ok(Some(Arc::new(Call {
+            format,
+            method,
+            target,
+            headers,
+            body,
+            within: read("within", &self.within, fields::within)?.unwrap_or(WITHIN),
+            refused: refused.unwrap_or_default(),
+            done,
+            keeps_result: scope.undone.is_none() && self.keep_result.as_ref().is_none_or(|keep| *keep.get_ref()),
+        })))
+    }
+
+    fn headers(&self, format: Format, scope: Scope<'_>) -> Result<HeaderMap, Mistake> {
+        let Some(headers) = &self.headers else { return Ok(HeaderMap::new()) };
+        let header = |(name, value): (&String, &String)| {
+            let has_field = ["{input", "{result", "{run."].iter().any(|field| value.contains(field));
+            let header = match format {
+                Format::Two if has_field => Err("fields of the run may stand only in the URL and the body".to_owned()),
+                _ => fields::header(name, value, scope.variable),
+            };
+            header.map_err(|why| mistake(headers, format!("header `{name}`: {why}")))
+        };
+        headers.get_ref().iter().map(header).collect()
+    }
+}
+
+#[cfg(test)]
+#[path = "file_tests.rs"]
+mod tests;
