@@ -20,6 +20,8 @@ pub const CLIENT_PORT_FIRST: u16 = 7601;
 pub const PEER_PORT_FIRST: u16 = 7611;
 /// The first ZooKeeper port of the local cluster.
 pub const ZOOKEEPER_PORT_FIRST: u16 = 7621;
+/// The first Redis port of the local cluster.
+pub const REDIS_PORT_FIRST: u16 = 7641;
 /// With more nodes, the port ranges above would overlap.
 pub const NODES_MAX: usize = 9;
 
@@ -49,6 +51,7 @@ pub struct Builder {
     settings: toml::Table,
     http: bool,
     zookeeper: bool,
+    redis: bool,
     tls: bool,
     environment: Vec<(String, String)>,
     members: Vec<MemberSettings>,
@@ -66,6 +69,7 @@ impl Default for Builder {
             settings: toml::Table::new(),
             http: false,
             zookeeper: false,
+            redis: false,
             tls: false,
             environment: Vec::new(),
             members: Vec::new(),
@@ -155,6 +159,13 @@ impl Builder {
         self
     }
 
+    /// Each node serves Redis' clients on a free port: [`Node::redis_address`].
+    #[must_use]
+    pub fn redis(mut self) -> Self {
+        self.redis = true;
+        self
+    }
+
     /// The ports of every node have TLS, with certificates in [`Cluster::certs`].
     #[must_use]
     pub fn tls(mut self) -> Self {
@@ -204,6 +215,11 @@ impl Builder {
             if self.zookeeper {
                 let port = ports::reserve_one()?;
                 settings.serve_zookeeper(port.number());
+                reserved.push(port);
+            }
+            if self.redis {
+                let port = ports::reserve_one()?;
+                settings.serve_redis(port.number());
                 reserved.push(port);
             }
             if let Some(authority) = &authority {

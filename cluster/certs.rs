@@ -18,10 +18,7 @@ use rcgen::{
 use ringfence_client::TlsOptions;
 use time::OffsetDateTime;
 
-use crate::{
-    error::ClusterError,
-    settings::{NodeSettings, ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN},
-};
+use crate::{error::ClusterError, settings::NodeSettings};
 
 /// The folder of the certificates in a cluster's directory.
 pub(crate) const CERTS: &str = "certs";
@@ -154,9 +151,7 @@ impl Authority {
     /// Changes a node's settings to use its certificate from this directory on all its ports.
     pub fn configure(&self, settings: &mut NodeSettings) {
         let own = self.certificate(&format!("node{}", settings.node_id));
-        if let Some(address) = settings.other.remove(ZOOKEEPER_LISTEN) {
-            settings.other.insert(ZOOKEEPER_TLS_LISTEN.to_owned(), address);
-        }
+        settings.move_protocols_to_tls();
         for port in ["client", "peer"] {
             for (part, path) in [("cert", &own.cert), ("key", &own.key), ("ca", &self.ca())] {
                 settings.other.insert(format!("{port}_tls_{part}"), path.display().to_string().into());

@@ -13,16 +13,14 @@ use std::{
 
 use crate::{
     binary,
-    builder::{CLIENT_PORT_FIRST, NODES_MAX, PEER_PORT_FIRST, Ports, ZOOKEEPER_PORT_FIRST},
+    builder::{CLIENT_PORT_FIRST, NODES_MAX, PEER_PORT_FIRST, Ports, REDIS_PORT_FIRST, ZOOKEEPER_PORT_FIRST},
     certs::{Authority, CERTS, LOCAL_NAMES, Validity},
     cluster::Cluster,
     error::ClusterError,
     node::{Keeping, Node},
     ports,
     process::Condition,
-    settings::{
-        CLIENT_TLS_CERT, MemberSettings, NodeSettings, ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN, member_on, members_from,
-    },
+    settings::{CLIENT_TLS_CERT, MemberSettings, NodeSettings, member_on, members_from},
 };
 
 /// The default directory of the editable configuration files.
@@ -141,7 +139,8 @@ impl Place {
     /// [`ClusterError::PortInUse`].
     pub fn check_ports(cluster: &Cluster) -> Result<(), ClusterError> {
         for node in cluster.nodes().iter().filter(|node| node.condition() == Condition::Gone) {
-            for address in [node.client_address(), node.peer_address()].into_iter().chain(node.zookeeper_address()) {
+            let protocols = node.zookeeper_address().into_iter().chain(node.redis_address());
+            for address in [node.client_address(), node.peer_address()].into_iter().chain(protocols) {
                 let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
                 if port.is_some_and(|port| !ports::is_free(port)) {
                     return Err(ClusterError::PortInUse { id: node.id(), address: address.to_owned() });
@@ -214,11 +213,14 @@ impl Place {
                 node.other.retain(|key, _| !key.ends_with("_listen") && !key.contains("_tls_"));
             }
         }
-        let zookeeper = match ports {
-            Some(_) => free_ports_beside(&members)?,
-            None => (ZOOKEEPER_PORT_FIRST..).take(nodes.len()).collect(),
+        let protocols: Vec<(u16, u16)> = match ports {
+            Some(_) => free_ports_beside(&members)?.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect(),
+            None => (ZOOKEEPER_PORT_FIRST..).zip(REDIS_PORT_FIRST..).take(nodes.len()).collect(),
         };
-        nodes.iter_mut().zip(zookeeper).for_each(|(node, port)| node.serve_zookeeper(port));
+        for (node, (zookeeper, redis)) in nodes.iter_mut().zip(protocols) {
+            node.serve_zookeeper(zookeeper);
+            node.serve_redis(redis);
+        }
         Ok(nodes)
     }
 
@@ -273,12 +275,9 @@ impl Place {
                 let before = NodeSettings::load(&config)?;
                 // The cluster may have another number of nodes than there are files.
                 now.members = before.members;
-                // `--tls` has moved ZooKeeper's port to TLS.
-                if before.other.contains_key(CLIENT_TLS_CERT)
-                    && !now.other.contains_key(CLIENT_TLS_CERT)
-                    && let Some(address) = now.other.remove(ZOOKEEPER_LISTEN)
-                {
-                    now.other.insert(ZOOKEEPER_TLS_LISTEN.to_owned(), address);
+                // `--tls` has moved the other protocols' ports to TLS.
+                if before.other.contains_key(CLIENT_TLS_CERT) && !now.other.contains_key(CLIENT_TLS_CERT) {
+                    now.move_protocols_to_tls();
                 }
                 for (key, file) in before.other.into_iter().filter(|(key, _)| key.contains("_tls_")) {
                     now.other.entry(key).or_insert(file);
@@ -354,19 +353,21 @@ fn members_on(count: usize, ports: Ports) -> Result<Vec<MemberSettings>, Cluster
     }
 }
 
-/// Finds at least one free port for each member. Their own ports are free too, until they start.
+/// Finds at least two free ports for each member. Their own ports are free too, until they start.
 fn free_ports_beside(members: &[MemberSettings]) -> Result<Vec<u16>, ClusterError> {
     let taken = || members.iter().flat_map(|member| [&member.client_address, &member.peer_address]);
-    let free = ports::reserve(3 * members.len())?.into_iter().map(|port| port.number());
+    let free = ports::reserve(4 * members.len())?.into_iter().map(|port| port.number());
     Ok(free.filter(|port| !taken().any(|address| address.ends_with(&format!(":{port}")))).collect())
 }
 
-/// Removes ZooKeeper's keys if the server is of an older release, which would refuse them.
+/// Removes the keys of the protocols that an older release lacks, since it would refuse them.
 fn fit_to_server(settings: &mut NodeSettings) {
     let Ok(server) = binary::find("ringfenced", binary::VARIABLE) else { return };
-    let help = std::process::Command::new(server).arg("--help").output();
-    if help.is_ok_and(|help| !String::from_utf8_lossy(&help.stdout).contains("--zookeeper-listen")) {
-        settings.other.retain(|key, _| !key.starts_with("zookeeper_"));
+    let Ok(help) = std::process::Command::new(server).arg("--help").output() else { return };
+    for protocol in ["zookeeper", "redis"] {
+        if !String::from_utf8_lossy(&help.stdout).contains(&format!("--{protocol}-listen")) {
+            settings.other.retain(|key, _| !key.starts_with(protocol));
+        }
     }
 }
 

@@ -218,6 +218,10 @@ fn tell_environment(cluster: &Cluster) {
     if !zookeeper.is_empty() {
         println!("For ZooKeeper's clients: {}", zookeeper.join(","));
     }
+    let redis: Vec<_> = cluster.nodes().iter().filter_map(Node::redis_address).collect();
+    if !redis.is_empty() {
+        println!("For Redis' clients: {}", redis.join(", "));
+    }
     println!("For the command line:\n  {line}");
 }
 
@@ -247,7 +251,8 @@ async fn show(cluster: &Cluster, json: bool) {
             let line = serde_json::json!({
                 "node": node.id(), "condition": condition, "pid": pid, "leader": leader, "term": term,
                 "client_address": node.client_address(), "peer_address": node.peer_address(),
-                "zookeeper_address": node.zookeeper_address(), "log": node.log(), "data": node.data(),
+                "zookeeper_address": node.zookeeper_address(), "redis_address": node.redis_address(),
+                "log": node.log(), "data": node.data(),
             });
             println!("{line}");
         } else {

@@ -16,7 +16,10 @@ use rustix::process::Signal;
 use crate::{
     error::ClusterError,
     process::{Condition, Process},
-    settings::{CLIENT_TLS_CERT, HTTP_LISTEN, MemberSettings, NodeSettings, ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN},
+    settings::{
+        CLIENT_TLS_CERT, HTTP_LISTEN, MemberSettings, NodeSettings, REDIS_LISTEN, REDIS_TLS_LISTEN, ZOOKEEPER_LISTEN,
+        ZOOKEEPER_TLS_LISTEN,
+    },
 };
 
 /// The time that a node gets to stop. The server's own bound is 5 s.
@@ -128,6 +131,11 @@ impl Node {
     /// `host:port` for health and metrics, if the node has such a port.
     pub fn http_address(&self) -> Option<&str> {
         self.settings.other.get(HTTP_LISTEN)?.as_str()
+    }
+
+    /// `host:port` for Redis' clients, if it serves them. It has TLS if the cluster has.
+    pub fn redis_address(&self) -> Option<&str> {
+        [REDIS_LISTEN, REDIS_TLS_LISTEN].iter().find_map(|key| self.settings.other.get(*key)?.as_str())
     }
 
     /// `host:port` for ZooKeeper's clients, if it serves them. It has TLS if the cluster has.

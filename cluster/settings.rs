@@ -20,6 +20,10 @@ pub const HTTP_LISTEN: &str = "http_listen";
 pub const ZOOKEEPER_LISTEN: &str = "zookeeper_listen";
 /// The same with TLS.
 pub const ZOOKEEPER_TLS_LISTEN: &str = "zookeeper_tls_listen";
+/// The key of the port for Redis' clients.
+pub const REDIS_LISTEN: &str = "redis_listen";
+/// The same with TLS.
+pub const REDIS_TLS_LISTEN: &str = "redis_tls_listen";
 
 /// The key for the client port's certificate. Without it, that port has no TLS.
 pub const CLIENT_TLS_CERT: &str = "client_tls_cert";
@@ -69,6 +73,20 @@ pub struct NodeSettings {
 }
 
 impl NodeSettings {
+    /// Serves Redis' clients on this port of the loopback address.
+    pub fn serve_redis(&mut self, port: u16) {
+        self.other.insert(REDIS_LISTEN.to_owned(), format!("127.0.0.1:{port}").into());
+    }
+
+    /// Moves the ports for ZooKeeper's and Redis' clients to TLS.
+    pub(crate) fn move_protocols_to_tls(&mut self) {
+        for (plain, tls) in [(ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN), (REDIS_LISTEN, REDIS_TLS_LISTEN)] {
+            if let Some(address) = self.other.remove(plain) {
+                self.other.insert(tls.to_owned(), address);
+            }
+        }
+    }
+
     /// Serves ZooKeeper's clients on this port of the loopback address.
     pub fn serve_zookeeper(&mut self, port: u16) {
         self.other.insert(ZOOKEEPER_LISTEN.to_owned(), format!("127.0.0.1:{port}").into());

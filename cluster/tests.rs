@@ -251,6 +251,7 @@ fn the_editable_files_match_the_generated_settings() {
     let nodes = NodeSettings::of_members("local", &members, Path::new(".ringfence"));
     for (mut settings, port) in nodes.into_iter().zip(crate::builder::ZOOKEEPER_PORT_FIRST..) {
         settings.serve_zookeeper(port);
+        settings.serve_redis(port - crate::builder::ZOOKEEPER_PORT_FIRST + crate::builder::REDIS_PORT_FIRST);
         let file = written.join(format!("node{}.toml", settings.node_id));
         assert_eq!(NodeSettings::load(&file).unwrap(), settings);
         let generated = scratch.path().join("generated.toml");

@@ -6,4 +6,5 @@ mod faults;
 mod http;
 mod native;
 mod operations;
+mod redis;
 mod zookeeper;

@@ -30,7 +30,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Connects to a node's ZooKeeper port, with the client's certificate if the cluster has TLS.
 pub async fn dial(world: &TestCluster, node: u64) -> Box<dyn Stream> {
-    let stream = TcpStream::connect(world.node(node).zookeeper_address().unwrap()).await.unwrap();
+    dial_address(world, world.node(node).zookeeper_address().unwrap()).await
+}
+
+/// As [`dial`], for any of the cluster's ports.
+pub async fn dial_address(world: &TestCluster, address: &str) -> Box<dyn Stream> {
+    let stream = TcpStream::connect(address).await.unwrap();
     stream.set_nodelay(true).unwrap();
     if !world.has_tls() {
         return Box::new(stream);

@@ -22,7 +22,7 @@ pub use self::{
     certificates::{CERTIFICATES, Certificate, Certificates, Port},
     histogram::{Bounds, Histogram},
     recent::Recent,
-    requests::{CODES, ETCD, GRPC, HTTP, LINK, Method, Outcome, Requests, ZOOKEEPER, writes_failed},
+    requests::{CODES, ETCD, GRPC, HTTP, LINK, Method, Outcome, REDIS, Requests, ZOOKEEPER, writes_failed},
     table::Table,
     text::Text,
 };
@@ -73,6 +73,8 @@ impl Gauge {
 pub static WATCHES: Gauge = Gauge(AtomicU64::new(0));
 /// Those among them that read history, since they began there or don't keep up.
 pub static WATCHES_BEHIND: Gauge = Gauge(AtomicU64::new(0));
+/// Connected Redis clients.
+pub static REDIS_CONNECTIONS: Gauge = Gauge(AtomicU64::new(0));
 /// Connected ZooKeeper clients.
 pub static ZOOKEEPER_CONNECTIONS: Gauge = Gauge(AtomicU64::new(0));
 /// Their watches.
@@ -142,6 +144,7 @@ pub fn write(text: &mut Text) {
     for (name, help, gauge) in [
         ("watches", "Watches that clients have here.", &WATCHES),
         ("watches_behind", "Watches that read history, since they began there or don't keep up.", &WATCHES_BEHIND),
+        ("redis_connections", "Connected Redis clients.", &REDIS_CONNECTIONS),
         ("zookeeper_connections", "Connected ZooKeeper clients.", &ZOOKEEPER_CONNECTIONS),
         ("zookeeper_watches", "Watches of ZooKeeper clients.", &ZOOKEEPER_WATCHES),
     ] {

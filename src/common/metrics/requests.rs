@@ -122,9 +122,11 @@ pub static ETCD: Requests = Requests::new("etcd");
 pub static HTTP: Requests = Requests::new("http");
 /// ZooKeeper's protocol.
 pub static ZOOKEEPER: Requests = Requests::new("zookeeper");
+/// Redis' protocol.
+pub static REDIS: Requests = Requests::new("redis");
 
 /// The calls of each door that write keys, or what leases keep alive.
-const WRITES: [(&Requests, &[&str]); 5] = [
+const WRITES: [(&Requests, &[&str]); 6] = [
     (&LINK, &["Kv/Put", "Kv/Delete", "Kv/Txn"]),
     (&GRPC, &["Kv/Put", "Kv/Delete", "Kv/Txn"]),
     (
@@ -142,6 +144,7 @@ const WRITES: [(&Requests, &[&str]); 5] = [
     ),
     (&HTTP, &["PUT /v1/kv/{key}", "DELETE /v1/kv/{key}", "DELETE /v1/kv/{prefix}/"]),
     (&ZOOKEEPER, &["create", "delete", "setData", "setACL", "multi"]),
+    (&REDIS, &["set", "setnx", "del", "unlink", "expire", "pexpire", "exec", "eval", "evalsha"]),
 ];
 
 /// Writes for which this member had no reply, or none before its client went: without a leader or a
@@ -209,7 +212,7 @@ impl Requests {
 }
 
 pub(crate) fn write(text: &mut Text) {
-    let doors = [&LINK, &GRPC, &ETCD, &HTTP, &ZOOKEEPER];
+    let doors = [&LINK, &GRPC, &ETCD, &HTTP, &ZOOKEEPER, &REDIS];
     let methods = || doors.iter().flat_map(|door| door.methods.rows().map(|(name, method)| (door.door, name, method)));
     text.family("requests_total", "counter", "Requests that have ended, by door, method and outcome.");
     for (door, name, method) in methods() {

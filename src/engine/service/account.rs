@@ -34,6 +34,8 @@ pub struct Account {
     pub bounds: Bounds,
     /// When its process, or its simulated node, began.
     pub started: Instant,
+    /// `host:port` for Redis clients, without and with TLS. Empty if that port is off.
+    pub redis_addresses: [String; 2],
 }
 
 impl Account {
@@ -91,6 +93,8 @@ impl Account {
             removed: status.removed,
             unreached: status.unreached,
             member_ids,
+            redis_address: self.redis_addresses[0].clone(),
+            redis_tls_address: self.redis_addresses[1].clone(),
             ..of_process(self.started)
         };
         (told, status.lags)

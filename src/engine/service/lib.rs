@@ -10,6 +10,7 @@
 //! |---|---|
 //! | [`streams`], `access`, [`members`] | watches, held locks, users and members, for one caller |
 //! | `attached` | ordered writes and renewals for sessions that belong to a connection |
+//! | `connections`, `session_pool`, `fresh_clock` | logins, request numbers and time, for Redis |
 //! | [`service`] | the order of one request: count → check → allow → propose → record |
 //! | [`authorization`], [`quotas`], [`audit`], `identity`, `waiting` | one step each |
 //! | [`member`] | the parts that serve every caller alike |
@@ -36,8 +37,10 @@ pub mod alarms;
 mod attached;
 pub mod audit;
 pub mod authorization;
+mod connections;
 pub mod errors;
 pub mod forwarded;
+mod fresh_clock;
 pub mod headers;
 #[cfg(not(madsim))]
 pub mod history;
@@ -64,6 +67,7 @@ pub mod reader;
 pub mod readiness;
 pub mod rescue;
 pub mod service;
+mod session_pool;
 #[cfg(not(madsim))]
 mod slow;
 pub mod spilling;
@@ -86,12 +90,14 @@ pub use access::Standing;
 pub use attached::InOrder;
 pub use audit::AuditLog;
 pub use errors::ServiceError;
+pub use fresh_clock::FreshClock;
 pub use headers::{Header, Headers};
 pub use issuer::JwtSettings;
 pub use member::{Leaving, Member};
 /// For protocols that have metrics of their own.
 pub use ringfence_metrics as metrics;
 pub use service::{Callers, Freshness, Service};
+pub use session_pool::SessionPool;
 pub use underway::Underway;
 pub use waiting::Until;
 

@@ -8,6 +8,7 @@ pub use ringfence_etcd::fuzzing::{etcd_json, etcd_requests};
 pub use ringfence_grpc::inlets::{client_requests, links};
 pub use ringfence_http::inlets::http_requests;
 pub use ringfence_raft::inlets::{log_records, peer_messages, snapshots};
+pub use ringfence_redis::fuzzing::{redis_requests, redis_scripts};
 pub use ringfence_zookeeper::inlets::zookeeper_requests;
 
 use crate::config::{Settings, Values};
@@ -26,6 +27,8 @@ pub const ALL: &[Inlet] = &[
     ("log_entries", log_entries),
     ("log_records", log_records),
     ("peer_messages", peer_messages),
+    ("redis_requests", redis_requests),
+    ("redis_scripts", redis_scripts),
     ("snapshots", snapshots),
     ("backups", backups),
     ("zookeeper_requests", zookeeper_requests),
@@ -70,6 +73,12 @@ mod tests {
     fn etcd_requests_survive_damage_at_every_byte() {
         damage_every_byte("etcd_requests", etcd_requests);
         damage_every_byte("etcd_json", etcd_json);
+    }
+
+    #[test]
+    fn redis_requests_and_scripts_survive_damage_at_every_byte() {
+        damage_every_byte("redis_requests", redis_requests);
+        damage_every_byte("redis_scripts", redis_scripts);
     }
 
     fn damage_every_byte(name: &str, target: fn(&[u8])) {

@@ -18,6 +18,7 @@ pub mod inlets;
 #[cfg(not(madsim))]
 mod measured;
 pub mod port;
+mod redis_port;
 pub mod server;
 mod zookeeper_port;
 

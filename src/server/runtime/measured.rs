@@ -37,7 +37,7 @@ const ETCD_STREAMS: [&str; 5] =
 pub fn certificates() -> Vec<Certificate> {
     let port = |served: &Served| if served.among_members { Port::Peer } else { Port::Client };
     let mut served = ringfence_tls::served();
-    // ZooKeeper's TLS port has the client port's certificate.
+    // The TLS ports for ZooKeeper and Redis have the client port's certificate.
     served.sort_by_key(|served| served.among_members);
     served.dedup();
     served.iter().map(|served| Certificate { port: port(served), ends_s: served.ends.as_secs() }).collect()

@@ -48,6 +48,8 @@ pub struct Backend<'a> {
     pub members: Members,
     /// The state that ZooKeeper's ports share.
     pub zookeeper: Arc<ringfence_zookeeper::Door>,
+    /// The state that Redis' ports share.
+    pub redis: Arc<ringfence_redis::Shared>,
     /// Whether this member is ready.
     pub readiness: Readiness,
     /// The signal that the server stops.

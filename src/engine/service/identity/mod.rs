@@ -22,11 +22,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use ringfence_core::access::{User, UserNamed};
 
-use self::logins::Logins;
 pub use self::{
     jwt::{Issuer, JwtError},
     passwords::PASSWORD_BYTES_MAX,
 };
+use self::{logins::Logins, passwords::Password};
 use crate::{ServiceError, audit::Audit, authorization::Principal, issuer::JwtSettings, member::Member};
 
 /// Tokens that are remembered, so that each is looked through once.
@@ -122,6 +122,30 @@ impl Identities {
         password: String,
         life: Duration,
     ) -> Result<String, ServiceError> {
+        let (user, password) = self.check_password(member, principal, audit, user, password).await?;
+        Ok(tokens::give(&user.name, life.min(TOKEN_LIFE_MAX), &password))
+    }
+
+    /// Checks a user's password, and returns a principal that is valid until the password changes.
+    pub(crate) async fn connect(
+        &self,
+        member: &Member,
+        audit: &Audit,
+        user: String,
+        password: String,
+    ) -> Result<Principal, ServiceError> {
+        let (user, _) = self.check_password(member, &Principal::default(), audit, user, password).await?;
+        Ok(Principal::proven(user.name.clone(), u64::MAX, Box::new(move |record| user.password == record)))
+    }
+
+    async fn check_password(
+        &self,
+        member: &Member,
+        principal: &Principal,
+        audit: &Audit,
+        user: String,
+        password: String,
+    ) -> Result<(Arc<User>, Arc<Password>), ServiceError> {
         // An unknown name may be a password in the wrong field, so the audit trail doesn't get it.
         // It takes as long to refuse as a wrong password.
         let nobody = |_| Arc::new(User { name: String::new(), password: Bytes::new(), roles: Vec::new() });
@@ -131,7 +155,7 @@ impl Identities {
             audit.record_refusal(&Principal::named(&*user.name).in_trace(principal.trace()), &wrong);
             return Err(wrong);
         };
-        Ok(tokens::give(&user.name, life.min(TOKEN_LIFE_MAX), &password))
+        Ok((user, password))
     }
 
     /// Hashes a password for the state.

@@ -6,7 +6,7 @@
 //! and none is needed: what must come after something else is asked when that is answered.
 
 use parking_lot::Mutex;
-use ringfence_core::{Command, Request};
+use ringfence_core::{Command, Op, Request, Txn};
 
 use super::{group::Size, queue::Queue};
 
@@ -42,8 +42,8 @@ impl Kind {
             | Command::ForceRelease { .. }
             | Command::SetPermits { .. }
             | Command::Proclaim { .. } => Self::Claim,
-            // Clients of other protocols take locks so.
-            Command::Txn(txn) if txn.joins_queue() => Self::Claim,
+            // etcd's clients take locks so, and Redis' clients renew them so.
+            Command::Txn(txn) if txn.joins_queue() || only_moves_ends(txn) => Self::Claim,
             Command::Txn(_)
             | Command::Tree(_)
             | Command::ChangeAccess(_)
@@ -65,6 +65,14 @@ impl Kind {
         };
         Size { requests: 16_384, bytes }
     }
+}
+
+fn only_moves_ends(txn: &Txn) -> bool {
+    let moves_end = |op: &Op| match op {
+        Op::Txn(inner) => only_moves_ends(inner),
+        op => matches!(op, Op::End(_)),
+    };
+    !txn.then.is_empty() && txn.otherwise.is_empty() && txn.then.iter().all(moves_end)
 }
 
 /// The writes of one kind that wait, and how many runners send them.
@@ -131,5 +139,21 @@ impl Lanes {
             Kind::Claim => claim,
             Kind::Data => data,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringfence_core::{Put, SetEnd};
+
+    use super::*;
+
+    #[test]
+    fn a_transaction_that_only_moves_ends_overtakes_puts() {
+        let kind = |then| Kind::of_command(&Command::Txn(Txn { then, ..Txn::default() }));
+        let (end, put) = (Op::End(SetEnd { key: "a".into(), after_ms: Some(1) }), Op::Put(Put::new("b", "")));
+        let nested = |op: &Op| Op::Txn(Txn { then: vec![op.clone()], ..Txn::default() });
+        assert_eq!([kind(vec![end.clone()]), kind(vec![nested(&end)])], [Kind::Claim; 2]);
+        assert_eq!([kind(vec![nested(&put)]), kind(vec![end, put]), kind(Vec::new())], [Kind::Data; 3]);
     }
 }

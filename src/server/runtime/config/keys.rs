@@ -86,6 +86,9 @@ pub const KEYS: &[Key] = &[
     key("zookeeper_sasl_superusers", "NAMES", "The SASL users that pass every ACL, separated by commas"),
     key("zookeeper_x509_superuser", "SUBJECT", "The subject of the certificate that passes every ACL"),
     key("zookeeper_ensemble_names", "NAMES", "The names that a ZooKeeper client may expect of this cluster"),
+    key("redis_listen", "IP:PORT", "Where to listen for Redis clients, without TLS; off unless given"),
+    key("redis_tls_listen", "IP:PORT", "The same with TLS, using the client port's certificate and CAs"),
+    key("redis_flush", "BOOL", "Whether Redis clients may delete all their keys with FLUSHDB and FLUSHALL"),
     key("join", "BOOL", "Wait to be added to a running cluster, instead of founding one"),
     key(
         "members",

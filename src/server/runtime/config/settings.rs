@@ -55,6 +55,8 @@ pub struct Settings {
     pub http_origins: Vec<String>,
     /// The ports and options for ZooKeeper's clients.
     pub zookeeper: ringfence_zookeeper::Settings,
+    /// The ports and options for Redis' clients.
+    pub redis: ringfence_redis::Settings,
     /// Wait to be added to a cluster that runs.
     pub join: bool,
     /// The founding members. The list is ignored, and may be empty, if `join` is set or the data
@@ -108,6 +110,7 @@ impl Settings {
             http_names: Vec::new(),
             http_origins: Vec::new(),
             zookeeper: ringfence_zookeeper::Settings::default(),
+            redis: ringfence_redis::Settings::default(),
             join: false,
             members: vec![founder],
             history_bytes: HISTORY_BYTES,
@@ -157,6 +160,7 @@ impl Settings {
         let http_names = reader.names("http_names");
         let http_origins = reader.origins("http_origins");
         let zookeeper = super::zookeeper::read(reader);
+        let redis = read_redis(reader);
         let join = reader.flag("join");
         let members = reader.members();
         let found_without = reader.found_without();
@@ -194,6 +198,7 @@ impl Settings {
         settings.http_names = http_names.unwrap_or_default();
         settings.http_origins = http_origins.unwrap_or_default();
         settings.zookeeper = zookeeper;
+        settings.redis = redis;
         settings.join = join.unwrap_or(settings.join);
         settings.node.found_without = found_without.unwrap_or_default();
         settings.node.heartbeat_ms = heartbeat_ms.unwrap_or(settings.node.heartbeat_ms);
@@ -250,6 +255,8 @@ impl Settings {
             ("metrics_listen", self.metrics_listen),
             ("zookeeper_listen", self.zookeeper.listen),
             ("zookeeper_tls_listen", self.zookeeper.tls_listen),
+            ("redis_listen", self.redis.listen),
+            ("redis_tls_listen", self.redis.tls_listen),
         ];
         for (index, (key, address)) in ports.iter().enumerate() {
             for (other, _) in ports.iter().take(index).filter(|(_, other)| address.is_some() && other == address) {
@@ -362,4 +369,12 @@ fn required<'a, T>(
         return None;
     }
     read(reader)
+}
+
+fn read_redis(reader: &mut Reader<'_>) -> ringfence_redis::Settings {
+    let (listen, tls_listen) = (reader.listen("redis_listen"), reader.listen("redis_tls_listen"));
+    if tls_listen.is_some() && reader.values.get("client_tls_cert").is_none() {
+        reader.bad("redis_tls_listen", "needs a certificate: set client_tls_cert and client_tls_key");
+    }
+    ringfence_redis::Settings { listen, tls_listen, flush: reader.flag("redis_flush").unwrap_or_default() }
 }

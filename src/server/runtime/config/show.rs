@@ -43,6 +43,7 @@ impl Settings {
             }
         }
         lines.extend(super::zookeeper::show(&self.zookeeper));
+        lines.extend(redis(&self.redis));
         let format = match self.log_format {
             LogFormat::Text => "text",
             LogFormat::Json => "json",
@@ -106,6 +107,13 @@ impl Settings {
         let ids: Vec<String> = self.node.found_without.iter().map(u64::to_string).collect();
         (!ids.is_empty()).then(|| quoted(&ids.join(",")))
     }
+}
+
+/// Returns the keys for Redis' clients that differ from their defaults.
+fn redis(settings: &ringfence_redis::Settings) -> impl Iterator<Item = (&'static str, String)> {
+    let ports = [("redis_listen", settings.listen), ("redis_tls_listen", settings.tls_listen)];
+    let ports = ports.into_iter().filter_map(|(key, address)| Some((key, format!("\"{}\"", address?))));
+    ports.chain(settings.flush.then(|| ("redis_flush", true.to_string())))
 }
 
 /// A TOML string.

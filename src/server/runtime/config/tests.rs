@@ -399,10 +399,12 @@ fn metrics_listen_has_its_old_name_everywhere() {
 }
 
 #[test]
-fn zookeeper_keys_are_checked() {
+fn zookeeper_and_redis_keys_are_checked() {
     for (line, problem) in [
         ("zookeeper_listen = \"127.0.0.1:7602\"", "same as client_listen"),
         ("zookeeper_tls_listen = \"127.0.0.1:2281\"", "needs a certificate"),
+        ("redis_listen = \"127.0.0.1:7602\"", "same as client_listen"),
+        ("redis_tls_listen = \"127.0.0.1:6380\"", "needs a certificate"),
         ("zookeeper_reads = \"fresh\"", "linearizable"),
         ("zookeeper_timeout_ms_max = 3000", "at least zookeeper_timeout_ms_min (4000)"),
     ] {

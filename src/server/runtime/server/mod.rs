@@ -36,7 +36,7 @@ use crate::{
     client_port,
     config::Settings,
     port::{Backend, Monitoring, Port, Ports, Serves, Serving},
-    zookeeper_port,
+    redis_port, zookeeper_port,
 };
 
 /// How long calls may take to end after the server was told to stop and its streams were ended.
@@ -111,9 +111,9 @@ fn ports(settings: &Settings) -> Result<Vec<Port>, StartError> {
     #[cfg(not(madsim))]
     let tls = settings.client_tls.as_ref().map(|files| ringfence_tls::Acceptor::new(files.of_client_port()));
     #[cfg(not(madsim))]
-    let zookeeper_tls = tls.transpose()?;
+    let protocol_tls = tls.transpose()?;
     #[cfg(not(madsim))]
-    let tls = zookeeper_tls.clone().map(|tls| tls.also(ringfence_link::PROTOCOL).also(ringfence_tls::HTTP1));
+    let tls = protocol_tls.clone().map(|tls| tls.also(ringfence_link::PROTOCOL).also(ringfence_tls::HTTP1));
     #[cfg(madsim)]
     let tls = None;
     Ok(vec![
@@ -134,8 +134,21 @@ fn ports(settings: &Settings) -> Result<Vec<Port>, StartError> {
             name: "ZooKeeper TLS",
             key: "zookeeper_tls_listen",
             // Without a certificate the port stays closed, rather than open without TLS.
-            address: settings.zookeeper.tls_listen.filter(|_| zookeeper_tls.is_some()),
-            serves: Serves::Protocol(zookeeper_port::serve, zookeeper_tls),
+            address: settings.zookeeper.tls_listen.filter(|_| protocol_tls.is_some()),
+            serves: Serves::Protocol(zookeeper_port::serve, protocol_tls.clone()),
+        },
+        Port {
+            name: "Redis",
+            key: "redis_listen",
+            address: settings.redis.listen,
+            serves: Serves::Protocol(redis_port::serve::<false>, None),
+        },
+        #[cfg(not(madsim))]
+        Port {
+            name: "Redis TLS",
+            key: "redis_tls_listen",
+            address: settings.redis.tls_listen.filter(|_| protocol_tls.is_some()),
+            serves: Serves::Protocol(redis_port::serve::<true>, protocol_tls),
         },
         #[cfg(not(madsim))]
         Port {
@@ -239,6 +252,7 @@ impl Server {
             bound,
             bounds: bounds.clone(),
             started,
+            redis_addresses: redis_port::addresses(&settings),
         };
         slot.set(account.clone());
         if settings.node.level > 0 {
@@ -266,7 +280,8 @@ impl Server {
             members.clone(),
             readiness.clone(),
         );
-        let backend = Backend { callers, members, zookeeper, readiness, stopping, settings: &settings };
+        let redis = redis_port::shared(&settings, &replica, &members);
+        let backend = Backend { callers, members, zookeeper, redis, readiness, stopping, settings: &settings };
         let (serving, _monitoring) = ports.serve(&backend);
         let (Backend { callers, readiness, stopping, .. }, serving) = (backend, Mutex::new(Some(serving)));
         Ok(Self { node, callers, replica, readiness, proposer, stopping, address, serving, _monitoring })

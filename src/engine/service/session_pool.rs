@@ -1,0 +1,89 @@
+//! Numbers the writes of clients whose protocol has no request numbers.
+//!
+//! The proposer resends a numbered write after a change of leader, and the state runs it once. So a
+//! dead leader costs these clients a pause instead of an unknown outcome.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use parking_lot::Mutex;
+use ringfence_core::{Refusal, RequestId, Txn, TxnReply};
+use tokio::time::Instant;
+
+use crate::{errors::ServiceError, proposer::WriteError, reader::ReadError, service::Service};
+
+/// A session is never renewed, so it ends by itself when its member dies.
+const SESSION_TTL_MS: u64 = 60_000;
+/// The rest of the TTL is far more than a write with all its retries takes.
+const SESSION_USED_FOR: Duration = Duration::from_secs(30);
+
+/// Sessions for each user, each with at most one write in flight.
+pub struct SessionPool {
+    owner: String,
+    idle: Mutex<BTreeMap<String, Vec<Idle>>>,
+}
+
+struct Idle {
+    next: RequestId,
+    used_until: Instant,
+}
+
+impl SessionPool {
+    /// Creates an empty pool. Operators see `owner` as the description of its sessions.
+    pub fn new(owner: String) -> Self {
+        Self { owner, idle: Mutex::default() }
+    }
+
+    /// Proposes a transaction on behalf of the service's caller, through [`Service::write`].
+    ///
+    /// # Errors
+    /// As [`Service::write`].
+    pub async fn write(&self, service: &Service, txn: &Txn) -> Result<TxnReply, ServiceError> {
+        match self.write_numbered(service, txn).await {
+            // A full state has no room for a session or its replies, but still takes deletions.
+            Err(ServiceError::Write(WriteError::StateFull { .. })) => service.write(txn.clone(), None).await,
+            reply => reply,
+        }
+    }
+
+    async fn write_numbered(&self, service: &Service, txn: &Txn) -> Result<TxnReply, ServiceError> {
+        let user = service.principal().name();
+        loop {
+            let (mut session, is_new) = match self.take(user) {
+                Some(session) => (session, false),
+                None => (self.open(service).await?, true),
+            };
+            let reply = service.write(txn.clone(), Some(session.next)).await;
+            // An operator may have closed the session, or the access rules may be new.
+            let is_lost = matches!(
+                reply,
+                Err(ServiceError::Refused(
+                    Refusal::SessionUnknown(_) | Refusal::SessionExpired(_) | Refusal::SessionForeign(_)
+                ))
+            );
+            if !is_lost {
+                session.next.sequence += 1;
+                self.idle.lock().entry(user.to_owned()).or_default().push(session);
+            }
+            if !is_lost || is_new {
+                return reply;
+            }
+        }
+    }
+
+    fn take(&self, user: &str) -> Option<Idle> {
+        let (mut idle, now) = (self.idle.lock(), Instant::now());
+        let own = idle.get_mut(user)?;
+        std::iter::from_fn(|| own.pop()).find(|session| session.used_until > now)
+    }
+
+    async fn open(&self, service: &Service) -> Result<Idle, ServiceError> {
+        let now = Instant::now();
+        self.idle.lock().retain(|_, own| own.last().is_some_and(|session| session.used_until > now));
+        match service.open_session(SESSION_TTL_MS, self.owner.clone(), None).await {
+            Ok(session) => Ok(Idle { next: RequestId { session, sequence: 1 }, used_until: now + SESSION_USED_FOR }),
+            // Only the session is in doubt. The caller's write hasn't left this member.
+            Err(error) if error.may_be_done() => Err(ReadError::NoLeader.into()),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Reads the arguments that many commands have.
+
+use bytes::Bytes;
+
+use crate::{
+    limits::DEADLINE_AHEAD_MS_MAX,
+    numbers,
+    overlay::Overlay,
+    reply::{Error, NOT_AN_INTEGER},
+};
+
+pub fn integer(text: &[u8]) -> Result<i64, Error> {
+    numbers::integer(text).ok_or(NOT_AN_INTEGER)
+}
+
+/// Returns an option's name in capitals. Longer arguments are no options.
+pub fn option(text: &[u8]) -> Vec<u8> {
+    text[..text.len().min(32)].to_ascii_uppercase()
+}
+
+pub fn pairs<'a>(command: &str, arguments: &'a [Bytes]) -> Result<&'a [[Bytes; 2]], Error> {
+    match arguments.as_chunks() {
+        (pairs, []) => Ok(pairs),
+        _ => Err(Error::arity(command)),
+    }
+}
+
+/// The unit and the origin of a time.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Time {
+    Seconds,
+    Ms,
+    AtSeconds,
+    AtMs,
+}
+
+impl Time {
+    pub fn of_option(option: &[u8]) -> Option<Self> {
+        match option {
+            b"EX" => Some(Self::Seconds),
+            b"PX" => Some(Self::Ms),
+            b"EXAT" => Some(Self::AtSeconds),
+            b"PXAT" => Some(Self::AtMs),
+            _ => None,
+        }
+    }
+
+    pub fn unit_ms(self) -> i64 {
+        if matches!(self, Self::Seconds | Self::AtSeconds) { 1000 } else { 1 }
+    }
+
+    pub fn is_absolute(self) -> bool {
+        matches!(self, Self::AtSeconds | Self::AtMs)
+    }
+
+    /// Returns the milliseconds from now to this time, which may be in the past.
+    pub fn ttl_ms(self, overlay: &mut Overlay<'_>, command: &str, text: &[u8]) -> Result<i64, Error> {
+        let given_ms = integer(text)?.checked_mul(self.unit_ms()).ok_or_else(|| invalid(command))?;
+        if !self.is_absolute() {
+            return Ok(given_ms);
+        }
+        Some(given_ms.saturating_sub(overlay.clock_ms())).filter(|ttl_ms| *ttl_ms <= DEADLINE_AHEAD_MS_MAX).ok_or(
+            Error::fixed(
+                "ERR the deadline is more than ten years after TIME, which is the cluster's clock and not the date. \
+                 Compute it from TIME, or give a TTL",
+            ),
+        )
+    }
+
+    /// As [`Self::ttl_ms`], for the commands that refuse a time that isn't positive.
+    pub fn positive_ttl_ms(self, overlay: &mut Overlay<'_>, command: &str, text: &[u8]) -> Result<i64, Error> {
+        if integer(text)? > 0 { self.ttl_ms(overlay, command, text) } else { Err(invalid(command)) }
+    }
+}
+
+fn invalid(command: &str) -> Error {
+    Error::new(format!("ERR invalid expire time in '{command}' command"))
+}

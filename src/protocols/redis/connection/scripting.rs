@@ -1,0 +1,98 @@
+//! `EVAL`, `EVALSHA` and `SCRIPT`.
+
+use bytes::Bytes;
+use ringfence_core::{Delete, Op, Put, PutEnd, Span, Txn, query::Stats};
+use ringfence_service::{ServiceError, authorization::Need, proposer::WriteError};
+
+use super::{Connection, Result};
+use crate::{
+    commands::arguments::{integer, option},
+    job::Step,
+    limits::SCRIPT_KEPT_MS,
+    overlay::Version,
+    reply::{Error, OK, Reply, excerpt},
+    sandbox::Script,
+    scripts::{SCRIPTS, key_of_script},
+};
+
+const NO_SCRIPT: Error = Error::fixed("NOSCRIPT No matching script. Please use EVAL.");
+
+impl Connection<'_> {
+    pub(super) async fn eval(&mut self, words: Vec<Bytes>, by_hash: bool, writes: bool) -> Result {
+        let source = if by_hash {
+            self.sources(&words[..1]).await?.pop().flatten()
+        } else {
+            self.shared.scripts.add(&words[0]);
+            Some(words[0].clone())
+        };
+        let script = split(&words[1..]).and_then(|(keys, arguments)| {
+            Ok(Script { source: source.ok_or(NO_SCRIPT)?, keys: keys.to_vec(), arguments: arguments.to_vec(), writes })
+        });
+        self.step(script.map_or_else(|error| Step::Known(Reply::Error(error)), Step::Script)).await
+    }
+
+    pub(super) async fn script(&mut self, arguments: &[Bytes]) -> Result {
+        match (&option(&arguments[0])[..], &arguments[1..]) {
+            (b"LOAD", [source]) => self.load(source).await,
+            (b"EXISTS", hashes @ [_, ..]) => {
+                Ok(Reply::Array(self.sources(hashes).await?.iter().map(|it| Reply::flag(it.is_some())).collect()))
+            }
+            (b"FLUSH", [] | [_]) => {
+                let then = vec![Op::Delete(Delete::new(Span::Prefix(SCRIPTS.into())))];
+                self.shared.executor.write(&self.service, &Txn { then, ..Txn::default() }).await?;
+                self.shared.scripts.clear();
+                Ok(OK)
+            }
+            (b"KILL", []) => Err(Error::fixed("NOTBUSY No scripts in execution right now.").into()),
+            (known @ (b"LOAD" | b"EXISTS" | b"FLUSH" | b"KILL"), _) => {
+                Err(Error::arity(&format!("script|{}", excerpt(known).to_lowercase())).into())
+            }
+            _ => Err(Error::subcommand("SCRIPT", &arguments[0]).into()),
+        }
+    }
+
+    async fn sources(&mut self, hashes: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
+        let hashes = || hashes.iter().map(|hash| excerpt(hash).to_ascii_lowercase());
+        let scripts = &self.shared.scripts;
+        let cached: Vec<_> = hashes().map(|hash| scripts.get(&hash)).collect();
+        if cached.iter().all(Option::is_some) {
+            return Ok(cached);
+        }
+        self.service.catch_up().await?;
+        let (_, state) = self.shared.executor.replica.state();
+        Ok(hashes().map(|hash| scripts.get(&hash).or_else(|| scripts.fetch(&hash, &state))).collect())
+    }
+
+    async fn load(&mut self, source: &Bytes) -> Result {
+        let compiled = self.step(Step::Compile(source.clone())).await?;
+        if compiled != OK {
+            return Ok(compiled);
+        }
+        let hash = self.shared.scripts.add(source);
+        let key = key_of_script(&hash);
+        if !self.is_stored(&key, source) && self.service.is_allowed(&Need::Write(Span::Key(key.clone()))) {
+            let put = Put { end: PutEnd::AfterMs(SCRIPT_KEPT_MS), ..Put::new(key, source.clone()) };
+            match self.shared.executor.write(&self.service, &Txn { then: vec![Op::Put(put)], ..Txn::default() }).await {
+                // Without room, the client still needs its script to release its locks.
+                Ok(_) | Err(ServiceError::Full { .. } | ServiceError::Write(WriteError::StateFull { .. })) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(Reply::bulk(hash))
+    }
+
+    /// Some clients load their scripts on every connection, which shouldn't cost a write each time.
+    fn is_stored(&self, key: &Bytes, source: &[u8]) -> bool {
+        let (_, state) = self.shared.executor.replica.state();
+        let now_ms = state.read(&Stats).map_or(0, |stats| stats.clock_ms);
+        state.key_ref(key).is_some_and(|stored| stored.value == source)
+            && Version::of(&state, key).end_ms > now_ms + SCRIPT_KEPT_MS / 2
+    }
+}
+
+/// Splits the words after a script into its keys and its arguments.
+fn split(words: &[Bytes]) -> Result<(&[Bytes], &[Bytes]), Error> {
+    let count =
+        usize::try_from(integer(&words[0])?).map_err(|_| Error::fixed("ERR Number of keys can't be negative"))?;
+    words[1..].split_at_checked(count).ok_or(Error::fixed("ERR Number of keys can't be greater than number of args"))
+}

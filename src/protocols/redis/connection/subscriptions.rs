@@ -1,0 +1,140 @@
+//! A connection's channels and patterns. Each is a watch on the keys that hold the messages.
+
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use futures::{
+    StreamExt as _,
+    stream::{self, AbortHandle, Abortable, BoxStream, SelectAll},
+};
+use ringfence_core::Span;
+use ringfence_service::{
+    Service, ServiceError,
+    streams::WatchStream,
+    watch::{Begin, Filter, Step},
+};
+
+use crate::{
+    failure::Failure,
+    glob,
+    limits::{SUBSCRIPTION_BYTES, SUBSCRIPTIONS_MAX},
+    overlay::check_length,
+    reply::{Error, Reply},
+    socket::Closed,
+    subscribers::{CHANNELS, Kind, Subscriber, Subscribers},
+    value::Value,
+};
+
+type Messages = BoxStream<'static, Result<Reply, Closed>>;
+
+#[derive(Default)]
+pub struct Subscriptions {
+    open: BTreeMap<(Kind, Bytes), (AbortHandle, Subscriber)>,
+    messages: SelectAll<Abortable<Messages>>,
+    pub bytes: usize,
+}
+
+/// Watches the puts to these keys from now on.
+pub async fn watch_puts(service: &Service, span: Span) -> Result<WatchStream, ServiceError> {
+    WatchStream::open(service, Filter { span, no_put: false, no_delete: true, prev_kv: false }, Begin::Next).await
+}
+
+impl Subscriptions {
+    pub fn is_empty(&self) -> bool {
+        self.open.is_empty()
+    }
+
+    /// Subscribes to all names, or to none.
+    pub async fn add(
+        &mut self,
+        service: &Service,
+        subscribers: &Arc<Subscribers>,
+        kind: Kind,
+        names: &[Bytes],
+    ) -> Result<Reply, Failure> {
+        if self.open.len() + names.len() > SUBSCRIPTIONS_MAX {
+            return Err(Error::new(format!("ERR a connection may have {SUBSCRIPTIONS_MAX} subscriptions")).into());
+        }
+        // A member that lags would deliver messages from before the subscription.
+        service.catch_up().await?;
+        let mut watches = Vec::with_capacity(names.len());
+        for name in names {
+            let key = Bytes::from([CHANNELS, if kind == Kind::Pattern { glob::prefix(name)? } else { name }].concat());
+            check_length(&key)?;
+            let span = if kind == Kind::Pattern { Span::Prefix(key) } else { Span::Key(key) };
+            let is_new = !self.open.contains_key(&(kind, name.clone()));
+            watches.push(if is_new { Some(watch_puts(service, span).await?) } else { None });
+        }
+        let replies = names.iter().zip(watches).map(|(name, watch)| {
+            if let Some(watch) = watch.filter(|_| !self.open.contains_key(&(kind, name.clone()))) {
+                let (messages, end) = stream::abortable(messages(watch, (kind == Kind::Pattern).then(|| name.clone())));
+                self.messages.push(messages);
+                self.open.insert((kind, name.clone()), (end, subscribers.add(kind, name.clone())));
+                self.bytes += SUBSCRIPTION_BYTES + name.len();
+            }
+            self.confirmation(kind, "subscribe", Some(name.clone()))
+        });
+        Ok(Reply::Several(replies.collect()))
+    }
+
+    /// Ends these subscriptions, or all of their kind.
+    pub fn remove(&mut self, kind: Kind, mut names: Vec<Bytes>) -> Reply {
+        if names.is_empty() {
+            names.extend(self.open.keys().filter(|(own, _)| *own == kind).map(|(_, name)| name.clone()));
+        }
+        if names.is_empty() {
+            return self.confirmation(kind, "unsubscribe", None);
+        }
+        let replies = names.into_iter().map(|name| {
+            if let Some((end, _)) = self.open.remove(&(kind, name.clone())) {
+                end.abort();
+                self.bytes -= SUBSCRIPTION_BYTES + name.len();
+            }
+            self.confirmation(kind, "unsubscribe", Some(name))
+        });
+        let replies = Reply::Several(replies.collect());
+        // The watches must free their places in the user's quota now, and not at the next poll.
+        self.messages = std::mem::take(&mut self.messages).into_iter().filter(|it| !it.is_aborted()).collect();
+        replies
+    }
+
+    fn confirmation(&self, kind: Kind, verb: &str, name: Option<Bytes>) -> Reply {
+        let verb = format!("{}{verb}", if kind == Kind::Pattern { "p" } else { "" });
+        Reply::Push(vec![Reply::bulk(verb), Reply::or_nil(name), Reply::count(self.open.len())])
+    }
+
+    /// Returns the next messages. Fails if a subscription can't go on without a gap.
+    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Reply, Closed>> {
+        match self.messages.poll_next_unpin(context) {
+            Poll::Ready(Some(messages)) => Poll::Ready(messages),
+            Poll::Ready(None) | Poll::Pending => Poll::Pending,
+        }
+    }
+}
+
+fn messages(watch: WatchStream, pattern: Option<Bytes>) -> Messages {
+    let next = |(mut watch, pattern): (WatchStream, Option<Bytes>)| async move {
+        let Step::Events(changes) = watch.next(None).await else { return Some((Err(Closed), (watch, pattern))) };
+        let mut pushes = Vec::new();
+        for put in changes.iter().flat_map(|change| watch.watching.select(change)).map(|event| event.version()) {
+            let channel = put.key.slice(CHANNELS.len()..);
+            let head = match &pattern {
+                None => vec![Reply::bulk("message"), Reply::Bulk(channel)],
+                Some(pattern) if glob::matches(pattern, &channel) => {
+                    vec![Reply::bulk("pmessage"), Reply::Bulk(pattern.clone()), Reply::Bulk(channel)]
+                }
+                Some(_) => continue,
+            };
+            // A put through another protocol is one message.
+            let messages =
+                if let Value::List(all) = Value::decode(put.value.clone()) { all } else { [put.value].into() };
+            pushes.extend(messages.into_iter().map(|text| Reply::Push([&head[..], &[Reply::Bulk(text)]].concat())));
+        }
+        Some((Ok(Reply::Several(pushes)), (watch, pattern)))
+    };
+    stream::unfold((watch, pattern), next).boxed()
+}

@@ -1,0 +1,78 @@
+//! Says the service's errors in Redis' words.
+
+use std::time::Duration;
+
+use ringfence_core::Refusal;
+use ringfence_service::{ServiceError, metrics::Outcome, proposer::WriteError, reader::ReadError};
+
+use crate::reply::{Error, Reply};
+
+pub const NO_LOGIN: Error = Error::fixed("NOAUTH Authentication required.");
+
+/// Why a command has no ordinary reply.
+#[derive(Debug)]
+pub enum Failure {
+    /// The command changed nothing.
+    Refused(Error),
+    /// The connection must close. Clients take every error reply for "not done", so this is the
+    /// only way to say that a write may be done.
+    Close,
+}
+
+/// The error of a member that can't serve now. Most clients retry it, and Jedis and go-redis know
+/// it by its first words.
+pub fn loading(why: impl std::fmt::Display) -> Error {
+    Error::new(format!("LOADING Redis is loading the dataset in memory. Ringfence: {why}. Try again"))
+}
+
+/// Returns how long a command waits after this error, if the cause is a rate or a full queue.
+pub fn pause(error: &ServiceError) -> Option<Duration> {
+    match error {
+        ServiceError::Bounded { retry_after_ms, .. }
+        | ServiceError::Write(WriteError::Overloaded { retry_after_ms })
+        | ServiceError::Read(ReadError::Overloaded { retry_after_ms }) => Some(Duration::from_millis(*retry_after_ms)),
+        _ => None,
+    }
+}
+
+/// Classifies a command's result for the metrics.
+pub fn outcome(result: &Result<Reply, Failure>) -> Outcome {
+    match result {
+        Ok(Reply::Error(Error(text))) | Err(Failure::Refused(Error(text))) => {
+            let is_own_fault = ["LOADING ", "TRYAGAIN ", "OOM "].iter().any(|code| text.starts_with(code));
+            if is_own_fault { Outcome::Failed } else { Outcome::Refused }
+        }
+        Ok(_) => Outcome::Ok,
+        Err(Failure::Close) => Outcome::Failed,
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Refused(error)
+    }
+}
+
+impl From<ServiceError> for Failure {
+    fn from(error: ServiceError) -> Self {
+        Self::Refused(match &error {
+            _ if error.may_be_done() => return Self::Close,
+            ServiceError::Refused(Refusal::ReplyNotKept { .. })
+            | ServiceError::Read(ReadError::Stopping)
+            | ServiceError::UnexpectedReply => return Self::Close,
+            ServiceError::Write(WriteError::StateFull { .. }) | ServiceError::Full { .. } => {
+                Error::new(format!("OOM {error}"))
+            }
+            ServiceError::Refused(Refusal::LevelTooLow { .. })
+            | ServiceError::Write(_)
+            | ServiceError::Read(_)
+            | ServiceError::Apart(_) => loading(&error),
+            ServiceError::Forbidden { principal, .. } if principal.is_empty() => NO_LOGIN,
+            ServiceError::Forbidden { .. } => Error::new(format!("NOPERM {error}")),
+            ServiceError::Unidentified(_) => {
+                Error::fixed("NOAUTH Authentication required. The user's password has changed, or the user is gone")
+            }
+            _ => Error::new(format!("ERR {error}")),
+        })
+    }
+}

@@ -1,0 +1,90 @@
+//! Runs jobs on a state without a cluster, for fuzzers and unit tests.
+
+use bytes::{Bytes, BytesMut};
+use ringfence_core::{Command, Entry, Refusal, State, levels::LEVEL_TREE};
+
+use crate::{
+    budget::Budget,
+    commands,
+    executor::explain,
+    job::{Draft, Job, Step, Work, took_effect},
+    overlay::Surroundings,
+    reply::Reply,
+    request::Parser,
+    sandbox::Script,
+    subscribers::Subscribers,
+};
+
+/// Parses the bytes as a connection's requests, and runs their commands on a new state.
+///
+/// # Panics
+/// If the requests depend on how the bytes arrive, or the state doesn't take a job's transaction.
+pub fn redis_requests(bytes: &[u8]) {
+    let requests = parse(bytes, bytes.len().max(1));
+    assert_eq!(requests, parse(bytes, 3));
+    let mut alone = Alone::new();
+    for mut words in requests {
+        if let Ok(command) = commands::find(&words.remove(0), &words) {
+            let reply = alone.run(Work::One(Step::Command(command, words)), Budget::small());
+            [false, true].into_iter().for_each(|resp3| reply.encode(resp3, &mut BytesMut::new()));
+        }
+    }
+}
+
+/// Runs the bytes as a script.
+///
+/// # Panics
+/// If the state doesn't take the script's transaction.
+pub fn redis_scripts(bytes: &[u8]) {
+    let (keys, arguments) = (vec!["a".into(), "b".into()], vec!["owner".into(), "1000".into()]);
+    let script = Script { source: Bytes::copy_from_slice(bytes), keys, arguments, writes: true };
+    Alone::new().run(Work::One(Step::Script(script)), Budget::small()).encode(true, &mut BytesMut::new());
+}
+
+fn parse(bytes: &[u8], piece_bytes: usize) -> Vec<Vec<Bytes>> {
+    let (mut parser, mut input, mut requests) = (Parser::default(), BytesMut::new(), Vec::new());
+    for piece in bytes.chunks(piece_bytes) {
+        input.extend_from_slice(piece);
+        loop {
+            match parser.next(&mut input) {
+                Ok(Some(words)) => requests.push(words),
+                Ok(None) => break,
+                Err(_) => return requests,
+            }
+        }
+    }
+    requests
+}
+
+/// A state that takes each job's transaction at once.
+pub(crate) struct Alone {
+    pub state: State,
+    pub clock_ms: u64,
+}
+
+impl Alone {
+    pub fn new() -> Self {
+        let mut alone = Self { state: State::default(), clock_ms: 1000 };
+        assert!(alone.apply(Command::RaiseLevel { level: LEVEL_TREE }).is_ok());
+        alone
+    }
+
+    pub fn apply(&mut self, command: Command) -> Result<ringfence_core::Reply, Refusal> {
+        let entry = Entry { clock_ms: self.clock_ms, wall_ms: 0, requests: vec![command.into()] };
+        self.state.apply(&entry).replies.remove(0)
+    }
+
+    pub fn draft(&self, work: Work, budget: Budget) -> Draft {
+        let around = Surroundings { state: &self.state, is_allowed: &|_| true, subscribers: &Subscribers::default() };
+        Job { database: 0, work }.run(around, budget)
+    }
+
+    pub fn run(&mut self, work: Work, budget: Budget) -> Reply {
+        let draft = self.draft(work, budget);
+        match self.apply(Command::Txn(draft.transaction())) {
+            Ok(ringfence_core::Reply::Txn(reply)) => assert!(took_effect(&reply)),
+            other => assert!(matches!(other, Err(Refusal::LimitExceeded { .. })), "{other:?}"),
+        }
+        draft.reply.map_err(explain).into()
+    }
+}

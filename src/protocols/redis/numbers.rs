@@ -1,0 +1,31 @@
+//! Reads and writes numbers as Redis does.
+
+use std::ops::Range;
+
+/// Reads an integer without blanks, a plus sign or leading zeros.
+pub fn integer(text: &[u8]) -> Option<i64> {
+    let is_canonical = matches!(text, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
+    std::str::from_utf8(text).ok().filter(|_| is_canonical)?.parse().ok()
+}
+
+/// Reads a floating-point number, which may be infinite.
+pub fn float(text: &[u8]) -> Option<f64> {
+    std::str::from_utf8(text).ok()?.parse().ok().filter(|number: &f64| !number.is_nan())
+}
+
+/// Writes the shortest text that reads as this number.
+pub fn show(number: f64) -> String {
+    if number == 0.0 || !number.is_finite() || (1e-4..1e17).contains(&number.abs()) {
+        return number.to_string();
+    }
+    let text = format!("{number:e}");
+    if text.contains("e-") { text } else { text.replace('e', "e+") }
+}
+
+/// Returns the places from `first` to `last` among `len`. Negative ones count from the end.
+pub fn places(first: i64, last: i64, len: usize) -> Range<usize> {
+    let len = i64::try_from(len).unwrap_or(i64::MAX);
+    let place = |index: i64| if index < 0 { index + len } else { index };
+    let (start, end) = (place(first).max(0), place(last).min(len - 1) + 1);
+    if start < end { start as usize..end as usize } else { 0..0 }
+}

@@ -1,0 +1,320 @@
+//! The keys that one job has touched, over one state.
+//!
+//! Invariant: the caller's right to a key is checked before the job learns anything about it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ringfence_core::{
+    Delete, Op, Put, PutEnd, Revision, SetEnd, Span, State,
+    limits::KEY_BYTES_MAX,
+    query::{EndOf, Stats},
+};
+use ringfence_service::authorization::Need;
+
+use crate::{
+    budget::{Budget, Exceeded},
+    glob,
+    limits::{KEYS_MAX, MESSAGES_KEPT_MS, TTL_MS_MAX},
+    reply::{Error, WRONG_TYPE},
+    subscribers::{CHANNELS, Subscribers},
+    value::{Collection, List, Value},
+};
+
+/// Returns the state's key for a name in a database.
+pub fn key_of(database: u8, name: &[u8]) -> Bytes {
+    [format!("redis/{database}/").as_bytes(), name].concat().into()
+}
+
+/// Checks that the state can hold a key, which ends with a client's name for it.
+pub fn check_length(key: &[u8]) -> Result<(), Error> {
+    match key.len().saturating_sub(KEY_BYTES_MAX) {
+        0 => Ok(()),
+        excess => Err(Error::new(format!("ERR the name of the key or channel is {excess} bytes too long"))),
+    }
+}
+
+/// Changes with every write to a key. Both parts are 0 for an absent key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Version {
+    pub revision: Revision,
+    pub end_ms: u64,
+}
+
+pub type Versions = BTreeMap<Bytes, Version>;
+
+impl Version {
+    pub fn of(state: &State, key: &Bytes) -> Self {
+        let revision = state.key_ref(key).map_or(0, |found| found.mod_revision);
+        Self { revision, end_ms: state.read(&EndOf(key.clone())).ok().flatten().unwrap_or(0) }
+    }
+}
+
+/// Why a whole job ends at once. A script can't catch it.
+#[derive(Clone, Debug)]
+pub enum Halt {
+    Forbidden(Need),
+    Exceeded(Exceeded),
+    TooManyKeys,
+}
+
+/// The parts of a member that a job reads.
+#[derive(Clone, Copy)]
+pub struct Surroundings<'a> {
+    pub state: &'a State,
+    pub is_allowed: &'a dyn Fn(&Need) -> bool,
+    pub subscribers: &'a Subscribers,
+}
+
+/// The reads on which a job's reply depends.
+#[derive(Default)]
+pub struct Seen {
+    pub keys: Versions,
+    /// The prefixes of the keys that it listed.
+    pub lists: Vec<Bytes>,
+    pub clock: bool,
+}
+
+/// A job's writes so far.
+#[derive(Clone, Default)]
+pub struct Changes {
+    keys: BTreeMap<Bytes, Slot>,
+    messages: BTreeMap<Bytes, List>,
+}
+
+#[derive(Clone)]
+struct Slot {
+    value: Option<Value>,
+    end: PutEnd,
+    value_written: bool,
+    end_written: bool,
+    /// The key has a new owner, and so needs a new token.
+    anew: bool,
+}
+
+pub struct Overlay<'a> {
+    around: Surroundings<'a>,
+    pub database: u8,
+    pub budget: Budget,
+    pub seen: Seen,
+    pub changes: Changes,
+    pub halted: Option<Halt>,
+}
+
+impl<'a> Overlay<'a> {
+    pub fn new(around: Surroundings<'a>, database: u8, budget: Budget) -> Self {
+        Self { around, database, budget, seen: Seen::default(), changes: Changes::default(), halted: None }
+    }
+
+    /// Ends the job. The returned error only unwinds it, and reaches no client.
+    pub fn halt(&mut self, why: Halt) -> Error {
+        self.halted.get_or_insert(why);
+        Error::fixed("ERR halted")
+    }
+
+    pub fn spend(&mut self, bytes: usize) -> Result<(), Error> {
+        self.budget.spend(bytes).map_err(|exceeded| self.halt(Halt::Exceeded(exceeded)))
+    }
+
+    fn require(&mut self, need: Need) -> Result<(), Error> {
+        if (self.around.is_allowed)(&need) { Ok(()) } else { Err(self.halt(Halt::Forbidden(need))) }
+    }
+
+    fn check_count(&mut self) -> Result<(), Error> {
+        let is_within = self.seen.keys.len() + self.changes.messages.len() <= KEYS_MAX;
+        if is_within { Ok(()) } else { Err(self.halt(Halt::TooManyKeys)) }
+    }
+
+    /// Returns the version of one of the state's keys, on which the job depends from now on.
+    pub fn see(&mut self, key: &Bytes) -> Result<Version, Error> {
+        check_length(key)?;
+        self.require(Need::Read(Span::Key(key.clone())))?;
+        let version = Version::of(self.around.state, key);
+        self.seen.keys.insert(key.clone(), version);
+        self.check_count().map(|()| version)
+    }
+
+    fn slot(&mut self, name: &[u8], writes: bool) -> Result<&mut Slot, Error> {
+        let key = key_of(self.database, name);
+        if writes {
+            self.require(Need::Write(Span::Key(key.clone())))?;
+        }
+        let slot = match self.changes.keys.remove(&key) {
+            Some(slot) => slot,
+            None => {
+                let end = if self.see(&key)?.end_ms == 0 { PutEnd::Never } else { PutEnd::Keep };
+                let stored = self.around.state.key_ref(&key).map(|found| found.value);
+                self.spend(stored.map_or(0, <[u8]>::len))?;
+                let value = stored.map(|stored| Value::decode(Bytes::copy_from_slice(stored)));
+                Slot { value, end, value_written: false, end_written: false, anew: false }
+            }
+        };
+        Ok(self.changes.keys.entry(key).or_insert(slot))
+    }
+
+    pub fn get(&mut self, name: &[u8]) -> Result<Option<&Value>, Error> {
+        Ok(self.slot(name, false)?.value.as_ref())
+    }
+
+    pub fn exists(&mut self, name: &[u8]) -> Result<bool, Error> {
+        Ok(self.get(name)?.is_some())
+    }
+
+    pub fn string(&mut self, name: &[u8]) -> Result<Option<Bytes>, Error> {
+        match self.get(name)? {
+            None => Ok(None),
+            Some(Value::String(text)) => Ok(Some(text.clone())),
+            Some(_) => Err(WRONG_TYPE),
+        }
+    }
+
+    /// Reads a collection. An absent key is an empty one.
+    pub fn read<C: Collection, T>(&mut self, name: &[u8], read: impl FnOnce(&C) -> T) -> Result<T, Error> {
+        match self.get(name)? {
+            None => Ok(read(&C::default())),
+            Some(value) => C::of(value).map(read).ok_or(WRONG_TYPE),
+        }
+    }
+
+    /// Changes a collection, unless `change` fails.
+    pub fn change<C: Collection, T>(
+        &mut self,
+        name: &[u8],
+        change: impl FnOnce(&mut C) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let mut changed = self.read(name, C::clone)?;
+        let result = change(&mut changed)?;
+        if self.read(name, |before: &C| *before != changed)? {
+            self.update(name, changed.into_value())?;
+        }
+        Ok(result)
+    }
+
+    /// Changes a key's value, and keeps its TTL and its token. `None` deletes the key.
+    pub fn update(&mut self, name: &[u8], value: Option<Value>) -> Result<(), Error> {
+        let slot = self.slot(name, true)?;
+        if value.is_none() {
+            (slot.end, slot.anew) = (PutEnd::Never, true);
+        }
+        (slot.value, slot.value_written) = (value, true);
+        Ok(())
+    }
+
+    /// Stores a string, and keeps the key's TTL. Another value than before is another owner.
+    pub fn replace(&mut self, name: &[u8], text: Bytes) -> Result<(), Error> {
+        let (slot, value) = (self.slot(name, true)?, Some(Value::String(text)));
+        slot.anew |= slot.value != value;
+        (slot.value, slot.value_written) = (value, true);
+        Ok(())
+    }
+
+    /// Returns whether the key existed.
+    pub fn delete(&mut self, name: &[u8]) -> Result<bool, Error> {
+        let existed = self.exists(name)?;
+        if existed {
+            self.update(name, None)?;
+        }
+        Ok(existed)
+    }
+
+    /// Sets or clears the TTL of a key that exists. A TTL that isn't positive deletes the key.
+    pub fn expire(&mut self, name: &[u8], ttl_ms: Option<i64>) -> Result<(), Error> {
+        let end = match ttl_ms {
+            None => PutEnd::Never,
+            Some(..=0) => return self.update(name, None),
+            Some(ttl_ms) => PutEnd::AfterMs(ttl_ms.unsigned_abs().min(TTL_MS_MAX)),
+        };
+        let slot = self.slot(name, true)?;
+        (slot.end, slot.end_written) = (end, true);
+        Ok(())
+    }
+
+    pub fn has_ttl(&mut self, name: &[u8]) -> Result<bool, Error> {
+        Ok(self.slot(name, false)?.end != PutEnd::Never)
+    }
+
+    pub fn ttl_ms(&mut self, name: &[u8]) -> Result<Option<i64>, Error> {
+        Ok(match self.slot(name, false)?.end {
+            PutEnd::Never => None,
+            PutEnd::AfterMs(ttl_ms) => Some(ttl_ms.cast_signed()),
+            PutEnd::Keep => {
+                let end_ms = self.see(&key_of(self.database, name))?.end_ms;
+                Some((end_ms.cast_signed() - self.clock_ms()).max(0))
+            }
+        })
+    }
+
+    pub fn clock_ms(&mut self) -> i64 {
+        self.seen.clock = true;
+        self.around.state.read(&Stats).map_or(0, |stats| stats.clock_ms.cast_signed())
+    }
+
+    /// Returns a key's creation revision.
+    pub fn token(&mut self, name: &[u8]) -> Result<Option<Revision>, Error> {
+        let slot = self.slot(name, false)?;
+        if slot.value_written || slot.end_written {
+            return Err(Error::fixed(
+                "ERR this script or transaction has written the key; ask for its token afterwards",
+            ));
+        }
+        Ok(self.around.state.key_ref(&key_of(self.database, name)).map(|found| found.create_revision))
+    }
+
+    /// Visits the names that match a pattern. The job doesn't conflict with their changes.
+    pub fn list(&mut self, pattern: &[u8], mut visit: impl FnMut(&[u8]) -> usize) -> Result<(), Error> {
+        let (prefix, skipped) = (key_of(self.database, glob::prefix(pattern)?), key_of(self.database, b"").len());
+        self.require(Need::Read(Span::Prefix(prefix.clone())))?;
+        self.seen.lists.push(prefix.clone());
+        let (state, own) = (self.around.state, &self.changes.keys);
+        let stored = state.keys_in(&Span::Prefix(prefix.clone())).map(|found| found.key);
+        let written = own.iter().filter(|(key, slot)| key.starts_with(&prefix) && slot.value.is_some());
+        let mut all = stored.filter(|key| !own.contains_key(*key)).chain(written.map(|(key, _)| &key[..]));
+        let spent = all.try_for_each(|key| {
+            self.budget.spend(if glob::matches(pattern, &key[skipped..]) { visit(&key[skipped..]) } else { 0 })
+        });
+        drop(all);
+        spent.map_err(|exceeded| self.halt(Halt::Exceeded(exceeded)))
+    }
+
+    /// Returns the number of this member's subscribers.
+    pub fn publish(&mut self, channel: &Bytes, message: Bytes) -> Result<usize, Error> {
+        let key = Bytes::from([CHANNELS, channel].concat());
+        check_length(&key)?;
+        self.require(Need::Write(Span::Key(key.clone())))?;
+        self.changes.messages.entry(key).or_default().push_back(message);
+        self.check_count().map(|()| self.around.subscribers.count(channel))
+    }
+
+    /// Returns the reads, the changed keys, and one operation for each of these and each channel.
+    pub fn finish(self) -> (Seen, Vec<Bytes>, Vec<Op>) {
+        let state = self.around.state;
+        let changed = self.changes.keys.into_iter().filter_map(|(key, slot)| Some((key.clone(), slot.op(key, state)?)));
+        let (keys, mut ops): (Vec<_>, Vec<_>) = changed.unzip();
+        ops.extend(self.changes.messages.into_iter().map(|(key, messages)| {
+            Op::Put(Put { end: PutEnd::AfterMs(MESSAGES_KEPT_MS), ..Put::new(key, Value::List(messages).encode()) })
+        }));
+        (self.seen, keys, ops)
+    }
+}
+
+impl Slot {
+    fn op(self, key: Bytes, state: &State) -> Option<Op> {
+        if !self.value_written && !self.end_written {
+            return None;
+        }
+        let stored = state.key_ref(&key).map(|found| found.value);
+        let Some(value) = self.value.as_ref().map(Value::encode) else {
+            return stored.map(|_| Op::Delete(Delete::new(Span::Key(key))));
+        };
+        let anew = self.anew && stored.is_some();
+        #[cfg(madsim)]
+        let anew = anew && !ringfence_probes::on(ringfence_probes::Bug::RedisTokenKept);
+        Some(match self.end {
+            // A renewal makes no revision.
+            PutEnd::AfterMs(ttl_ms) if !anew && stored == Some(&value[..]) => {
+                Op::End(SetEnd { key, after_ms: Some(ttl_ms) })
+            }
+            end => Op::Put(Put { anew, end, ..Put::new(key, value) }),
+        })
+    }
+}

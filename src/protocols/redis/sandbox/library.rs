@@ -1,0 +1,125 @@
+//! The globals of a script, but for `redis.call`, `redis.pcall`, `KEYS` and `ARGV`.
+//!
+//! The limits can't interrupt a function in C. So scripts get only those whose time is bounded by
+//! the memory that they have, and no `pcall`, which would catch the limits' errors.
+
+use mlua::{Error, Function, Lua, LuaString, MultiValue, Table, Value};
+
+use super::convert::text_in;
+use crate::{budget::Budget, scripts::hash_of};
+
+const BASE: &[&str] = &["assert", "ipairs", "pairs", "tonumber", "tostring", "type"];
+/// The results of an `unpack`. mlua holds each on a stack of 8000 places.
+const UNPACKED_MAX: i64 = 7000;
+/// The elements that an `insert` or a `remove` may move. A sparse table can claim any length.
+const MOVED_MAX: i64 = 1 << 16;
+
+/// Returns the script's environment, and its table `redis`.
+pub fn environment(lua: &Lua, budget: Budget) -> mlua::Result<(Table, Table)> {
+    let (globals, own, redis) = (lua.globals(), lua.create_table_with_capacity(0, 16)?, redis(lua)?);
+    let copy = |from: &Table, to: &Table, names: &[&str]| {
+        names.iter().try_for_each(|name| to.raw_set(*name, from.raw_get::<Value>(*name)?))
+    };
+    copy(&globals, &own, BASE)?;
+    let math: Table = globals.raw_get("math")?;
+    ["random", "randomseed"].into_iter().try_for_each(|name| math.raw_set(name, Value::Nil))?;
+    let (string, table) = (lua.create_table()?, lua.create_table()?);
+    copy(&globals.raw_get("string")?, &string, &["len", "sub"])?;
+    // The methods of a string would reach the whole library.
+    lua.set_type_metatable::<LuaString>(Some(lua.create_table_from([("__index", &string)])?));
+    copy(&globals.raw_get("table")?, &table, &["concat"])?;
+    table.raw_set("insert", lua.create_function(move |lua, arguments| insert(lua, arguments, &budget))?)?;
+    table.raw_set("remove", lua.create_function(move |_, arguments| remove(arguments, &budget))?)?;
+    for (name, library) in [("math", &math), ("string", &string), ("table", &table), ("redis", &redis)] {
+        own.raw_set(name, library)?;
+    }
+    own.raw_set("unpack", lua.create_function(unpack)?)?;
+    own.raw_set("error", lua.create_function(raise)?)?;
+    let read = lua.create_function(|_, (_, name): (Value, LuaString)| -> mlua::Result<()> {
+        Err(Error::runtime(format!("Script attempted to access nonexistent global variable '{}'", name.display())))
+    })?;
+    let write = refusal(lua, "Attempt to modify a readonly table")?;
+    own.set_metatable(Some(lua.create_table_from([("__index", read), ("__newindex", write)])?))?;
+    Ok((own, redis))
+}
+
+fn redis(lua: &Lua) -> mlua::Result<Table> {
+    let redis = lua.create_table_with_capacity(0, 16)?;
+    let error_reply = |lua: &Lua, text: String| {
+        let text = text.strip_prefix('-').unwrap_or(&text);
+        lua.create_table_from([("err", if text.contains(' ') { text.to_owned() } else { format!("ERR {text}") })])
+    };
+    redis.raw_set("error_reply", lua.create_function(error_reply)?)?;
+    redis
+        .raw_set("status_reply", lua.create_function(|lua, text: LuaString| lua.create_table_from([("ok", text)]))?)?;
+    redis.raw_set("sha1hex", lua.create_function(|_, text: LuaString| Ok(hash_of(&text.as_bytes())))?)?;
+    // Scripts for older versions of Redis call these. Clients don't write to a member's log.
+    let nothing = lua.create_function(|_, ()| Ok(true))?;
+    ["log", "replicate_commands"].into_iter().try_for_each(|name| redis.raw_set(name, &nothing))?;
+    for (level, name) in ["LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"].into_iter().enumerate() {
+        redis.raw_set(name, level)?;
+    }
+    Ok(redis)
+}
+
+fn refusal(lua: &Lua, why: &'static str) -> mlua::Result<Function> {
+    lua.create_function(move |_, ()| -> mlua::Result<()> { Err(Error::runtime(why)) })
+}
+
+/// An error that reaches the client with its own code.
+#[derive(Debug)]
+pub struct Raised(pub String);
+
+impl std::fmt::Display for Raised {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Raised {}
+
+fn raise(_: &Lua, value: Value) -> mlua::Result<()> {
+    Err(match value.as_table().and_then(|table| text_in(table, "err")) {
+        Some(text) => Error::external(Raised(text)),
+        None => Error::runtime(value.to_string()?),
+    })
+}
+
+fn unpack(_: &Lua, (table, first, last): (Table, Option<i64>, Option<i64>)) -> mlua::Result<MultiValue> {
+    let (first, last) = (first.unwrap_or(1), last.unwrap_or_else(|| length(&table)));
+    if last.saturating_sub(first) >= UNPACKED_MAX {
+        return Err(Error::runtime("too many results to unpack"));
+    }
+    (first..=last).map(|place| table.raw_get::<Value>(place)).collect()
+}
+
+fn insert(lua: &Lua, mut arguments: MultiValue, budget: &Budget) -> mlua::Result<()> {
+    let (table, value): (Table, _) = (lua.unpack(arguments.pop_front().unwrap_or_default())?, arguments.pop_back());
+    let place = match (arguments.pop_front(), arguments.is_empty() && value.is_some()) {
+        (None, true) => length(&table) + 1,
+        (Some(place), true) => lua.unpack(place)?,
+        (_, false) => return Err(Error::runtime("wrong number of arguments to 'insert'")),
+    };
+    check_moves(&table, place, budget)?;
+    if place > length(&table) { table.raw_set(place, value) } else { table.raw_insert(place, value) }
+}
+
+fn remove((table, place): (Table, Option<i64>), budget: &Budget) -> mlua::Result<Value> {
+    let place = place.unwrap_or_else(|| length(&table));
+    if !(1..=length(&table)).contains(&place) {
+        return Ok(Value::Nil);
+    }
+    check_moves(&table, place, budget)?;
+    let removed = table.raw_get(place)?;
+    table.raw_remove(place).map(|()| removed)
+}
+
+fn check_moves(table: &Table, place: i64, budget: &Budget) -> mlua::Result<()> {
+    // Lua 5.1 indexes with a C int.
+    let is_near_the_end = length(table).saturating_sub(place) <= MOVED_MAX && length(table) < i64::from(i32::MAX);
+    if is_near_the_end && !budget.is_late() { Ok(()) } else { Err(Error::runtime("too many elements to move")) }
+}
+
+fn length(table: &Table) -> i64 {
+    i64::try_from(table.raw_len()).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,75 @@
+//! Remembers scripts by their hashes.
+//!
+//! Behind a balancer, a client's `SCRIPT LOAD` and `EVALSHA` can reach different members. So the
+//! cluster also keeps each loaded script for a day.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    fmt::Write as _,
+};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use ringfence_core::State;
+use sha1::{Digest as _, Sha1};
+
+use crate::limits::{SCRIPT_BYTES_MAX, SCRIPT_CACHE_BYTES_MAX};
+
+/// The prefix of the keys of loaded scripts.
+pub const SCRIPTS: &str = "redis/script/";
+/// About the memory of a cached script, without its source.
+const ENTRY_BYTES: usize = 256;
+
+pub fn hash_of(source: &[u8]) -> String {
+    Sha1::digest(source).iter().fold(String::with_capacity(40), |mut hash, byte| {
+        let _ = write!(hash, "{byte:02x}");
+        hash
+    })
+}
+
+pub fn key_of_script(hash: &str) -> Bytes {
+    format!("{SCRIPTS}{hash}").into()
+}
+
+#[derive(Default)]
+pub struct Scripts(Mutex<Cache>);
+
+#[derive(Default)]
+struct Cache {
+    sources: BTreeMap<String, Bytes>,
+    oldest_first: VecDeque<String>,
+    bytes: usize,
+}
+
+impl Scripts {
+    /// Caches a script, and returns its hash.
+    pub fn add(&self, source: &Bytes) -> String {
+        let (hash, mut cache) = (hash_of(source), self.0.lock());
+        if source.len() <= SCRIPT_BYTES_MAX && !cache.sources.contains_key(&hash) {
+            cache.sources.insert(hash.clone(), source.clone());
+            cache.oldest_first.push_back(hash.clone());
+            cache.bytes += ENTRY_BYTES + source.len();
+        }
+        while cache.bytes > SCRIPT_CACHE_BYTES_MAX
+            && let Some(oldest) = cache.oldest_first.pop_front()
+        {
+            cache.bytes -= cache.sources.remove(&oldest).map_or(0, |source| ENTRY_BYTES + source.len());
+        }
+        hash
+    }
+
+    pub fn get(&self, hash: &str) -> Option<Bytes> {
+        self.0.lock().sources.get(hash).cloned()
+    }
+
+    /// Caches the script that another member has stored. Any client with the right to write can
+    /// store something else there, so the script counts only under its true hash.
+    pub fn fetch(&self, hash: &str, state: &State) -> Option<Bytes> {
+        let source = Bytes::copy_from_slice(state.key_ref(&key_of_script(hash))?.value);
+        (self.add(&source) == hash).then_some(source)
+    }
+
+    pub fn clear(&self) {
+        *self.0.lock() = Cache::default();
+    }
+}

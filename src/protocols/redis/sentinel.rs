@@ -1,0 +1,116 @@
+//! Answers as a Sentinel, so that clients with a list of all members find one that serves.
+//!
+//! Every member takes writes. Each still names the leader as the master, because some clients
+//! reconnect whenever two Sentinels disagree. There are no replicas.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, Shared},
+};
+use parking_lot::Mutex;
+use ringfence_service::members::Members;
+use tokio::time::Instant;
+
+use crate::{
+    commands::arguments::option,
+    failure::loading,
+    reply::{Answer, Error, Reply},
+};
+
+/// How often a member asks the others for their addresses, while Sentinel clients ask it.
+const REFRESH_EVERY: Duration = Duration::from_secs(2);
+/// The master's name in Redis' own examples. The cluster's name works too.
+const USUAL_NAME: &str = "mymaster";
+
+/// Each member's address without and with TLS.
+type Addresses = BTreeMap<u64, [String; 2]>;
+type Refresh = Shared<BoxFuture<'static, ()>>;
+
+pub struct Sentinel {
+    cluster: String,
+    own: u64,
+    members: Members,
+    addresses: Arc<Mutex<Addresses>>,
+    refresh: Mutex<Option<(Instant, Refresh)>>,
+}
+
+impl Sentinel {
+    pub fn new(cluster: &str, own: u64, members: Members) -> Self {
+        Self { cluster: cluster.to_owned(), own, members, addresses: Arc::default(), refresh: Mutex::default() }
+    }
+
+    pub async fn answer(&self, arguments: &[Bytes], tls: bool) -> Answer {
+        let (master, known) = self.survey(tls).await?;
+        let others = || known.iter().filter(|(id, _)| **id != self.own);
+        let describe = |name: &[u8], id: u64, flags: &'static str| {
+            let (host, port) = known.get(&id).cloned().unwrap_or_default();
+            Reply::map([
+                ("name", Reply::bulk(name.to_vec())),
+                ("ip", Reply::bulk(host)),
+                ("port", Reply::bulk(port)),
+                ("runid", Reply::bulk(format!("{id:040x}"))),
+                ("flags", Reply::bulk(flags)),
+                ("role-reported", Reply::bulk(flags)),
+                ("num-slaves", Reply::bulk("0")),
+                ("num-other-sentinels", Reply::bulk(others().count().to_string())),
+                ("quorum", Reply::bulk((known.len() / 2 + 1).to_string())),
+            ])
+        };
+        Ok(match (&option(&arguments[0])[..], &arguments[1..]) {
+            (b"GET-MASTER-ADDR-BY-NAME", [_]) => {
+                let (host, port) = known.get(&master).cloned().unwrap_or_default();
+                Reply::Array(vec![Reply::bulk(host), Reply::bulk(port)])
+            }
+            (b"MASTER", [name]) => describe(name, master, "master"),
+            (b"MASTERS", []) => {
+                let names = [USUAL_NAME].into_iter().chain(Some(&*self.cluster).filter(|name| *name != USUAL_NAME));
+                Reply::Array(names.map(|name| describe(name.as_bytes(), master, "master")).collect())
+            }
+            (b"REPLICAS" | b"SLAVES", [_]) => Reply::Array(Vec::new()),
+            (b"SENTINELS", [_]) => Reply::Array(
+                others().map(|(id, _)| describe(format!("{id:040x}").as_bytes(), *id, "sentinel")).collect(),
+            ),
+            (b"MYID", []) => Reply::bulk(format!("{:040x}", self.own)),
+            _ => return Err(Error::subcommand("SENTINEL", &arguments[0])),
+        })
+    }
+
+    /// Returns the master's id, and the host and port of each member that has this kind of port.
+    async fn survey(&self, tls: bool) -> Result<(u64, BTreeMap<u64, (String, String)>), Error> {
+        let refresh = self.refresh();
+        // A silent member delays the refresh, so only a client that needs it waits for it.
+        if !self.addresses.lock().contains_key(&self.members.leadership().leader.unwrap_or(self.own)) {
+            refresh.await;
+        }
+        let (addresses, members) = (self.addresses.lock().clone(), self.members.all());
+        let known = members.iter().filter_map(|member| {
+            let (host, port) = addresses.get(&member.id)?[usize::from(tls)].rsplit_once(':')?;
+            Some((member.id, (host.trim_matches(['[', ']']).to_owned(), port.to_owned())))
+        });
+        let known: BTreeMap<_, _> = known.collect();
+        let is_serving = !self.members.is_leaderless();
+        let mut candidates = self.members.leadership().leader.into_iter().chain(is_serving.then_some(self.own));
+        let master = candidates.find(|id| known.contains_key(id)).ok_or_else(|| loading("no leader is known"))?;
+        Ok((master, known))
+    }
+
+    fn refresh(&self) -> Refresh {
+        let mut last = self.refresh.lock();
+        if let Some((_, refresh)) = last.as_ref().filter(|(begun, _)| begun.elapsed() < REFRESH_EVERY) {
+            return refresh.clone();
+        }
+        let (members, addresses) = (self.members.clone(), self.addresses.clone());
+        let ask = async move {
+            let answered = members.statuses().await.into_iter().filter(|status| status.reachable);
+            let found = answered.filter_map(|it| Some((it.member?.node_id, [it.redis_address, it.redis_tls_address])));
+            addresses.lock().extend(found);
+        };
+        let refresh = ask.boxed().shared();
+        tokio::spawn(refresh.clone());
+        *last = Some((Instant::now(), refresh.clone()));
+        refresh
+    }
+}

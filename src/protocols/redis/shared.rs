@@ -1,0 +1,52 @@
+//! The settings, and the state that all connections of a member share.
+
+use std::{
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, AtomicUsize},
+    },
+};
+
+use ringfence_replica::Replica;
+use ringfence_service::members::Members;
+use tokio::time::Instant;
+
+use crate::{executor::Executor, scripts::Scripts, sentinel::Sentinel};
+
+/// The configuration keys that begin with `redis_`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// The port without TLS.
+    pub listen: Option<SocketAddr>,
+    /// The port with TLS.
+    pub tls_listen: Option<SocketAddr>,
+    /// Clients may use `FLUSHDB` and `FLUSHALL`.
+    pub flush: bool,
+}
+
+/// The state that all Redis connections of a member share.
+pub struct Shared {
+    pub(crate) settings: Settings,
+    pub(crate) members: Members,
+    pub(crate) executor: Executor,
+    pub(crate) scripts: Scripts,
+    pub(crate) sentinel: Sentinel,
+    /// The bytes that connections buffer beyond their free share.
+    pub(crate) buffered: Arc<AtomicUsize>,
+    pub(crate) last_client_id: AtomicI64,
+    pub(crate) started: Instant,
+}
+
+impl Shared {
+    /// Observes the replica if a port is configured. Nothing is written until a client writes.
+    pub fn new(settings: Settings, cluster: &str, member: u64, replica: Arc<Replica>, members: Members) -> Arc<Self> {
+        let executor = Executor::new(replica, member);
+        if settings.listen.or(settings.tls_listen).is_some() {
+            executor.replica.observe(executor.turns.clone());
+        }
+        let (sentinel, started) = (Sentinel::new(cluster, member, members.clone()), Instant::now());
+        let (scripts, buffered, last_client_id) = Default::default();
+        Arc::new(Self { settings, members, executor, scripts, sentinel, buffered, last_client_id, started })
+    }
+}

@@ -1,0 +1,133 @@
+//! A stream with a buffer for each direction, within the member's bound on all buffers.
+
+use std::{
+    future::poll_fn,
+    pin::{Pin, pin},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    task::{Context, Poll, ready},
+};
+
+use bytes::{Buf as _, BytesMut};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    time::timeout,
+};
+
+use crate::limits::{BUFFER_BYTES_FREE, BUFFER_BYTES_SHARED, CLOSING_TIMEOUT, QUEUE_BYTES_MAX};
+
+/// Room for one read: dozens of ordinary requests.
+const READ_BYTES: usize = 4096;
+
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// The connection can't go on.
+pub struct Closed;
+
+pub struct Socket {
+    stream: Box<dyn Stream>,
+    pub input: BytesMut,
+    pub output: BytesMut,
+    /// The connection's memory outside of these two buffers.
+    pub held: usize,
+    input_ended: bool,
+    all_buffered: Arc<AtomicUsize>,
+    /// This connection's part of `all_buffered`.
+    buffered: usize,
+}
+
+impl Socket {
+    pub fn new(stream: Box<dyn Stream>, all_buffered: Arc<AtomicUsize>) -> Self {
+        let (input, output) = Default::default();
+        Self { stream, input, output, held: 0, input_ended: false, all_buffered, buffered: 0 }
+    }
+
+    /// Appends at least one byte to the input.
+    pub fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Closed>> {
+        self.account()?;
+        if !self.input_ended {
+            shrink(&mut self.input);
+            self.input.reserve(READ_BYTES);
+            self.input_ended = !matches!(ready!(pin!(self.stream.read_buf(&mut self.input)).poll(context)), Ok(1..));
+        }
+        Poll::Ready(if self.input_ended { Err(Closed) } else { Ok(()) })
+    }
+
+    /// Reads ahead, and resolves when the client has gone or sends too much. Cancel safe.
+    pub fn poll_closed(&mut self, context: &mut Context<'_>) -> Poll<Closed> {
+        while self.input.len() <= QUEUE_BYTES_MAX && ready!(self.poll_receive(context)).is_ok() {}
+        Poll::Ready(Closed)
+    }
+
+    /// Sends all of the output. It reads meanwhile, because clients send a whole pipeline before
+    /// they read a reply.
+    pub async fn flush(&mut self) -> Result<(), Closed> {
+        poll_fn(|context| {
+            let sent = self.poll_send(context);
+            // A client that has only stopped sending still gets its replies.
+            if sent.is_pending() && self.poll_closed(context).is_ready() && !self.input_ended {
+                return Poll::Ready(Err(Closed));
+            }
+            sent
+        })
+        .await
+    }
+
+    fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Closed>> {
+        while !self.output.is_empty() {
+            let Ok(sent @ 1..) = ready!(Pin::new(&mut self.stream).poll_write(context, &self.output)) else {
+                return Poll::Ready(Err(Closed));
+            };
+            self.output.advance(sent);
+            shrink(&mut self.output);
+        }
+        Pin::new(&mut self.stream).poll_flush(context).map_err(|_| Closed)
+    }
+
+    /// Fails if this connection grows while all of them together buffer too much.
+    fn account(&mut self) -> Result<(), Closed> {
+        let now = (self.input.len() + self.output.len() + self.held).saturating_sub(BUFFER_BYTES_FREE);
+        let before = std::mem::replace(&mut self.buffered, now);
+        if now < before {
+            self.all_buffered.fetch_sub(before - now, Ordering::Relaxed);
+        } else if now > before {
+            let others = self.all_buffered.fetch_add(now - before, Ordering::Relaxed) - before;
+            if others + now > BUFFER_BYTES_SHARED {
+                tracing::warn!(bytes = now, "closing a Redis connection, because all of them buffer too much");
+                return Err(Closed);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the output, and waits for the client to close. Closing with unread input would reset
+    /// the connection, and the client could lose the last reply.
+    pub async fn finish(mut self) {
+        self.held = 0;
+        let finished = async {
+            self.input = BytesMut::new();
+            if self.flush().await.is_ok() && self.stream.shutdown().await.is_ok() {
+                while poll_fn(|context| self.poll_receive(context)).await.is_ok() {
+                    self.input.clear();
+                }
+            }
+        };
+        let _ = timeout(CLOSING_TIMEOUT, finished).await;
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        self.all_buffered.fetch_sub(self.buffered, Ordering::Relaxed);
+    }
+}
+
+/// Frees an empty buffer that a large message has left behind.
+fn shrink(buffer: &mut BytesMut) {
+    if buffer.is_empty() && buffer.try_reclaim(BUFFER_BYTES_FREE) {
+        *buffer = BytesMut::new();
+    }
+}

@@ -1,0 +1,56 @@
+//! Counts this member's subscribers, for the reply to `PUBLISH`.
+
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::glob;
+
+/// Enough for thousands of ordinary patterns.
+const MATCHING_TIME_MAX: Duration = Duration::from_millis(2);
+
+/// The messages of channel `x` are the changes of the key with this prefix and `x`.
+pub const CHANNELS: &[u8] = b"redis/channel/";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    Channel,
+    Pattern,
+}
+
+#[derive(Default)]
+pub struct Subscribers(Mutex<BTreeMap<(Kind, Bytes), usize>>);
+
+/// Counts as a subscriber until it is dropped.
+pub struct Subscriber(Arc<Subscribers>, (Kind, Bytes));
+
+impl Subscribers {
+    pub fn add(self: &Arc<Self>, kind: Kind, name: Bytes) -> Subscriber {
+        *self.0.lock().entry((kind, name.clone())).or_default() += 1;
+        Subscriber(self.clone(), (kind, name))
+    }
+
+    /// Counts a channel's subscribers. Other clients' patterns must not make a job fail, so those
+    /// that take too long to match are left out.
+    pub fn count(&self, channel: &Bytes) -> usize {
+        let (all, begun) = (self.0.lock(), Instant::now());
+        let patterns = all.range((Kind::Pattern, Bytes::new())..).take_while(|_| begun.elapsed() < MATCHING_TIME_MAX);
+        let matching = patterns.filter(|((_, pattern), _)| glob::matches(pattern, channel));
+        matching.map(|(_, count)| count).chain(all.get(&(Kind::Channel, channel.clone()))).sum()
+    }
+}
+
+impl Drop for Subscriber {
+    fn drop(&mut self) {
+        let mut all = self.0.0.lock();
+        match all.get_mut(&self.1) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(all.remove(&self.1)),
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Lets a member's jobs write a key one after another.
+//!
+//! Without turns, all clients that poll a lock would propose a write at each release. With them,
+//! each member proposes one. The leader's clients see a release first and would nearly always win,
+//! so a member holds its next job back after it has written a key that other members want.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use ringfence_core::{Command, Entry, Outcome, Reply, Span, State};
+use ringfence_replica::Observer;
+use tokio::{sync::OwnedMutexGuard, time::Instant};
+
+use crate::job::took_effect;
+
+/// A key counts as contended for so long after a transaction on it has failed.
+const CONTENDED_FOR: Duration = Duration::from_secs(1);
+/// The contended keys that a member remembers. Further ones get turns, but no pauses.
+const CONTENDED_MAX: usize = 1024;
+
+type Queue = Arc<tokio::sync::Mutex<()>>;
+
+#[derive(Default)]
+pub struct Turns {
+    /// Each queue with the number of jobs that hold it or wait for it.
+    queues: Mutex<BTreeMap<Bytes, (Queue, usize)>>,
+    conflicts: Mutex<BTreeMap<Bytes, Instant>>,
+}
+
+/// A job's turn on its keys, until it is dropped.
+pub struct Turn {
+    turns: Arc<Turns>,
+    keys: Vec<Bytes>,
+    guards: Vec<OwnedMutexGuard<()>>,
+}
+
+impl Turns {
+    /// Waits for the turn on all keys. They must be in order, or two jobs could deadlock. Cancel
+    /// safe.
+    pub async fn take(self: &Arc<Self>, keys: &[Bytes]) -> Turn {
+        let mut turn = Turn { turns: self.clone(), keys: Vec::new(), guards: Vec::new() };
+        for key in keys {
+            let queue = {
+                let mut queues = self.queues.lock();
+                let (queue, jobs) = queues.entry(key.clone()).or_default();
+                *jobs += 1;
+                queue.clone()
+            };
+            turn.keys.push(key.clone());
+            turn.guards.push(queue.lock_owned().await);
+        }
+        turn
+    }
+}
+
+impl Turn {
+    pub fn is_contended(&self) -> bool {
+        let conflicts = self.turns.conflicts.lock();
+        self.keys.iter().any(|key| conflicts.get(key).is_some_and(|at| at.elapsed() < CONTENDED_FOR))
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.guards.clear();
+        let mut queues = self.turns.queues.lock();
+        for key in &self.keys {
+            match queues.get_mut(key) {
+                Some((_, jobs @ 2..)) => *jobs -= 1,
+                _ => drop(queues.remove(key)),
+            }
+        }
+    }
+}
+
+impl Observer for Turns {
+    fn applied(&self, _: u64, _: &Outcome) {}
+
+    fn decided(&self, _: u64, _: u64, entry: &Entry, outcome: &Outcome) {
+        for (request, reply) in entry.requests.iter().zip(&outcome.replies) {
+            let (Command::Txn(txn), Ok(Reply::Txn(reply))) = (&request.command, reply) else { continue };
+            if took_effect(reply) {
+                continue;
+            }
+            let (mut conflicts, now) = (self.conflicts.lock(), Instant::now());
+            if conflicts.len() >= CONTENDED_MAX {
+                conflicts.retain(|_, at| now - *at < CONTENDED_FOR);
+            }
+            for compare in &txn.compare {
+                if let Span::Key(key) = &compare.span
+                    && key.starts_with(b"redis/")
+                    && conflicts.len() < CONTENDED_MAX
+                {
+                    // A slice would keep the whole entry in memory.
+                    conflicts.insert(Bytes::copy_from_slice(key), now);
+                }
+            }
+        }
+    }
+
+    fn installed(&self, _: u64, _: &State) {}
+}

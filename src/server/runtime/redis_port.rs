@@ -1,0 +1,51 @@
+//! The ports for Redis' clients, with and without TLS.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use futures::{FutureExt as _, future::BoxFuture};
+use ringfence_listen::Incoming;
+use ringfence_redis::Shared;
+use ringfence_replica::{Replica, Stopping};
+use ringfence_service::members::Members;
+
+use crate::{config::Settings, port::Backend};
+
+/// Creates the state that both ports share.
+pub fn shared(settings: &Settings, replica: &Arc<Replica>, members: &Members) -> Arc<Shared> {
+    Shared::new(settings.redis.clone(), &settings.cluster, settings.node.id, replica.clone(), members.clone())
+}
+
+/// Returns the addresses at which clients find the ports, without and with TLS. A port that listens
+/// like the client port, or on all addresses, has the host of `client_address`.
+pub fn addresses(settings: &Settings) -> [String; 2] {
+    let host = settings.node.client_address.rsplit_once(':').map_or("", |(host, _)| host);
+    let address = |listen: SocketAddr| match listen.ip() {
+        ip if ip.is_unspecified() || ip == settings.client_listen.ip() => format!("{host}:{}", listen.port()),
+        _ => listen.to_string(),
+    };
+    [settings.redis.listen, settings.redis.tls_listen].map(|listen| listen.map(address).unwrap_or_default())
+}
+
+/// Accepts connections until `closing`. They end by themselves when the member stops.
+#[cfg(not(madsim))]
+pub fn serve<const TLS: bool>(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
+    use futures::StreamExt as _;
+
+    let (shared, callers) = (backend.redis.clone(), backend.callers.clone());
+    let accept = move |connection: std::io::Result<ringfence_listen::Connection>| {
+        if let Ok(connection) = connection {
+            let service = callers.identify(None, connection.certificate_name().as_ref().map(|name| &*name.0), None);
+            tokio::spawn(ringfence_redis::serve(shared.clone(), service, connection, TLS));
+        }
+        std::future::ready(())
+    };
+    incoming.take_until(async move { closing.wait().await }).for_each(accept).boxed()
+}
+
+/// Serves the port until `closing`. Simulated connections have no certificate.
+#[cfg(madsim)]
+pub fn serve<const TLS: bool>(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
+    let (shared, service) = (backend.redis.clone(), backend.callers.anonymous().clone());
+    let serve = move |connection, _| ringfence_redis::serve(shared.clone(), service.clone(), connection, TLS);
+    incoming.serve(serve, closing).boxed()
+}

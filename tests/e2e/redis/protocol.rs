@@ -1,0 +1,91 @@
+//! The commands that belong to a connection.
+
+use ringfence_harness::{TestCluster, http, wait::until};
+
+use super::client::{CLOSED, NIL, Redis, begins, cluster};
+
+#[tokio::test]
+async fn clients_learn_what_they_ask_first() {
+    let cluster = TestCluster::of(cluster(1).http()).await;
+    let mut redis = Redis::open(&cluster, 1).await;
+    begins(&redis.ask("HELLO").await, "*14 server redis version 7.2.0 proto :2");
+    assert!(redis.ask("INFO").await.contains("ringfence_version:"));
+    assert_eq!(redis.ask("INFO replication").await, "# Replication\r\nrole:master\r\nconnected_slaves:0\r\n");
+    assert_eq!(redis.ask("SADD s a").await, "-ERR unknown command 'SADD', with args beginning with: 's' 'a' ");
+    assert!(redis.ask("FLUSHDB").await.contains("redis_flush"));
+    begins(&redis.ask("AUTH x").await, "-ERR AUTH <password> called without");
+    begins(&redis.ask("HELLO 3 AUTH default any SETNAME me").await, "%7 server redis");
+    let replies = redis.all(["CLIENT GETNAME", "GET k", "SELECT 3", "ZADD z 1.5 a", "ZRANGE z 0 0 WITHSCORES"]).await;
+    assert_eq!(replies, ["me", "_", "+OK", ":1", "*1 *2 a ,1.5"]);
+    assert_eq!(redis.all(["RESET", "ZCARD z", "GET k", "QUIT", "PING"]).await, ["+RESET", ":0", NIL, "+OK", CLOSED]);
+
+    let metrics = http::ask(cluster.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
+    for line in [r#"door="redis",method="zadd",outcome="ok"} 1"#, r#"method="unknown",outcome="refused"} 1"#] {
+        assert!(metrics.contains(line), "{line}");
+    }
+}
+
+#[tokio::test]
+async fn a_transaction_fails_after_any_change_of_a_watched_key() {
+    let cluster = TestCluster::of(cluster(3)).await;
+    let (mut redis, mut other) = (Redis::open(&cluster, 1).await, Redis::open(&cluster, 2).await);
+    for change in ["SET k b", "SET k a KEEPTTL", "PEXPIRE k 700000", "PERSIST k", "DEL k"] {
+        assert_eq!(redis.all(["SET k a PX 900000", "WATCH k"]).await, ["+OK", "+OK"]);
+        other.ask(change).await;
+        assert_eq!(redis.all(["MULTI", "SET done 1", "EXEC"]).await, ["+OK", "+QUEUED", "*-1"], "{change}");
+    }
+    let [.., done] = redis.all(["WATCH k", "MULTI", "SET k a", "SELECT 1", "INCR k", "HLEN k", "EXEC"]).await;
+    begins(&done, "*4 +OK +OK :1 -WRONGTYPE");
+    assert_eq!([redis.ask("GET k").await, other.ask("MGET k done").await], ["1", "*2 a $-1"]);
+
+    // A client that pipelines must not get an unguarded transaction when its WATCH fails.
+    let watch = format!("WATCH {}", "x".repeat(5000));
+    for first in [&watch, "PING"] {
+        let queued = if first == "PING" { "NOSUCH" } else { "PING" };
+        let [.., done] = redis.all([first, "MULTI", "DEL k", queued, "EXEC"]).await;
+        begins(&done, "-EXECABORT");
+    }
+    assert_eq!(redis.ask("GET k").await, "1");
+}
+
+#[tokio::test]
+async fn scripts_messages_and_pushes_reach_other_members() {
+    let cluster = TestCluster::of(cluster(3)).await;
+    let (mut redis, mut other) = (Redis::open(&cluster, 1).await, Redis::open(&cluster, 2).await);
+    let mut subscriber = Redis::open(&cluster, 3).await;
+    let script = "redis.call('publish', 'news', 'a') redis.call('publish', 'news', 'b') return ARGV[1]";
+    let hash = redis.ask(&format!("SCRIPT LOAD \"{script}\"")).await;
+    assert_eq!(subscriber.ask("SUBSCRIBE news").await, "*3 subscribe news :1");
+    assert_eq!(other.ask(&format!("EVALSHA {hash} 0 done")).await, "done");
+    assert_eq!([subscriber.reply().await, subscriber.reply().await], ["*3 message news a", "*3 message news b"]);
+    begins(&subscriber.ask("GET k").await, "-ERR Can't execute 'get'");
+    assert_eq!(
+        subscriber.all(["PSUBSCRIBE n?", "UNSUBSCRIBE"]).await,
+        ["*3 psubscribe n? :2", "*3 unsubscribe news :1"]
+    );
+    redis.all(["PUBLISH news c", "PUBLISH no d"]).await;
+    assert_eq!(subscriber.reply().await, "*4 pmessage n? no d");
+
+    let forged = "0".repeat(40);
+    cluster.client().await.kv().put(format!("redis/script/{forged}"), "return 1").await.unwrap();
+    begins(&other.ask(&format!("EVALSHA {forged} 0")).await, "-NOSCRIPT");
+
+    assert_eq!(other.ask("BLPOP empty 0.01").await, "*-1");
+    // The connection sends earlier replies only once it waits.
+    other.send("PING\r\nBLPOP empty list 0").await;
+    assert_eq!(other.reply().await, "+PONG");
+    assert_eq!([redis.ask("RPUSH list x").await, other.reply().await], [":1", "*2 list x"]);
+}
+
+#[tokio::test]
+async fn a_client_that_leaves_while_it_waits_takes_no_element() {
+    let cluster = TestCluster::of(cluster(1)).await;
+    let (mut redis, mut waiter) = (Redis::open(&cluster, 1).await, Redis::open(&cluster, 1).await);
+    assert_eq!(waiter.ask("PING\r\nBLPOP list 0").await, "+PONG");
+    drop(waiter);
+    until("the waiter's connection to end", async || {
+        Some(redis.ask("INFO clients").await).filter(|info| info.contains("connected_clients:1\r")).ok_or(())
+    })
+    .await;
+    assert_eq!(redis.all(["RPUSH list x", "LLEN list"]).await, [":1", ":1"]);
+}
