@@ -218,7 +218,7 @@ impl<'a> Reader<'a> {
         Some(level.to_owned())
     }
 
-    /// The founders: in a file a list of tables, elsewhere `1=client/peer,2=client/peer`.
+    /// The founders: `1=client/peer,2=client/peer`, or in a file also a list of tables.
     pub fn members(&mut self) -> Option<Vec<Member>> {
         let (value, origin) = self.values.get("members")?;
         match value {
@@ -233,7 +233,7 @@ impl<'a> Reader<'a> {
                 }
                 members.into_iter().collect()
             }
-            Value::Word(word) => {
+            Value::Word(word) | Value::Text(word) => {
                 let words = word.split(',').map(str::trim).filter(|one| !one.is_empty());
                 let members: Vec<_> = words.map(|one| self.member_of_word(one, origin)).collect();
                 members.into_iter().collect()
