@@ -53,7 +53,8 @@ def method(results: dict) -> list[str]:
     if results["java_client"] and "machine" not in results:
         # That part describes its own method.
         return []
-    built = " Ringfence is built by `scripts/release`." if results.get("settings", {}).get("shipped") else ""
+    guided = results.get("settings", {}).get("shipped")
+    built = " Ringfence is built by `scripts/release --profile-guided`." if guided else ""
     points = [
         f"{systems(results)}.{built}",
         machine(results),

@@ -72,17 +72,16 @@ class Sandbox:
         }
         (directory / "home").mkdir()
         for host in self.hosts:
-            for folder in ("usr/bin", "etc/systemd/system", "etc/cron.hourly"):
+            for folder in ("usr/bin", "etc/systemd/system", "etc/cron.hourly", "var/tmp"):
                 (directory / host / folder).mkdir(parents=True)
         for folder in ("scripts", "cluster"):
             shutil.copytree(ROOT / folder, self.checkout / folder)
-        for pattern in ("cluster/local/*.toml", "cluster/systemd/*.service"):
+        for pattern in ("cluster/local/*.toml", "cluster/systemd/*"):
             for file in self.checkout.glob(pattern):
                 file.write_text(self.localise(file.read_text(encoding="utf-8")), encoding="utf-8")
-        for folder in ("target/debug", "target/shipped"):
-            (self.checkout / folder).mkdir(parents=True)
-            for name in ("ringfenced", "ringfence", "ringfence-cluster", "examples"):
-                (self.checkout / folder / name).symlink_to(programs / name)
+        (self.checkout / "target/debug").mkdir(parents=True)
+        for name in ("ringfenced", "ringfence", "ringfence-cluster", "examples"):
+            (self.checkout / "target/debug" / name).symlink_to(programs / name)
 
     def localise(self, text: str) -> str:
         """Substitutes hosts, ports and system directories."""
@@ -149,6 +148,8 @@ def readme(sandbox: Sandbox) -> None:
 
 
 def next_week(sandbox: Sandbox) -> None:
+    (sandbox.checkout / "ringfence_1_amd64.deb").touch()
+    sandbox.environment["PATH"] = f"{sandbox.checkout}/target/debug:{os.environ['PATH']}"
     expected = ["web holds the lock", r"ringfence_leader \d"]
     expected += ["outside its role: 1", "without a login: 1", "speaks TLS"]
     sandbox.run(blocks("docs/run-it-next-week.md") + AFTER_SETUP, expected)

@@ -1,4 +1,4 @@
-"""Checks that each relative link in README.md and docs/ leads to a file and a heading."""
+"""Checks that each relative link in the top level and docs/ leads to a file and a heading."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def broken(page: Path) -> Iterator[str]:
 
 
 def main() -> None:
-    pages = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+    pages = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
     problems = [f"{page.relative_to(ROOT)}: {one}" for page in pages for one in broken(page)]
     if problems:
         sys.exit("\n".join(problems))

@@ -16,7 +16,7 @@ cargo() {
     *) return 1 ;;
     esac
 }
-for script in scripts/{release,demo,test,simulate}; do
+for script in scripts/{demo,test,simulate}; do
     eval "$script() { [[ -x $script ]]; }"
 done
 
@@ -39,6 +39,17 @@ scp() {
         fi
     done
     cp --no-dereference "${paths[@]}"
+}
+
+apt-get() {
+    [[ "$1 $2" == "install -y" && -e $3 ]]
+    local from=$MACHINES/checkout
+    cp --no-dereference "$from"/target/debug/{ringfenced,ringfence} usr/bin
+    cp "$from/cluster/systemd/ringfenced.service" etc/systemd/system
+    install -Dt usr/share/ringfence "$from/cluster/monitoring/alerts.yaml"
+    mkdir etc/ringfence
+    sed -E "s/^(cluster|node_id|members) =/#&/; s/[$]host/${PWD##*/}/" \
+        "$from/cluster/systemd/node.toml" >etc/ringfence/node.toml
 }
 
 unit_setting() { sed -n "s/^$1=//p" etc/systemd/system/ringfenced.service; }

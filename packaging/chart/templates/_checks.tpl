@@ -1,0 +1,56 @@
+{{/* Refuses values that contradict each other. */}}
+{{- define "ringfence.checkValues" -}}
+{{- $tls := .Values.tls }}
+{{- $taken := list 7601 7611 7621 }}
+{{- range $name, $port := .Values.ports }}
+{{- if $port }}
+{{- if or (lt (int $port) 1024) (has (int $port) $taken) }}
+{{- fail (printf "ports.%s is %d. Choose a port above 1023 that the pod doesn't use yet." $name (int $port)) }}
+{{- end }}
+{{- $taken = append $taken (int $port) }}
+{{- if and (hasSuffix "Tls" $name) (not $tls.clientSecret) }}
+{{- fail (printf "ports.%s needs tls.clientSecret." $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if and (or $tls.requireClientCertificates $tls.jobSecret) (not $tls.clientSecret) }}
+{{- fail "Client certificates need tls.clientSecret." }}
+{{- end }}
+{{- if and $tls.requireClientCertificates (or .Values.roles.adminSecret .Values.backup.claim) (not $tls.jobSecret) }}
+{{- fail "The jobs for roles and backups need a client certificate. Name its Secret in tls.jobSecret." }}
+{{- end }}
+{{- range $key, $_ := .Values.settings }}
+{{- if not (regexMatch "^[a-z0-9_]+$" $key) }}
+{{- fail (printf "settings.%s isn't a key of the server. Keys look like history_bytes." $key) }}
+{{- end }}
+{{- if has $key (list "members" "join" "found_without" "founding_wait_ms" "node_id" "cluster" "data_dir") }}
+{{- fail (printf "settings.%s could found a second cluster, so the chart sets it. Use the values cluster, members and restore." $key) }}
+{{- end }}
+{{- if regexMatch "_listen$|^(client|peer)_(address|tls_)" $key }}
+{{- fail (printf "The chart sets %s itself. Use the values ports and tls." $key) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Refuses upgrades that would harm the installed cluster. `helm template` sees none. */}}
+{{- define "ringfence.checkUpgrade" -}}
+{{- $name := .Release.Name }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $old := dig "metadata" "annotations" (dict) (lookup "v1" "Service" .Release.Namespace $name) }}
+{{- with get $old "ringfence/cluster" }}
+{{- if eq . $.Values.cluster }}
+{{- if and $.Values.restore (ne (get $old "ringfence/restore") "true") }}
+{{- fail (printf "A restore makes a new cluster. Set cluster to another name than %s." .) }}
+{{- end }}
+{{- else if not $.Values.restore }}
+{{- fail (printf "The installed cluster is called %s, and only a restore renames it. Set cluster=%s." . .) }}
+{{- else if $set }}
+{{- fail (printf "The old cluster must stop before a restore. Delete the StatefulSet %s and its volumes first." $name) }}
+{{- end }}
+{{- end }}
+{{- if and $set (not .Values.shrink) }}
+{{- if gt (int $set.spec.replicas) (int .Values.members) }}
+{{- fail (printf "The cluster has %d pods, and members is %d. To shrink it, remove the last members with `ringfence cluster remove`, then set shrink=true." (int $set.spec.replicas) (int .Values.members)) }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,111 @@
+{{- define "ringfence.image" -}}
+image: {{ .Values.image | default (print "localhost/ringfence:" .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.imagePullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{/* The fields that all pods share. They meet the "restricted" Pod Security Standard. */}}
+{{- define "ringfence.pod" -}}
+# Kubernetes would add variables such as RINGFENCE_PORT, which look like settings.
+enableServiceLinks: false
+automountServiceAccountToken: false
+securityContext:
+  runAsUser: 7601
+  runAsGroup: 7601
+  fsGroup: 7601
+  fsGroupChangePolicy: OnRootMismatch
+  runAsNonRoot: true
+  seccompProfile: {type: RuntimeDefault}
+{{- range $field := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+{{- with get $.Values $field }}
+{{ $field }}: {{ toJson . }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The optional ports that are on, as a JSON map from names such as `redis-tls` to numbers. */}}
+{{- define "ringfence.ports" -}}
+{{- $on := dict }}
+{{- range $name, $port := .Values.ports }}
+{{- if $port }}{{ $_ := set $on (kebabcase $name) (int $port) }}{{ end }}
+{{- end }}
+{{- toJson $on }}
+{{- end }}
+
+{{/*
+Every member is listed as a founder. An empty founder founds a cluster only if all other listed
+members answer that they are empty too. Three or five of them are a majority of a cluster of up to
+five, so no step of a resize can found a second cluster.
+*/}}
+{{- define "ringfence.members" -}}
+{{- $members := list }}
+{{- range $pod := until (int .Values.members) }}
+{{- $host := printf "%s-%d.%s-members" $.Release.Name $pod $.Release.Name }}
+{{- $members = append $members (printf "%d=%s:7601/%s:7611" (add1 $pod) $host $host) }}
+{{- end }}
+{{- join "," $members }}
+{{- end }}
+
+{{/* The variables with which `ringfence` reaches a client port that has TLS. */}}
+{{- define "ringfence.clientTls" }}
+{{- if .Values.tls.clientSecret }}
+- {name: RINGFENCE_CACERT, value: /etc/ringfence/client/ca.crt}
+{{- end }}
+{{- if .Values.tls.jobSecret }}
+- {name: RINGFENCE_CERT, value: /etc/ringfence/job/tls.crt}
+- {name: RINGFENCE_CERT_KEY, value: /etc/ringfence/job/tls.key}
+{{- end }}
+{{- end }}
+
+{{/* The pod of a job that runs `ringfence`. Takes `root`, `script`, and optionally `claim`. */}}
+{{- define "ringfence.job" -}}
+{{- $values := .root.Values }}
+{{- $secrets := dict "client" $values.tls.clientSecret "job" $values.tls.jobSecret "admin" $values.roles.adminSecret -}}
+restartPolicy: Never
+{{ include "ringfence.pod" .root }}
+containers:
+  - name: ringfence
+    {{- include "ringfence.image" .root | nindent 4 }}
+    command: ["/bin/sh", "-ec"]
+    args:
+      - |
+        {{- .script | trim | nindent 8 }}
+    env:
+      - {name: HOME, value: /tmp}
+      - {name: RINGFENCE_ENDPOINTS, value: "{{ .root.Release.Name }}:7601"}
+      {{- if $secrets.admin }}
+      - {name: ADMIN, value: {{ quote $values.roles.admin }}}
+      {{- end }}
+      {{- with include "ringfence.clientTls" .root }}{{ trim . | nindent 6 }}{{ end }}
+    resources:
+      requests: {cpu: 50m, memory: 64Mi}
+    volumeMounts:
+      - {name: tmp, mountPath: /tmp}
+      {{- range $name, $secret := $secrets }}
+      {{- if $secret }}
+      - {name: {{ $name }}, mountPath: /etc/ringfence/{{ $name }}, readOnly: true}
+      {{- end }}
+      {{- end }}
+      {{- if .claim }}
+      - {name: backups, mountPath: /backups}
+      {{- end }}
+volumes:
+  - {name: tmp, emptyDir: {}}
+  {{- range $name, $secret := $secrets }}
+  {{- if $secret }}
+  - name: {{ $name }}
+    secret:
+      secretName: {{ quote $secret }}
+      {{- if eq $name "client" }}
+      # A job has no use for the servers' key.
+      items: [{key: ca.crt, path: ca.crt}]
+      {{- end }}
+  {{- end }}
+  {{- end }}
+  {{- with .claim }}
+  - {name: backups, persistentVolumeClaim: {claimName: {{ quote . }}}}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,41 @@
+{{- define "ringfence.backupScript" }}
+umask 027
+{{- if .Values.roles.adminSecret }}
+ringfence login "$ADMIN" --password-file /etc/ringfence/admin/password
+{{- end }}
+# A restored cluster has another name, so it never deletes the old cluster's backups.
+directory=/backups/{{ .Values.cluster }}
+mkdir -p "$directory"
+rm -f "$directory"/*.partial
+ringfence backup "$directory/$(date -u +%Y%m%dT%H%M%SZ).backup"
+ls -r "$directory"/*.backup | tail -n +{{ add1 .Values.backup.keep }} | while read -r old; do rm "$old"; done
+{{- end }}
+{{- with .Values.backup.claim -}}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $.Release.Name }}-backup
+spec:
+  schedule: {{ quote $.Values.backup.schedule }}
+  suspend: {{ $.Values.restore }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 3
+      # A job that hangs would block all later ones.
+      activeDeadlineSeconds: 3000
+      template:
+        spec:
+          {{- include "ringfence.job" (dict "root" $ "claim" . "script" (include "ringfence.backupScript" $)) | nindent 10 }}
+{{- if $.Values.restore }}
+---
+# Lets the operator list and read the backups during a restore.
+apiVersion: v1
+kind: Pod
+metadata:
+  name: {{ $.Release.Name }}-backups
+spec:
+  terminationGracePeriodSeconds: 1
+  {{- include "ringfence.job" (dict "root" $ "claim" . "script" "exec sleep infinity") | nindent 2 }}
+{{- end }}
+{{- end }}

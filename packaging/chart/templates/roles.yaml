@@ -1,0 +1,18 @@
+{{- define "ringfence.rolesScript" }}
+ringfence --timeout 4m access on --admin "$ADMIN" --password-file /etc/ringfence/admin/password
+{{- end }}
+{{- /* During a restore no member serves yet, and the backup brings its own roles. */}}
+{{- if and .Values.roles.adminSecret (not .Values.restore) -}}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ .Release.Name }}-roles
+  annotations:
+    # It changes nothing once roles are on.
+    helm.sh/hook: post-install,post-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  template:
+    spec:
+      {{- include "ringfence.job" (dict "root" . "script" (include "ringfence.rolesScript" .)) | nindent 6 }}
+{{- end }}

@@ -1,0 +1,43 @@
+{{- $name := .Release.Name -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {app: {{ $name }}}
+  annotations:
+    ringfence/cluster: {{ quote .Values.cluster }}
+    ringfence/restore: {{ quote .Values.restore }}
+spec:
+  # Any ready member takes any call.
+  selector: {app: {{ $name }}}
+  ports:
+    - {name: client, port: 7601}
+    {{- range $protocol, $port := include "ringfence.ports" . | fromJson }}
+    - {name: {{ $protocol }}, port: {{ $port }}}
+    {{- end }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-page
+  labels: {app: {{ $name }}}
+spec:
+  # Operators need the page most while no member is ready.
+  publishNotReadyAddresses: true
+  selector: {app: {{ $name }}}
+  ports:
+    - {name: http, port: 7601}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-members
+  labels: {app: {{ $name }}}
+spec:
+  # Gives each pod a stable name. Members must find each other before they can become ready.
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app: {{ $name }}}
+  ports:
+    - {name: client, port: 7601}
+    - {name: peer, port: 7611}

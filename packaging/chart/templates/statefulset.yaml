@@ -1,0 +1,165 @@
+{{- include "ringfence.checkValues" . }}
+{{- include "ringfence.checkUpgrade" . }}
+{{- $name := .Release.Name }}
+{{- $ports := include "ringfence.ports" . | fromJson }}
+{{- $secrets := dict "client" .Values.tls.clientSecret "peer" .Values.tls.peerSecret "job" .Values.tls.jobSecret -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+spec:
+  serviceName: {{ $name }}-members
+  replicas: {{ .Values.members }}
+  # The first pod can't become ready alone.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {app: {{ $name }}}
+  template:
+    metadata:
+      labels: {app: {{ $name }}}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
+    spec:
+      # Covers the pause before the stop, and the server's own 5 s.
+      terminationGracePeriodSeconds: 30
+      {{- include "ringfence.pod" . | nindent 6 }}
+      {{- if .Values.oneMemberPerNode }}
+      affinity:
+        podAntiAffinity:
+          # Members on one node are lost together.
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: {{ $name }}}
+      {{- end }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson . }}
+      {{- end }}
+      containers:
+        - name: ringfenced
+          {{- include "ringfence.image" . | nindent 10 }}
+          command: ["/bin/sh", "-c"]
+          args:
+            - |
+              # Pods count from 0, and members from 1.
+              export RINGFENCE_NODE_ID=$((${HOSTNAME##*-} + 1))
+              export RINGFENCE_CLIENT_ADDRESS=$HOSTNAME.{{ $name }}-members:7601
+              export RINGFENCE_PEER_ADDRESS=$HOSTNAME.{{ $name }}-members:7611
+              # Browsers may use only these names. Add an ingress's to the setting http_names.
+              names=${RINGFENCE_HTTP_NAMES-}
+              for name in {{ $name }} {{ $name }}-page; do
+                names="$names $name $name.$NAMESPACE $name.$NAMESPACE.svc $name.$NAMESPACE.svc.{{ .Values.clusterDomain }}"
+              done
+              export RINGFENCE_HTTP_NAMES="$names"
+              # A pod that isn't listed joins the cluster, and never founds one.
+              case ",$RINGFENCE_MEMBERS" in *",$RINGFENCE_NODE_ID="*) ;; *) export RINGFENCE_JOIN=true ;; esac
+              exec ringfenced
+          lifecycle:
+            # Meanwhile all nodes learn that no new connections go here.
+            preStop: {exec: {command: [sleep, "5"]}}
+          env: &settings
+            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            # With "true", the first pod waits for a backup while its data directory is empty.
+            - {name: RESTORE, value: {{ quote .Values.restore }}}
+            - {name: RINGFENCE_CLUSTER, value: {{ quote .Values.cluster }}}
+            - {name: RINGFENCE_MEMBERS, value: {{ include "ringfence.members" . | quote }}}
+            - {name: RINGFENCE_DATA_DIR, value: /var/lib/ringfence/data}
+            - {name: RINGFENCE_CLIENT_LISTEN, value: "0.0.0.0:7601"}
+            - {name: RINGFENCE_PEER_LISTEN, value: "0.0.0.0:7611"}
+            - {name: RINGFENCE_METRICS_LISTEN, value: "0.0.0.0:7621"}
+            {{- range $protocol, $port := $ports }}
+            - {name: RINGFENCE_{{ $protocol | replace "-" "_" | upper }}_LISTEN, value: "0.0.0.0:{{ $port }}"}
+            {{- end }}
+            {{- range $port, $secret := omit $secrets "job" }}
+            {{- if $secret }}
+            - {name: RINGFENCE_{{ upper $port }}_TLS_CERT, value: /etc/ringfence/{{ $port }}/tls.crt}
+            - {name: RINGFENCE_{{ upper $port }}_TLS_KEY, value: /etc/ringfence/{{ $port }}/tls.key}
+            {{- if or (eq $port "peer") $.Values.tls.requireClientCertificates }}
+            - {name: RINGFENCE_{{ upper $port }}_TLS_CA, value: /etc/ringfence/{{ $port }}/ca.crt}
+            {{- end }}
+            {{- end }}
+            {{- end }}
+            {{- range $key, $value := merge (dict) .Values.settings (dict "log_format" "json") }}
+            {{- /* Helm reads numbers in files as floats, and would print large ones as 1e+08. */}}
+            {{- if kindIs "float64" $value }}{{ $value = int64 $value }}{{ end }}
+            {{- if kindIs "slice" $value }}{{ $value = join "," $value }}{{ end }}
+            - {name: RINGFENCE_{{ upper $key }}, value: {{ quote $value }}}
+            {{- end }}
+            # For `ringfence`, when an operator runs it with `kubectl exec`.
+            - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: RINGFENCE_ENDPOINTS, value: "$(POD).{{ $name }}-members:7601"}
+            {{- with include "ringfence.clientTls" . }}{{ trim . | nindent 12 }}{{ end }}
+          ports:
+            - {name: client, containerPort: 7601}
+            - {name: peer, containerPort: 7611}
+            - {name: http, containerPort: 7621}
+            {{- range $protocol, $port := $ports }}
+            - {name: {{ $protocol }}, containerPort: {{ $port }}}
+            {{- end }}
+          # A roll goes on once this member can serve. There is no livenessProbe: a member that can't
+          # go on exits by itself, and one that waits for a leader or for disk space must keep running.
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          resources: &resources
+            {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts: &volumes
+            - {name: data, mountPath: /var/lib/ringfence}
+            - {name: tmp, mountPath: /tmp}
+            {{- range $port, $secret := $secrets }}
+            {{- if $secret }}
+            - {name: {{ $port }}, mountPath: /etc/ringfence/{{ $port }}, readOnly: true}
+            {{- end }}
+            {{- end }}
+      initContainers:
+        # Restores before the first pod's server starts. The other pods wait for that server, so none
+        # founds an empty cluster. A second restore would make a second cluster, so the backup is
+        # removed afterwards, and none is restored while another member serves.
+        - name: restore
+          {{- include "ringfence.image" . | nindent 10 }}
+          command: ["/bin/sh", "-ec"]
+          args:
+            - |
+              [ "$RESTORE" = true ] && [ "${HOSTNAME##*-}" = 0 ] || exit 0
+              data=$RINGFENCE_DATA_DIR
+              backup=${data%/*}/restore.backup
+              host=$HOSTNAME.{{ $name }}-members
+              another_serves() {
+                for pod in {{ untilStep 1 (int .Values.members) 1 | join " " }}; do
+                  RINGFENCE_METRICS_LISTEN={{ $name }}-$pod.{{ $name }}-members:7621 timeout 2 ringfence-healthy 2>/dev/null && return
+                done
+                return 1
+              }
+              [ -e "$data/log" ] || echo "waiting for $backup; if the other members have the data, turn the restore off instead"
+              while [ -e "$data/restoring" ] || [ ! -e "$data/log" ]; do
+                if [ -e "$data/restoring" ]; then mv "$data" "$data.cut-off.$(date +%s)"; fi
+                if another_serves; then echo "another member serves, so this one rejoins without a backup"; break; fi
+                if [ ! -e "$backup" ]; then sleep 1; continue; fi
+                ringfenced restore "$backup" --node-id 1 --client-address "$host:7601" --peer-address "$host:7611" && break
+                mv "$backup" "$backup.refused"
+                echo "waiting for another $backup"
+              done
+              rm -f "$backup" "$backup.refused"
+          env: *settings
+          resources: *resources
+          volumeMounts: *volumes
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        {{- range $port, $secret := $secrets }}
+        {{- if $secret }}
+        - {name: {{ $port }}, secret: {secretName: {{ quote $secret }}}}
+        {{- end }}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        # The disk must really sync: acknowledged writes have to survive a power cut.
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}

@@ -1,0 +1,81 @@
+# docs/kubernetes.md explains how to install, resize and restore.
+
+# The cluster's name. It can change only with a restore.
+cluster: kubernetes
+# 3 members survive one failure, and 5 survive two.
+members: 3
+# Confirms that `ringfence cluster remove` has removed members 4 and 5, so that their pods may go.
+shrink: false
+# Makes the first pod wait for a backup while its volume is empty. The others wait for that pod.
+restore: false
+
+# By default, the name under which the released image loads: localhost/ringfence:VERSION.
+image: ""
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Port 7601 always serves gRPC, etcd's API, HTTP and the operators' page. These ports are off at 0.
+# Those with TLS need tls.clientSecret; the other two never have TLS.
+ports:
+  zookeeper: 0 # usually 2181
+  zookeeperTls: 0 # 2281
+  redis: 0 # 6379
+  redisTls: 0 # 6380
+
+# Names of Secrets with tls.crt, tls.key and ca.crt. Members notice renewed certificates.
+tls:
+  # For the client ports. It must name RELEASE, and RELEASE-N.RELEASE-members for each pod.
+  clientSecret: ""
+  # For the peer port. It must name RELEASE-N.RELEASE-members, for server and client authentication.
+  peerSecret: ""
+  # Requires client certificates from the ca.crt of clientSecret.
+  requireClientCertificates: false
+  # If they are required, the certificate for the chart's jobs and for `ringfence` in the pods.
+  jobSecret: ""
+
+roles:
+  # The name of a Secret with the key `password`. A job then adds the admin and enforces roles, and
+  # backups log in as that admin.
+  adminSecret: ""
+  admin: admin
+
+backup:
+  # The name of your PersistentVolumeClaim for backups; none are taken without it. It isn't part of
+  # the release, so it outlives an uninstall.
+  claim: ""
+  schedule: "17 * * * *"
+  # How many files of this cluster to keep.
+  keep: 24
+
+monitoring:
+  # These two need the Prometheus operator. The job's name is the release's.
+  podMonitor: false
+  alerts: false
+  # Labels by which your Prometheus selects them.
+  labels: {}
+  # A ConfigMap for Grafana's sidecar.
+  dashboard: false
+
+# Other keys of docs/configuration.md, such as `history_bytes: 134217728`.
+settings: {}
+
+# The disk must really sync when it says so. Kubernetes can't change these two after the install.
+storage:
+  size: 8Gi
+  className: ""
+
+# Up to 1 GiB is for the server, and the rest for its state.
+resources:
+  requests: {cpu: 250m, memory: 2Gi}
+  limits: {memory: 2Gi}
+
+# Members on one node are lost together. Turn this off only to try things.
+oneMemberPerNode: true
+# Lets only members reach the peer port.
+networkPolicy: true
+clusterDomain: cluster.local
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+podAnnotations: {}

@@ -1,0 +1,27 @@
+# Turns every part of the chart on.
+ports: {zookeeper: 2181, zookeeperTls: 2281}
+tls:
+  clientSecret: ringfence-tls
+  peerSecret: ringfence-tls
+  requireClientCertificates: true
+  jobSecret: ringfence-tls
+roles: {adminSecret: ringfence-admin}
+backup: {claim: ringfence-backups, keep: 2}
+monitoring: {podMonitor: true, alerts: true, dashboard: true, labels: {release: prometheus}}
+settings:
+  history_bytes: 134217728
+  http_names: [ops.example.net, page.example.net]
+  zookeeper_hard_quotas: false
+  # The tests share their machine.
+  election_timeout_ms_min: 1000
+  election_timeout_ms_max: 1500
+storage: {size: 1Gi, className: fast}
+imagePullSecrets: [{name: registry}]
+nodeSelector: {disk: ssd}
+tolerations: [{key: dedicated, operator: Exists}]
+topologySpreadConstraints:
+  - maxSkew: 1
+    topologyKey: topology.kubernetes.io/zone
+    whenUnsatisfiable: ScheduleAnyway
+    labelSelector: {matchLabels: {app: ringfence}}
+podAnnotations: {team: platform}

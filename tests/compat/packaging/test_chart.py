@@ -1,0 +1,181 @@
+"""The Helm chart: its refusals, and the recipes of docs/kubernetes.md with real members."""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+from pathlib import Path
+
+from image import Image
+from kubernetes import ApiServer, Node
+from support import ROOT, Case, attempt, package, refusal, run, succeeds, wait_for
+
+EVERYTHING = Path(__file__).with_name("everything.yaml")
+MACHINE = ("ringfence", "--timeout=2m", "--credentials=/var/lib/ringfence/data/.machine-token")
+
+
+def documented(heading: str) -> str:
+    """Returns the first block of commands under a heading of the manual."""
+    text = (ROOT / "docs/kubernetes.md").read_text(encoding="utf-8").split(f"\n## {heading}\n")[1]
+    return str(re.findall(r"^```sh\n(.*?)^```", text, re.MULTILINE | re.DOTALL)[0])
+
+
+class Values(Case):
+    def test_wrong_values_are_named(self) -> None:
+        for values, words in {
+            "members=4": "members",
+            "replicas=5": "replicas",
+            "settings.found_without=3": "could found a second cluster",
+            "settings.FOUND_WITHOUT=3": "isn't a key",
+            "settings.redis_listen=x": "Use the values ports and tls",
+            "ports.redis=7601": "ports.redis is 7601",
+            "ports.redisTls=6380": "needs tls.clientSecret",
+            "tls.clientSecret=a,tls.requireClientCertificates=true,backup.claim=b": "tls.jobSecret",
+        }.items():
+            with self.subTest(values):
+                template = ("helm", "template", "ringfence", package("*-chart.tgz"))
+                self.assertIn(words, refusal(*template, "--set", values))
+
+
+class Recipes(Case):
+    def test_install_back_up_resize_and_restore(self) -> None:
+        image = Image(self.directory)
+        self.api = ApiServer(self, image)
+        self.node = Node(self, image, self.api)
+        self.api.kubectl("apply", "--dry-run=server", "-f", ROOT / "cluster/kubernetes")
+        self.install()
+        self.check_monitoring()
+        backup = self.back_up()
+        self.grow()
+        self.shrink()
+        self.restore(backup)
+
+    def helm(self, verb: str, *options: str | Path) -> list[str | Path]:
+        # No controller runs the hook's job, so helm would wait for ever.
+        return ["helm", verb, "ringfence", package("*-chart.tgz"), "--no-hooks", *options]
+
+    def upgrade(self, values: str) -> None:
+        run(*self.helm("upgrade", "--reuse-values", "--set", values), env=self.api.env)
+
+    def refused(self, values: str) -> str:
+        return refusal(*self.helm("upgrade", "--reuse-values", "--set", values), env=self.api.env)
+
+    def ringfence(self, *words: str) -> str:
+        return run(*self.node.shells[1], *MACHINE, *words)
+
+    def change(self, *words: str) -> None:
+        """Changes the membership. The leader refuses while a member hasn't caught up."""
+
+        def accepted() -> bool:
+            done = attempt(*self.node.shells[1], *MACHINE, "--json", "cluster", *words)
+            if done.returncode:
+                self.assertRegex(done.stderr, "LEARNER_LAGS|QUORUM_AT_RISK|MEMBERS_CHANGING")
+            return not done.returncode
+
+        wait_for(" ".join(words), accepted)
+
+    def check(self, voters: int) -> None:
+        """Waits for the voters. No member may have warned of a second cluster."""
+        members = ("--json", "cluster", "members")
+        wait_for("the voters", lambda: self.ringfence(*members).count('"voter":true') == voters)
+        self.assertEqual(self.ringfence("kv", "get", "colour").strip(), "blue")
+        for member in self.node.members.values():
+            self.assertNotIn("second cluster", member.output())
+
+    def install(self) -> None:
+        for heading in ("TLS", "Roles"):
+            run("bash", "-ec", documented(heading), cwd=self.directory, env=self.api.env)
+        for kind in ("PodMonitor", "PrometheusRule"):
+            self.api.define("monitoring.coreos.com", kind)
+        run(*self.helm("install", "--values", EVERYTHING), env=self.api.env)
+        for pod in range(3):
+            self.node.start(pod)
+        self.node.await_ready(0, 1, 2)
+        for port in self.api.get("service", "ringfence")["spec"]["ports"]:
+            socket.create_connection((f"{self.network}.1", port["targetPort"])).close()
+
+        hooks = run("helm", "get", "hooks", "ringfence", env=self.api.env)
+        self.api.kubectl("create", "-f", "-", input=hooks)
+        # Each upgrade runs it again.
+        for _ in range(2):
+            self.node.run_job(self.api.get("job", "ringfence-roles"))
+        put = ("kv", "put", "colour", "blue")
+        self.assertIn("may not", refusal(*self.node.shells[0], "ringfence", "--timeout=2m", *put))
+        self.ringfence(*put)
+        self.check(voters=3)
+
+    def check_monitoring(self) -> None:
+        rules = self.directory / "rules.json"
+        spec = self.api.get("prometheusrule", "ringfence")["spec"]
+        rules.write_text(json.dumps(spec), encoding="utf-8")
+        self.assertRegex(run("promtool", "check", "rules", rules), r"SUCCESS: \d\d rules")
+        dashboard = self.api.get("configmap", "ringfence-dashboard")["data"]["ringfence.json"]
+        self.assertIn("panels", json.loads(dashboard))
+
+    def back_up(self) -> Path:
+        directory = self.node.claim("ringfence-backups/kubernetes")
+        for year in (2001, 2002):
+            (directory / f"{year}0101T000000Z.backup").touch()
+        self.node.run_job(self.api.get("cronjob", "ringfence-backup")["spec"]["jobTemplate"])
+        older, newest = sorted(directory.iterdir())
+        self.assertEqual(older.name[:4], "2002")
+        return newest
+
+    def grow(self) -> None:
+        self.upgrade("members=5")
+        for pod in (3, 4):
+            self.node.start(pod).says("clients are served")
+        for pod in (3, 4):
+            host = f"ringfence-{pod}.ringfence-members"
+            self.change("add", str(pod + 1), f"--client={host}:7601", f"--peer={host}:7611")
+            self.change("promote", str(pod + 1))
+        # The first three still have the old list.
+        self.check(voters=5)
+        self.node.stop(0, lose_disk=True)
+        self.node.start(0)
+        self.node.await_ready(0)
+        self.check(voters=5)
+
+    def shrink(self) -> None:
+        self.assertIn("ringfence cluster remove", self.refused("members=3"))
+        for member in ("5", "4"):
+            self.change("remove", member)
+        self.upgrade("members=3,shrink=true")
+        self.node.stop(4, 3, lose_disk=True)
+        self.node.roll(2)
+        self.check(voters=3)
+
+    def restore(self, backup: Path) -> None:
+        self.assertIn("another name", self.refused("restore=true"))
+        self.assertIn("only a restore renames", self.refused("cluster=second"))
+        self.assertIn("must stop", self.refused("cluster=second,restore=true"))
+        self.api.kubectl("delete", "statefulset", "ringfence")
+        self.node.stop(0, 1, 2, lose_disk=True)
+        self.upgrade("cluster=second,restore=true")
+        self.assertTrue(self.api.get("cronjob", "ringfence-backup")["spec"]["suspend"])
+        first = self.node.start(0)
+        for pod in (1, 2):
+            self.node.start(pod).says("clients are served")
+        first.says("waiting for /var/lib/ringfence/restore.backup")
+        self.assertFalse(succeeds(*self.node.shells[1], "ringfence-healthy"))
+
+        reader, _ = self.node.admit("reader", self.api.get("pod", "ringfence-backups")["spec"], "")
+        path = f"/backups/kubernetes/{backup.name}"
+        copy = self.directory / "copy"
+        upload = "cd /var/lib/ringfence && cat >upload && mv upload restore.backup"
+        # The first upload is cut short.
+        for read, result in (("head -c 100", "waiting for another"), ("cat", "is ready on")):
+            run("sh", "-c", f'"$@" >{copy}', "sh", *reader, *read.split(), path)
+            with copy.open("rb") as file:
+                run(*self.node.shells[0], "sh", "-c", upload, stdin=file)
+            first.says(result)
+        self.node.await_ready(0, 1, 2)
+        self.check(voters=3)
+
+        # The operator forgets to turn the restore off, and the first pod loses its disk.
+        self.node.stop(0, lose_disk=True)
+        self.node.start(0).says("rejoins without a backup")
+        self.node.await_ready(0)
+        self.check(voters=3)
+        self.upgrade("restore=false")
