@@ -271,3 +271,8 @@ impl Inner {
         });
     }
 }
+
+pub fn header(world: &FakeCluster, id: u64) -> Option<v1::ResponseHeader> {
+    let (cluster_id, instance_id) = world.identity();
+    Some(v1::ResponseHeader { cluster_id, instance_id, node_id: id, revision: world.revision(), term: world.term() })
+}

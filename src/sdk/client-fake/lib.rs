@@ -6,36 +6,23 @@
 
 mod fake_cluster;
 mod front;
+mod script;
 mod services;
 
-use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ringfence_client::{Client, ClientBuilder};
-use ringfence_proto::v1;
 use tokio::runtime::Runtime;
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Code, Status};
-use tonic_types::{ErrorDetails, StatusExt as _};
 
-pub use fake_cluster::FakeCluster;
+pub use fake_cluster::{FakeCluster, header};
 pub use front::{CallLink, Front, over_grpc};
+pub use script::{Fault, Script, no_leader, status};
 // The name that released programs import.
 #[doc(hidden)]
 pub use fake_cluster::FakeCluster as World;
-
-/// What happens to a call instead of its being served.
-#[derive(Clone, Debug)]
-pub enum Fault {
-    /// It is answered so, and not done.
-    Refuse(Status),
-    /// It is done, and answered so.
-    DoneBut(Status),
-    /// It is neither done nor answered.
-    Hang,
-}
 
 /// One pretended member.
 pub struct Node {
@@ -44,22 +31,6 @@ pub struct Node {
     script: Arc<Script>,
     runtime: Option<Runtime>,
     world: Arc<FakeCluster>,
-}
-
-/// The faults of a member, and what it was asked.
-#[derive(Default)]
-pub struct Script {
-    faults: Mutex<HashMap<&'static str, Vec<Fault>>>,
-    calls: Mutex<HashMap<&'static str, u64>>,
-}
-
-impl Script {
-    fn next(&self, call: &'static str) -> Option<Fault> {
-        *self.calls.lock().unwrap().entry(call).or_default() += 1;
-        let mut faults = self.faults.lock().unwrap();
-        let queue = faults.get_mut(call)?;
-        (!queue.is_empty()).then(|| queue.remove(0))
-    }
 }
 
 impl Node {
@@ -143,19 +114,4 @@ pub async fn client(nodes: &[Node]) -> Client {
     let client = builder(nodes).build().unwrap();
     client.cluster().members().await.unwrap();
     client
-}
-
-/// A status as the server makes them.
-pub fn status(code: Code, reason: &str) -> Status {
-    let details = ErrorDetails::with_error_info(reason, ringfence_proto::ERROR_DOMAIN, HashMap::new());
-    Status::with_error_details(code, reason, details)
-}
-
-pub fn no_leader() -> Fault {
-    Fault::Refuse(status(Code::Unavailable, "NO_LEADER"))
-}
-
-pub fn header(world: &FakeCluster, id: u64) -> Option<v1::ResponseHeader> {
-    let (cluster_id, instance_id) = world.identity();
-    Some(v1::ResponseHeader { cluster_id, instance_id, node_id: id, revision: world.revision(), term: world.term() })
 }

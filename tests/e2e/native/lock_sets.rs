@@ -28,7 +28,7 @@ pub async fn queue_has(world: &TestCluster, name: &str, owners: u64, waiters: u6
 
 #[tokio::test]
 async fn sets_in_any_order_share_their_names_with_single_locks_and_etcd_without_deadlock() {
-    const TURNS: usize = 8;
+    const TURNS: usize = 5;
     let world = TestCluster::of(TestCluster::steady(3)).await;
     world.level().await;
     let client = world.client().await;

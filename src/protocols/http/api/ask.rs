@@ -26,7 +26,6 @@ use super::{
     Door,
     params::{Kind, Param, Params},
     path,
-    route::Answer,
 };
 use crate::Problem;
 
@@ -48,11 +47,14 @@ pub const STALE: Param =
 pub const MIN_REVISION: Param =
     Param::new("min_revision", "As `stale`, but not older than this revision.", Kind::Number(0, i64::MAX as u64));
 
+/// The response to a request.
+pub type Answer = Result<Response, Problem>;
+
 /// See the module.
 pub struct Ask {
     /// The parts that all routes share.
     pub door: Door,
-    /// The service, as whoever asks has it.
+    /// The service, for this request's caller.
     pub service: Service,
     /// The path and the parameters as they were written.
     pub uri: (String, String),

@@ -1,4 +1,4 @@
-//! The API under `/v1/`. Each room has a table of its [routes](Route); [`Door::routes`] serves them
+//! The API under `/v1/`. Each file has a table of its [routes](Route); [`Door::routes`] serves them
 //! all.
 
 mod accept;
@@ -13,12 +13,13 @@ mod keys;
 mod locks;
 mod openapi;
 mod params;
+mod parts;
 mod path;
 mod route;
 mod sessions;
 mod signals;
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::LazyLock};
 
 use axum::{
     Router,
@@ -35,27 +36,23 @@ use axum::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ringfence_service::{Service, members::Members};
+use serde_json::Value;
 
 use self::params::Params;
 pub use self::{
-    ask::Ask,
-    route::{Answer, Route},
+    ask::{Answer, Ask},
+    parts::Door,
+    route::Route,
 };
 use crate::{Problem, overview::Overview, page};
 
-/// The parts that all routes share. Clones are the same.
-#[derive(Clone)]
-pub struct Door {
-    service: Service,
-    members: Members,
-    overview: Arc<Overview>,
-}
+static DESCRIPTION: LazyLock<Value> = LazyLock::new(|| openapi::description(all()));
 
 impl Door {
     /// Call it within the runtime. `temporary`: this member's data ends with its process.
     pub fn new(service: Service, members: Members, temporary: bool) -> Self {
         let overview = Overview::begin(&service, &members, temporary);
-        Self { service, members, overview }
+        Self { service, members, overview, description: &DESCRIPTION }
     }
 
     /// The API and the page.

@@ -1,7 +1,5 @@
 //! The API's description, made from its routes.
 
-use std::sync::LazyLock;
-
 use axum::http::Method;
 use schemars::{SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Map, Value, json};
@@ -9,7 +7,6 @@ use serde_json::{Map, Value, json};
 use super::{
     Answer, Ask, Route,
     access::{LOGIN_PATH, Login},
-    all,
     events::WATCH,
     params::{Kind, Param},
     route::{Gives, schema},
@@ -33,13 +30,12 @@ const KNOWN: Param = Param::new(
     Kind::Text,
 );
 
-static DESCRIPTION: LazyLock<Value> = LazyLock::new(description);
-
 async fn describe(ask: Ask) -> Answer {
-    ask.found(&*DESCRIPTION)
+    ask.found(&**ask.door.description)
 }
 
-fn description() -> Value {
+/// Describes these routes.
+pub fn description(routes: impl Iterator<Item = &'static Route>) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| {
         settings.definitions_path = "/components/schemas".into();
         settings.meta_schema = None;
@@ -47,7 +43,7 @@ fn description() -> Value {
     let mut generator = settings.for_serialize().into_generator();
     let mut paths = Map::new();
     let problem = schema::<Problem>(&mut generator);
-    for route in all() {
+    for route in routes {
         let mut operation = json!({
             "summary": route.about,
             "parameters": parameters(route),
@@ -129,7 +125,7 @@ fn parameters(route: &Route) -> Vec<Value> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::api::{DESCRIPTION, all};
 
     #[test]
     fn every_route_is_described_once() {

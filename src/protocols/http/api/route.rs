@@ -1,17 +1,11 @@
 //! A route of the API, as its handler is found by it and as `openapi.json` tells it.
 
-use axum::{
-    http::{Method, StatusCode},
-    response::Response,
-};
+use axum::http::{Method, StatusCode};
 use futures::future::BoxFuture;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
-use super::{Ask, params::Param, path};
+use super::{Answer, Ask, params::Param, path};
 use crate::Problem;
-
-/// The response to a request.
-pub type Answer = Result<Response, Problem>;
 
 /// See the module.
 pub struct Route {

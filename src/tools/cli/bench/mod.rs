@@ -1,6 +1,7 @@
 //! Puts clients to work, and says how long what they do takes.
 
 mod claims;
+mod field;
 mod keys;
 mod sessions;
 mod watching;
@@ -9,32 +10,12 @@ use std::time::Duration;
 
 use ringfence_bench::{Meter, Plan, Progress, Report, Workload, drive, workload};
 
+use self::field::Field;
 use crate::args::bench::BenchArgs;
 use crate::context::{Context, Done};
 use crate::exit;
 use crate::failure::Failure;
 use crate::output::Object;
-
-/// What all clients of a run know.
-#[derive(Clone)]
-struct Field {
-    prefix: String,
-    keys: u64,
-    value: Vec<u8>,
-    clients: u64,
-}
-
-impl Field {
-    /// One of the keys.
-    fn key(&self, number: u64) -> String {
-        workload::key(&self.prefix, number, self.keys)
-    }
-
-    /// What is claimed; each workload has another, since one name has one mode.
-    fn name(&self, what: &str) -> String {
-        format!("{}{what}", self.prefix)
-    }
-}
 
 /// Does one of the workloads.
 pub async fn run(context: &Context, args: BenchArgs) -> Done {

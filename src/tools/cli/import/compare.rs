@@ -10,6 +10,7 @@ use ringfence_etcd_proto::etcdserverpb::RangeRequest;
 use ringfence_etcd_proto::mvccpb::KeyValue;
 
 use super::mark;
+use super::report::Compared;
 use super::server::Member;
 use super::trouble::Trouble;
 use super::writer::{Put, Writer, name_of_claim};
@@ -49,19 +50,6 @@ impl Scope {
         let answer = member.ask(async || member.kv().range(range.clone()).await).await?;
         Ok((answer.count, answer.header.map_or(0, |header| header.revision)))
     }
-}
-
-/// The result of a comparison.
-#[derive(Default, Clone, Copy)]
-pub struct Compared {
-    /// etcd's revision before the first key was read. Later changes may be missing.
-    pub revision: i64,
-    /// Keys of etcd that are in the cluster now.
-    pub keys: u64,
-    pub written: u64,
-    pub deleted: u64,
-    /// Keys of etcd that the cluster doesn't take.
-    pub refused: u64,
 }
 
 /// Keys of one side, page by page, each as it is when it is read.

@@ -9,6 +9,7 @@
 //! reserves the cluster's keys until the import ends, and lets one import take over from another.
 
 mod access;
+mod attempts;
 mod compare;
 mod follow;
 mod leases;
@@ -21,15 +22,13 @@ mod writer;
 mod zookeeper;
 
 use std::os::unix::ffi::OsStrExt;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ringfence_client::Client;
 use ringfence_client::environment::endpoints::Endpoints;
-use ringfence_tls::{Connector, Group, Source};
-use tokio::time::sleep;
+use ringfence_tls::Connector;
 
+use self::attempts::{CONNECT_TIMEOUT, Retries, connector};
 use self::compare::{Scope, compare};
 use self::follow::{Until, follow};
 use self::leases::Leases;
@@ -46,11 +45,6 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::output::{Object, escape};
 use crate::tokens;
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_secs(1);
-/// How often an import with `--switch` begins again before it gives up.
-const SWITCHES_MAX: usize = 5;
 
 /// Runs one of the commands.
 pub async fn run(context: &Context, command: ImportCommand) -> Done {
@@ -80,44 +74,6 @@ async fn run_etcd(context: &Context, args: EtcdArgs) -> Done {
     let words = "all keys are here, and etcd no longer changes: start the writers with the new endpoints";
     import.report.ends("switched", words)?;
     Ok(exit::DONE)
-}
-
-/// Decides whether an import tries again after a failure.
-struct Retries {
-    is_switch: bool,
-    failures: usize,
-    /// The cause that was reported last.
-    reported: String,
-}
-
-impl Retries {
-    fn new(is_switch: bool) -> Self {
-        Self { is_switch, failures: 0, reported: String::new() }
-    }
-
-    /// Pauses before the next attempt. Returns false if another import has taken over.
-    async fn again(&mut self, trouble: Trouble, has_begun: bool, report: &Report) -> Result<bool, Failure> {
-        self.failures += 1;
-        match trouble {
-            Trouble::Replaced => {
-                report.ends("replaced", "another `ringfence import` has taken over, or ended the import")?;
-                Ok(false)
-            }
-            Trouble::Final(failure) => Err(failure),
-            Trouble::Passing(why) if !has_begun || self.is_switch && self.failures == SWITCHES_MAX => {
-                let step = "fix the cause and run the command again: it continues where this one stopped";
-                Err(Failure::new(exit::UNAVAILABLE, "UNAVAILABLE", why).next(step))
-            }
-            Trouble::Passing(why) => {
-                if why != self.reported {
-                    report.begins_again(&why)?;
-                    self.reported = why;
-                }
-                sleep(PAUSE).await;
-                Ok(true)
-            }
-        }
-    }
 }
 
 /// An import with both sides.
@@ -228,12 +184,4 @@ fn cluster(context: &Context) -> Result<Server, Failure> {
 fn server(name: &'static str, endpoints: &Endpoints, tls: Option<Connector>, who: Who) -> Server {
     let endpoints = if tls.is_some() { endpoints.with_tls().0 } else { endpoints.0.clone() };
     Server { name, endpoints, tls, who: Arc::new(who), connect_timeout: CONNECT_TIMEOUT }
-}
-
-fn connector(ca: Option<&PathBuf>, identity: Option<(&PathBuf, &PathBuf)>) -> Result<Option<Connector>, Failure> {
-    let Some(ca) = ca else { return Ok(None) };
-    let file = |path: &PathBuf| Source::File(path.clone());
-    let identity = identity.map(|(cert, key)| (file(cert), file(key)));
-    let group = Group { identity, ca: Some(file(ca)), member: None };
-    Connector::new(group, None).map(Some).map_err(|error| Failure::usage(error.to_string()))
 }

@@ -4,11 +4,23 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use super::compare::Compared;
 use super::server::Member;
 use super::trouble::Trouble;
 use crate::failure::Failure;
 use crate::output::{Object, Output, escape};
+
+/// The result of a comparison.
+#[derive(Default, Clone, Copy)]
+pub struct Compared {
+    /// etcd's revision before the first key was read. Later changes may be missing.
+    pub revision: i64,
+    /// Keys of etcd that are in the cluster now.
+    pub keys: u64,
+    pub written: u64,
+    pub deleted: u64,
+    /// Keys of etcd that the cluster doesn't take.
+    pub refused: u64,
+}
 
 /// Time between two updates of the progress line, and between two lines that stay.
 const PROGRESS_PERIOD: Duration = Duration::from_millis(200);

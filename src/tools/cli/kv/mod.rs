@@ -1,16 +1,17 @@
 //! Keys: put, get, delete, history, txn, compact. Listing has its own file, [`crate::kv_list`].
 
+mod common;
 mod sweep;
 
-use std::ffi::OsStr;
 use std::io::IsTerminal;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use ringfence_client::{
     DeleteOptions, DeleteResult, GetOptions, KeyVersion, Op, OpResult, PutOptions, PutResult, Txn, TxnResult,
 };
 
+pub use self::common::bytes_of;
+use self::common::{not_held, odd_answer};
 use crate::args::kv::{DeleteArgs, GetArgs, HistoryArgs, KvCommand, PutArgs, TxnArgs};
 use crate::context::{Context, Done, freshness};
 use crate::exit;
@@ -38,17 +39,6 @@ pub async fn run(context: &Context, command: KvCommand) -> Done {
             Ok(exit::DONE)
         }
     }
-}
-
-/// The bytes of an argument.
-pub fn bytes_of(text: &OsStr, base64: bool) -> Result<Vec<u8>, Failure> {
-    if !base64 {
-        return Ok(text.as_bytes().to_vec());
-    }
-    txn_json::decode(text.as_bytes()).map_err(|error| {
-        Failure::usage(format!("`{}` is not base64: {error}", escape(text.as_bytes())))
-            .next("leave --base64 out for plain text")
-    })
 }
 
 async fn put(context: &Context, args: PutArgs) -> Done {
@@ -181,16 +171,6 @@ async fn fenced(context: &Context, holds: &(String, u64), op: Op) -> Result<OpRe
         }
         _ => Err(odd_answer()),
     }
-}
-
-fn not_held((name, token): &(String, u64)) -> Failure {
-    let message = format!("token {token} doesn't hold `{}`; nothing was written", escape(name.as_bytes()));
-    Failure::no("NOT_HELD", message).next("`ringfence lock show NAME` shows its current owner")
-}
-
-fn odd_answer() -> Failure {
-    Failure::new(exit::INTERNAL, "PROTOCOL", "the answer doesn't fit the request")
-        .next("check with `ringfence --version` and `ringfence cluster status` that the versions fit")
 }
 
 async fn history(context: &Context, args: HistoryArgs) -> Done {

@@ -6,7 +6,7 @@
 
 use ringfence_client::{DeleteOptions, DeleteResult, GetOptions, Op, OpResult, Txn};
 
-use super::{not_held, odd_answer};
+use super::common::{not_held, odd_answer};
 use crate::context::Context;
 use crate::failure::Failure;
 

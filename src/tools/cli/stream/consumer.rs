@@ -77,7 +77,7 @@ impl Handler {
         let running = self.running.clone().lock_owned().await;
         let (_wanted, unwanted) = oneshot::channel::<()>();
         let mut variables = self.variables.clone();
-        variables.push(("RINGFENCE_EVENT", super::json(Object::new(), &event)));
+        variables.push(("RINGFENCE_EVENT", super::lines::json(Object::new(), &event)));
         let command = tokio::spawn(async move {
             let _running = running;
             run_in_background(&self.args, &variables, self.signals.subscribe(), unwanted.map(drop)).await

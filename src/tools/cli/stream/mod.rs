@@ -1,6 +1,7 @@
 //! `ringfence stream`: appends, reads and follows events, and manages the parked ones.
 
 mod consumer;
+mod lines;
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use ringfence_patterns::{Error, Event, Expected, Parked, Position, RecordedEvent
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use self::lines::{columns, json};
 use crate::args::stream::{AppendArgs, FollowArgs, ParkedArgs, ReadArgs, StreamCommand};
 use crate::context::{Context, Done};
 use crate::exit;
@@ -74,22 +76,6 @@ async fn append(context: &Context, args: AppendArgs) -> Result<(), Failure> {
 
 fn position_text(position: Position) -> String {
     format!("{}-{}", position.revision, position.index)
-}
-
-/// Returns an event's data on one line. In JSON, these letters occur only between values.
-fn data(event: &RecordedEvent) -> String {
-    event.json().replace(['\n', '\r', '\t'], " ")
-}
-
-/// Adds an event to `object`. The data is copied as text, so that large numbers keep their digits.
-fn json(object: Object, event: &RecordedEvent) -> String {
-    let object = object.field("stream", event.stream()).field("version", event.version()).field("kind", event.kind());
-    let fields = object.field("revision", event.revision()).field("wall_ms", event.wall_ms()).to_line();
-    format!(r#"{},"data":{}}}"#, fields.trim_end_matches('}'), data(event))
-}
-
-fn columns(event: &RecordedEvent) -> String {
-    format!("{}\t{}\t{}", event.version(), escape(event.kind().as_bytes()), data(event))
 }
 
 async fn read(context: &Context, args: ReadArgs) -> Result<(), Failure> {

@@ -1,0 +1,18 @@
+//! The parts that all routes share.
+
+use std::sync::{Arc, LazyLock};
+
+use ringfence_service::{Service, members::Members};
+use serde_json::Value;
+
+use crate::overview::Overview;
+
+/// The parts that all routes share. Clones are the same.
+#[derive(Clone)]
+pub struct Door {
+    pub(super) service: Service,
+    pub(super) members: Members,
+    pub(super) overview: Arc<Overview>,
+    /// The OpenAPI description of all routes.
+    pub(super) description: &'static LazyLock<Value>,
+}

@@ -1,0 +1,44 @@
+//! The faults that a test plans for a member's calls.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+
+use tonic::{Code, Status};
+use tonic_types::{ErrorDetails, StatusExt as _};
+
+/// A failure that a call meets instead of being served.
+#[derive(Clone, Debug)]
+pub enum Fault {
+    /// It is answered so, and not done.
+    Refuse(Status),
+    /// It is done, and answered so.
+    DoneBut(Status),
+    /// It is neither done nor answered.
+    Hang,
+}
+
+/// The faults of a member, and the number of its calls.
+#[derive(Default)]
+pub struct Script {
+    pub(crate) faults: Mutex<HashMap<&'static str, Vec<Fault>>>,
+    pub(crate) calls: Mutex<HashMap<&'static str, u64>>,
+}
+
+impl Script {
+    pub(crate) fn next(&self, call: &'static str) -> Option<Fault> {
+        *self.calls.lock().unwrap().entry(call).or_default() += 1;
+        let mut faults = self.faults.lock().unwrap();
+        let queue = faults.get_mut(call)?;
+        (!queue.is_empty()).then(|| queue.remove(0))
+    }
+}
+
+/// A status as the server makes them.
+pub fn status(code: Code, reason: &str) -> Status {
+    let details = ErrorDetails::with_error_info(reason, ringfence_proto::ERROR_DOMAIN, HashMap::new());
+    Status::with_error_details(code, reason, details)
+}
+
+pub fn no_leader() -> Fault {
+    Fault::Refuse(status(Code::Unavailable, "NO_LEADER"))
+}

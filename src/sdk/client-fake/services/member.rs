@@ -1,0 +1,73 @@
+//! The parts that all services of a pretended member share.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use futures::Stream;
+use ringfence_proto::v1;
+use tonic::{Code, Response, Status};
+
+use crate::{FakeCluster, Fault, Script, header, status};
+
+#[derive(Clone)]
+pub struct Member {
+    pub id: u64,
+    pub world: Arc<FakeCluster>,
+    pub script: Arc<Script>,
+}
+
+impl Member {
+    /// Does a call, or what the script says instead.
+    pub async fn serve<A>(
+        &self,
+        call: &'static str,
+        done: impl AsyncFnOnce() -> Result<A, Status>,
+    ) -> Result<Response<A>, Status> {
+        match self.script.next(call) {
+            None => done().await.map(Response::new),
+            Some(Fault::Refuse(status)) => Err(status),
+            Some(Fault::DoneBut(status)) => {
+                done().await?;
+                Err(status)
+            }
+            Some(Fault::Hang) => std::future::pending().await,
+        }
+    }
+
+    pub fn header(&self) -> Option<v1::ResponseHeader> {
+        header(&self.world, self.id)
+    }
+
+    /// Waits in a queue. A wait that is cancelled leaves its claim there, as where a member died:
+    /// the worst case.
+    pub async fn wait(
+        &self,
+        name: bytes::Bytes,
+        session: u64,
+        suffix: bytes::Bytes,
+        value: bytes::Bytes,
+    ) -> Result<v1::Claim, Status> {
+        let mine = self.world.claim(&name, session, &suffix, &value)?;
+        loop {
+            let changed = self.world.changed.notified();
+            tokio::pin!(changed);
+            changed.as_mut().enable();
+            match self.world.queue(&name).into_iter().find(|claim| claim.token == mine.token) {
+                Some(claim) if claim.owner => return Ok(claim),
+                Some(_) => changed.await,
+                None => return Err(status(Code::Aborted, "CLAIM_LOST")),
+            }
+        }
+    }
+
+    pub fn leader(&self, name: &[u8]) -> v1::ElectionLeaderResponse {
+        let mut queue = self.world.queue(name).into_iter();
+        v1::ElectionLeaderResponse { header: self.header(), leader: queue.next(), waiting: queue.count() as u64 }
+    }
+}
+
+pub fn not_pretended<A>() -> Result<Response<A>, Status> {
+    Err(Status::unimplemented("not pretended"))
+}
+
+pub type Boxed<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;

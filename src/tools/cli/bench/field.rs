@@ -1,0 +1,24 @@
+//! The keys and names that a benchmark uses.
+
+use ringfence_bench::workload;
+
+/// The settings that all clients of a run share.
+#[derive(Clone)]
+pub struct Field {
+    pub prefix: String,
+    pub keys: u64,
+    pub value: Vec<u8>,
+    pub clients: u64,
+}
+
+impl Field {
+    /// One of the keys.
+    pub fn key(&self, number: u64) -> String {
+        workload::key(&self.prefix, number, self.keys)
+    }
+
+    /// A lock's name. Each workload has its own, since one name has one mode.
+    pub fn name(&self, what: &str) -> String {
+        format!("{}{what}", self.prefix)
+    }
+}

@@ -1,0 +1,63 @@
+//! Connects to an import's source, and decides whether to try again after a failure.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use ringfence_tls::{Connector, Group, Source};
+use tokio::time::sleep;
+
+use super::report::Report;
+use super::trouble::Trouble;
+use crate::exit;
+use crate::failure::Failure;
+
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_secs(1);
+/// How often an import with `--switch` begins again before it gives up.
+const SWITCHES_MAX: usize = 5;
+
+/// Decides whether an import tries again after a failure.
+pub struct Retries {
+    is_switch: bool,
+    failures: usize,
+    /// The cause that was reported last.
+    reported: String,
+}
+
+impl Retries {
+    pub fn new(is_switch: bool) -> Self {
+        Self { is_switch, failures: 0, reported: String::new() }
+    }
+
+    /// Pauses before the next attempt. Returns false if another import has taken over.
+    pub async fn again(&mut self, trouble: Trouble, has_begun: bool, report: &Report) -> Result<bool, Failure> {
+        self.failures += 1;
+        match trouble {
+            Trouble::Replaced => {
+                report.ends("replaced", "another `ringfence import` has taken over, or ended the import")?;
+                Ok(false)
+            }
+            Trouble::Final(failure) => Err(failure),
+            Trouble::Passing(why) if !has_begun || self.is_switch && self.failures == SWITCHES_MAX => {
+                let step = "fix the cause and run the command again: it continues where this one stopped";
+                Err(Failure::new(exit::UNAVAILABLE, "UNAVAILABLE", why).next(step))
+            }
+            Trouble::Passing(why) => {
+                if why != self.reported {
+                    report.begins_again(&why)?;
+                    self.reported = why;
+                }
+                sleep(PAUSE).await;
+                Ok(true)
+            }
+        }
+    }
+}
+
+pub fn connector(ca: Option<&PathBuf>, identity: Option<(&PathBuf, &PathBuf)>) -> Result<Option<Connector>, Failure> {
+    let Some(ca) = ca else { return Ok(None) };
+    let file = |path: &PathBuf| Source::File(path.clone());
+    let identity = identity.map(|(cert, key)| (file(cert), file(key)));
+    let group = Group { identity, ca: Some(file(ca)), member: None };
+    Connector::new(group, None).map(Some).map_err(|error| Failure::usage(error.to_string()))
+}
