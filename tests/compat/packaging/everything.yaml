@@ -1,5 +1,5 @@
 # Turns every part of the chart on.
-ports: {zookeeper: 2181, zookeeperTls: 2281}
+ports: {zookeeper: 2181, zookeeperTls: 2281, redis: 6379, redisTls: 6380}
 tls:
   clientSecret: ringfence-tls
   peerSecret: ringfence-tls
