@@ -10,7 +10,7 @@ use ringfence_core::{
     KeyVersion, SessionId, Span, State,
     access::{Access, ActsFor, GrantsOf, Rights, SessionOwner},
     inspect::{ClaimRef, QueueRef, SessionRef},
-    query::{ClaimByKey, Queue, QueueAnswer, Stats, StatsAnswer},
+    query::{ClaimByKey, EndOf, Queue, QueueAnswer, Stats, StatsAnswer},
 };
 
 pub use crate::keyset::KeySet;
@@ -235,6 +235,12 @@ impl Visible {
     /// The time since a session's last renewal, by the state's clock.
     pub fn renewed_ms_ago(&self, session: SessionRef<'_>) -> u64 {
         self.stats.clock_ms.saturating_sub(session.renewed_ms)
+    }
+
+    /// The time until a key from [`Visible::keys`] expires, by the state's clock.
+    pub fn remaining_ms(&self, key: &[u8]) -> Option<u64> {
+        let end_ms = self.state.read(&EndOf(Bytes::copy_from_slice(key))).ok()??;
+        Some(end_ms.saturating_sub(self.stats.clock_ms))
     }
 
     /// Whether the caller may close a session.

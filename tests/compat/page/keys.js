@@ -1,6 +1,8 @@
 // Browsing and changing keys.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect } from "node:net";
 import { audit, button, confirm, dialog, expectFaults, heading, link, page, row, sees, visit } from "./browser.js";
 import { ODD } from "./members.js";
 
@@ -52,4 +54,18 @@ export async function oddNamesKeepTheirBytes({ base, send }) {
     (await send("GET", "kv/odd/")).keys.map(({ key }) => key),
     ["odd/a+b &?#%\u202e"],
   );
+}
+
+export async function aRedisLockShowsItsRemainingTime({ base, redisPort }) {
+  const redis = connect(redisPort, "127.0.0.1");
+  const ask = async (line) => {
+    redis.write(`${line}\r\n`);
+    return String((await once(redis, "data"))[0]);
+  };
+  assert.equal(await ask("SET payroll worker-7 NX EX 5400"), "+OK\r\n");
+  await visit(`${base}/#/locks`);
+  await link("database 0").press("Enter");
+  await sees(/expires in 1 h \d+ min/, row("payroll"));
+  assert.equal(await ask("DEL payroll"), ":1\r\n");
+  redis.end();
 }

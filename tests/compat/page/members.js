@@ -86,8 +86,9 @@ async function startMember(port, words) {
 }
 
 export async function oneMember() {
-  const [port] = await freePorts(1);
-  return startMember(port, ["--dev", "--client-listen", `127.0.0.1:${port}`]);
+  const [port, redisPort] = await freePorts(2);
+  const words = ["--dev", "--client-listen", `127.0.0.1:${port}`, "--redis-listen", `127.0.0.1:${redisPort}`];
+  return { ...(await startMember(port, words)), redisPort };
 }
 
 export async function threeMembers() {

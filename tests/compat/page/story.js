@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { aWatchLosesNothingWhenItBreaks, foreignPagesAreRefused } from "./api.js";
 import { browser, faults, page } from "./browser.js";
 import { thePageOutlivesItsMember } from "./failures.js";
-import { anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
+import { aRedisLockShowsItsRemainingTime, anOperatorEditsAndRestoresAKey, oddNamesKeepTheirBytes } from "./keys.js";
 import { aLongListPagesAndStandsStill, anOperatorReleasesALockByKeyboard, theFinderLeadsToASession } from "./locks.js";
 import { oneMember } from "./members.js";
 import { aNarrowRoleSeesItsPart } from "./roles.js";
@@ -24,6 +24,7 @@ const STORIES = [
   anOperatorResumesStuckRuns,
   foreignPagesAreRefused,
   aWatchLosesNothingWhenItBreaks,
+  aRedisLockShowsItsRemainingTime,
   aNarrowRoleSeesItsPart,
   thePageOutlivesItsMember,
 ];

@@ -48,12 +48,15 @@ pub struct KeyRow {
     mod_revision: u64,
     modified_wall_ms: u64,
     claim: bool,
+    /// The time until the key expires, as a Redis lock does; null if it has no TTL of its own.
+    remaining_ms: Option<u64>,
 }
 
-impl From<KeyVersion<&[u8]>> for KeyRow {
-    fn from(KeyVersion { key, value, version, mod_revision, wall_ms, claim, .. }: KeyVersion<&[u8]>) -> Self {
-        let (preview, bytes) = (preview(value, PREVIEW_BYTES), value.len());
-        Self { key: key.into(), preview, bytes, version, mod_revision, modified_wall_ms: wall_ms, claim }
+impl KeyRow {
+    fn new(visible: &Visible, found: KeyVersion<&[u8]>) -> Self {
+        let KeyVersion { key, value, version, mod_revision, wall_ms: modified_wall_ms, claim, .. } = found;
+        let (preview, bytes, remaining_ms) = (preview(value, PREVIEW_BYTES), value.len(), visible.remaining_ms(key));
+        Self { key: key.into(), preview, bytes, version, mod_revision, modified_wall_ms, claim, remaining_ms }
     }
 }
 
@@ -79,7 +82,7 @@ impl Level {
             let folder = self.folder_of(first.key);
             last = Some(folder.unwrap_or(first.key));
             let Some(folder) = folder else {
-                listing.keys.push(first.into());
+                listing.keys.push(KeyRow::new(visible, first));
                 continue;
             };
             let inside = shown(Span::Prefix(Bytes::copy_from_slice(folder))).take(COUNTED_MAX + 1);
@@ -114,5 +117,6 @@ impl Level {
 /// Finds keys by name, without claims.
 pub fn find(visible: &Visible, needle: &Needle, limit: usize) -> Vec<KeyRow> {
     let all = visible.keys(&Span::From(Bytes::new()));
-    all.filter(|version| !version.claim && needle.is_in(version.key)).take(limit).map(KeyRow::from).collect()
+    let found = all.filter(|version| !version.claim && needle.is_in(version.key));
+    found.take(limit).map(|version| KeyRow::new(visible, version)).collect()
 }

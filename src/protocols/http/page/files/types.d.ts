@@ -54,7 +54,7 @@ type Session = Who &
 type SessionList = { sessions: Session[]; total: number; found: number; hosts: HostCount[] };
 
 type KeyFacts = Keyed & { version: number; mod_revision: number; modified_wall_ms: number; claim: boolean };
-type KeyRow = KeyFacts & { preview: string | null; bytes: number };
+type KeyRow = KeyFacts & { preview: string | null; bytes: number; remaining_ms: number | null };
 type Key = KeyFacts & { value?: string; value_base64?: string; session: string | null; deleted?: boolean };
 type KeyHistory = { versions: Key[]; more: boolean };
 type Folder = { prefix?: string; prefix_base64?: string; keys: number; more: boolean; modified_wall_ms: number | null };

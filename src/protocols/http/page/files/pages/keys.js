@@ -2,7 +2,7 @@
 
 import { html } from "../lit/lit-html.js";
 import { read } from "../core/api.js";
-import { counted, keyName, number, shown, size } from "../core/format.js";
+import { counted, duration, keyName, number, shown, size } from "../core/format.js";
 import { decode, encode, filtered, href, keyId } from "../core/place.js";
 import { spans } from "../core/rights.js";
 import { now, reload, state } from "../core/state.js";
@@ -97,6 +97,10 @@ function head({ folders, keys, next }, place) {
 export const preview = (key) =>
   key.preview === null ? `binary, ${size(key.bytes)}` : shown(key.preview.replace(/\s+/g, " "));
 
+/** @param {KeyRow} key */
+export const expiry = ({ remaining_ms }) =>
+  remaining_ms === null ? "" : beside(`expires in ${duration(remaining_ms)}`);
+
 /** @param {KeyList} list @param {Place} place */
 function entries({ folders, keys }, place) {
   const start = decode(folderOf(prefixOf(place))).length;
@@ -121,7 +125,8 @@ function entries({ folders, keys }, place) {
       href: href({ part: "keys", name: keyId(key), encoded }),
       changed: key.modified_wall_ms,
       name: html`${icon("key", "quiet")}
-        <b>${shown(key.key?.slice(start), key.key_base64) || keyName(key)}</b>${key.claim ? beside("claim") : ""}`,
+        <b>${shown(key.key?.slice(start), key.key_base64) || keyName(key)}</b
+        >${key.claim ? beside("claim") : expiry(key)}`,
       value:
         key.preview === null ? html`<span class="quiet">${preview(key)}</span>` : html`<code>${preview(key)}</code>`,
     })),

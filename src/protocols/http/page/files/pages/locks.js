@@ -7,14 +7,19 @@ import { filtered, lockId } from "../core/place.js";
 import { LIMIT, chips, hostChips, pager, searchField, tabs } from "../ui/filters.js";
 import { queueTone } from "../ui/problems.js";
 import { table } from "../ui/table.js";
-import { heading, holder, marked, path, since } from "../ui/text.js";
+import { heading, holder, link, marked, path, since } from "../ui/text.js";
 
 /** @param {Place} place */
-export const load = ({ params: { q, prefix, host, only, sort, reverse, offset } }) =>
-  read("/v1/browse/locks", { q, prefix, host, only, sort, reverse, offset, limit: LIMIT });
+export async function load({ params: { q, prefix, host, only, sort, reverse, offset } }) {
+  const [locks, redis] = await Promise.all([
+    read("/v1/browse/locks", { q, prefix, host, only, sort, reverse, offset, limit: LIMIT }),
+    read("/v1/browse/keys", { prefix: "redis/" }),
+  ]);
+  return { ...locks, redis };
+}
 
-/** @param {LockList} data @param {Place} place @param {Overview} overview */
-export function view({ locks, total, found, counts, hosts }, place, overview) {
+/** @param {LockList & {redis: KeyList}} data @param {Place} place @param {Overview} overview */
+export function view({ locks, total, found, counts, hosts, redis }, place, overview) {
   const { q, prefix, host, only = "", sort = "wait" } = place.params;
   /** @param {string} label @param {string} value @param {number} count */
   const tab = (label, value, count) => ({ label, count, href: filtered({ only: value }), current: only === value });
@@ -50,7 +55,20 @@ export function view({ locks, total, found, counts, hosts }, place, overview) {
         : html`Nobody holds a lock. <code>ringfence lock run NAME -- COMMAND</code> takes one.`,
     }),
     pager(found, place),
+    redisLocks(redis),
   ];
+}
+
+/**
+ * Redis' clients keep their locks as keys, in one folder for each database.
+ * @param {KeyList} list
+ */
+function redisLocks({ folders }) {
+  const links = folders.flatMap(({ prefix = "" }) => {
+    const database = /^redis\/(\d+)\/$/.exec(prefix)?.[1];
+    return database ? [" ", link(`#/keys?prefix=${encodeURIComponent(prefix)}`, `database ${database}`)] : [];
+  });
+  return links.length ? html`<p class="more"><small>Redis locks are with the keys:${links}</small></p>` : "";
 }
 
 /** @param {Queue} lock */

@@ -5,7 +5,7 @@ import { Refused, read } from "../core/api.js";
 import { age, counted, keyName, lockName, number, program, programOnHost, shown } from "../core/format.js";
 import { keyId, lockId } from "../core/place.js";
 import { element } from "../core/state.js";
-import { preview } from "../pages/keys.js";
+import { expiry, preview } from "../pages/keys.js";
 import { closeDialogs, openDialog } from "../ui/dialog.js";
 import { TYPING_MS } from "../ui/filters.js";
 import { icon } from "../ui/icons.js";
@@ -38,7 +38,7 @@ const toResults = ({ hosts, locks, keys, sessions }, q) => [
   ...keys.map((key) => ({
     group: "Keys",
     href: `#/keys/${keyId(key)}`,
-    text: path(keyName(key), q),
+    text: [path(keyName(key), q), expiry(key)],
     aside: preview(key),
   })),
   ...sessions.map((session) => ({
