@@ -65,7 +65,8 @@ impl Scripts {
     /// Caches the script that another member has stored. Any client with the right to write can
     /// store something else there, so the script counts only under its true hash.
     pub fn fetch(&self, hash: &str, state: &State) -> Option<Bytes> {
-        let source = Bytes::copy_from_slice(state.key_ref(&key_of_script(hash))?.value);
+        let stored = state.key_ref(&key_of_script(hash)).filter(|stored| stored.value.len() <= SCRIPT_BYTES_MAX)?;
+        let source = Bytes::copy_from_slice(stored.value);
         (self.add(&source) == hash).then_some(source)
     }
 

@@ -26,6 +26,16 @@ async fn clients_learn_what_they_ask_first() {
 }
 
 #[tokio::test]
+async fn operators_find_a_lock_with_its_remaining_time() {
+    let cluster = TestCluster::of(cluster(1)).await;
+    assert_eq!(Redis::open(&cluster, 1).await.ask("SET payroll me NX EX 600").await, "+OK");
+    let found = http::ask(cluster.node(1).client_address(), "GET", "/v1/search?q=payroll").await.unwrap();
+    let key = &serde_json::from_str::<serde_json::Value>(&found.body).unwrap()["keys"][0];
+    assert_eq!((key["key"].as_str(), key["preview"].as_str()), (Some("redis/0/payroll"), Some("me")));
+    assert!((1..=600_000).contains(&key["remaining_ms"].as_u64().unwrap()));
+}
+
+#[tokio::test]
 async fn a_transaction_fails_after_any_change_of_a_watched_key() {
     let cluster = TestCluster::of(cluster(3)).await;
     let (mut redis, mut other) = (Redis::open(&cluster, 1).await, Redis::open(&cluster, 2).await);
@@ -45,7 +55,8 @@ async fn a_transaction_fails_after_any_change_of_a_watched_key() {
         let [.., done] = redis.all([first, "MULTI", "DEL k", queued, "EXEC"]).await;
         begins(&done, "-EXECABORT");
     }
-    assert_eq!(redis.ask("GET k").await, "1");
+    let [.., done] = redis.all([&watch, "WATCH k", "MULTI", "GET k", "EXEC"]).await;
+    assert_eq!(done, "*1 1");
 }
 
 #[tokio::test]

@@ -81,6 +81,7 @@ pub fn config(arguments: &[Bytes]) -> Answer {
     let (b"GET", patterns @ [_, ..]) = (&option(&arguments[0])[..], &arguments[1..]) else {
         return Err(Error::subcommand("CONFIG", &arguments[0]));
     };
+    patterns.iter().try_for_each(|pattern| glob::prefix(pattern).map(drop))?;
     let found =
         CONFIG.iter().filter(|(name, _)| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes())));
     Ok(Reply::map(found.map(|(name, value)| (*name, Reply::bulk(*value)))))

@@ -15,7 +15,7 @@ pub struct Transaction {
     /// `Some` after a `MULTI`.
     pub steps: Option<Vec<Step>>,
     steps_bytes: usize,
-    /// A command couldn't be queued, or a `WATCH` failed, so the `EXEC` must fail.
+    /// A command couldn't be queued, or the last `WATCH` failed, so the `EXEC` must fail.
     pub is_spoilt: bool,
 }
 

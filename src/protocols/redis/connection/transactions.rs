@@ -19,7 +19,7 @@ impl Connection<'_> {
             return Ok(Reply::Error(Error::fixed("ERR WATCH inside MULTI is not allowed")));
         }
         // A client may have sent its `EXEC` already, which must not run unguarded.
-        let was_spoilt = std::mem::replace(&mut self.transaction.is_spoilt, true);
+        self.transaction.is_spoilt = true;
         let done = self.execute(Work::One(Step::Watch(names))).await?;
         let Transaction { watched, watched_bytes, is_spoilt, .. } = &mut self.transaction;
         if watched.len() + done.seen.keys().filter(|key| !watched.contains_key(*key)).count() > KEYS_MAX {
@@ -29,7 +29,7 @@ impl Connection<'_> {
             watched.entry(key).or_insert(version);
         }
         *watched_bytes = watched.keys().map(|key| ITEM_BYTES + key.len()).sum();
-        *is_spoilt = was_spoilt || done.reply != OK;
+        *is_spoilt = done.reply != OK;
         Ok(done.reply)
     }
 
