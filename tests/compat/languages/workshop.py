@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import hashlib
 import os
 import re
@@ -37,6 +38,12 @@ def skip(reason: str) -> None:
             print(f"skipped: {reason}", file=file)
 
 
+def need(*tools: str) -> None:
+    for tool in tools:
+        if not shutil.which(tool):
+            raise Unavailable(f"{tool} isn't installed")
+
+
 class Workshop:
     def __init__(self, directory: Path, protocol: Path) -> None:
         self.directory = directory
@@ -66,6 +73,20 @@ class Workshop:
             (place / name).write_text(text, encoding="utf-8")
         self.do([*language.setup, *CHECKS.get(language.name.split("-")[0], [])], place)
         done.write_text(stamp, encoding="utf-8")
+
+    def once(self, name: str, commands: list[str], inputs: str = "") -> Path:
+        """Runs the commands in the directory `name`, unless they ran there with the same inputs."""
+        place = self.directory / name
+        done, stamp = place / "done", repr((commands, inputs))
+        self.directory.mkdir(parents=True, exist_ok=True)
+        with (self.directory / f"{name}.lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not done.exists() or done.read_text(encoding="utf-8") != stamp:
+                shutil.rmtree(place, ignore_errors=True)
+                place.mkdir()
+                self.do(commands, place)
+                done.write_text(stamp, encoding="utf-8")
+        return place
 
     def do(self, commands: list[str], place: Path) -> None:
         log = place / "setup.log"

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
-import shutil
 import sys
 from pathlib import Path
 from shlex import quote
 
 from page import FENCED
-from workshop import Broken, Unavailable, Workshop
+from workshop import Broken, Unavailable, Workshop, need
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
@@ -20,26 +18,7 @@ QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 # Each test's profile in pom.xml.
 JAVA_TESTS = {"Recipes": "zookeeper", "Broker": "kafka"}
 
-
-def need(*tools: str) -> None:
-    for tool in tools:
-        if not shutil.which(tool):
-            raise Unavailable(f"{tool} isn't installed")
-
-
-def once(name: str, commands: list[str], inputs: str = "") -> Path:
-    """Runs the commands in the directory `name`, unless they ran there with the same inputs."""
-    place = HOME / name
-    done, stamp = place / "done", repr((commands, inputs))
-    HOME.mkdir(parents=True, exist_ok=True)
-    with (HOME / f"{name}.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not done.exists() or done.read_text(encoding="utf-8") != stamp:
-            shutil.rmtree(place, ignore_errors=True)
-            place.mkdir()
-            Workshop(HOME, ROOT / "proto").do(commands, place)
-            done.write_text(stamp, encoding="utf-8")
-    return place
+once = Workshop(HOME, ROOT / "proto").once
 
 
 def jars(profile: str) -> str:

@@ -9,7 +9,7 @@ from pathlib import Path
 import install
 from check import TOOLS
 from install import HERE, ROOT
-from workshop import Broken, Unavailable, Workshop, skip
+from workshop import Broken, Unavailable, Workshop, need, skip
 
 BENCHMARK = ROOT / "scripts/benchmark"
 
@@ -44,7 +44,7 @@ def check_c() -> None:
 
 
 def check_node() -> None:
-    install.need("node")
+    need("node")
     subprocess.run(["node", "--check", HERE / "client.mjs"], check=True)
 
 

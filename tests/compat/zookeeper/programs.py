@@ -17,7 +17,7 @@ import install
 from cluster import PATIENCE_S, Failed, Program
 from ensemble import Ensemble, expect, java, succeeds, until
 from install import HERE, HOME
-from workshop import Broken, Unavailable, skip
+from workshop import Broken, Unavailable, need, skip
 
 KAZOO = "kazoo==2.11.0"
 KAZOO_SUITE = (
@@ -52,7 +52,7 @@ def c(ensemble: Ensemble) -> None:
 
 
 def node(ensemble: Ensemble) -> None:
-    install.need("node", "npm")
+    need("node", "npm")
     place = install.once("node", ["npm install --prefix . node-zookeeper-client@1.1.3"])
     client = ensemble.run(
         "client", "node", shutil.copy(HERE / "client.mjs", place), ensemble.hosts()
