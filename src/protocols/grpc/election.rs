@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     convert::{self, header, response_header},
-    convert_request::{attempt, freshness, session_id, wait},
+    convert_request::{attempt, freshness, request_id, session_id, wait},
     errors::{invalid, status},
 };
 
@@ -94,6 +94,17 @@ impl election_server::Election for Election {
         };
         self.service.write(command, None).await.map_err(status)?;
         Ok(Response::new(v1::ElectionProclaimResponse { header: header(&self.service, request.token) }))
+    }
+
+    async fn proclaim_once(
+        &self,
+        request: Request<v1::ElectionProclaimOnceRequest>,
+    ) -> Result<Response<v1::ElectionProclaimResponse>, Status> {
+        let v1::ElectionProclaimOnceRequest { name, request_id: id, token, value } = request.into_inner();
+        let id = request_id(id)?.ok_or_else(|| invalid("request_id is missing; without one, call Proclaim"))?;
+        let command = Command::Proclaim { session: id.session, name, token, value };
+        self.service.write(command, Some(id)).await.map_err(status)?;
+        Ok(Response::new(v1::ElectionProclaimResponse { header: header(&self.service, token) }))
     }
 
     async fn resign(

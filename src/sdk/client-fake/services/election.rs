@@ -44,6 +44,13 @@ impl Election for Member {
         .await
     }
 
+    async fn proclaim_once(
+        &self,
+        _: Request<v1::ElectionProclaimOnceRequest>,
+    ) -> Result<Response<v1::ElectionProclaimResponse>, Status> {
+        not_pretended()
+    }
+
     async fn resign(
         &self,
         _: Request<v1::ElectionResignRequest>,

@@ -13,6 +13,7 @@ mod latch;
 mod lock;
 mod observable;
 mod once;
+mod proclaim;
 mod queue;
 mod request;
 mod revocation;

@@ -95,6 +95,7 @@ unary! {
     ElectionClient.campaign(ElectionCampaignRequest) -> ElectionCampaignResponse [Campaign -> Campaign];
     ElectionClient.await_successor(ElectionAwaitSuccessorRequest) -> ElectionAwaitSuccessorResponse since "0.3.0";
     ElectionClient.proclaim(ElectionProclaimRequest) -> ElectionProclaimResponse;
+    ElectionClient.proclaim_once(ElectionProclaimOnceRequest) -> ElectionProclaimResponse;
     ElectionClient.leader(ElectionLeaderRequest) -> ElectionLeaderResponse;
     AccessClient.login(AccessLoginRequest) -> AccessLoginResponse;
     AccessClient.who_am_i(AccessWhoAmIRequest) -> AccessWhoAmIResponse;

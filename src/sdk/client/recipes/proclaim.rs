@@ -1,0 +1,57 @@
+//! Changes a leader's value with a numbered write, so that a delayed retry changes nothing.
+
+use std::time::Duration;
+
+use ringfence_proto::v1;
+use tokio::time::sleep;
+
+use crate::{
+    api::copy,
+    call::{Error, Result, Safety, Token},
+    session::Session,
+};
+
+/// Before a proclamation is repeated, so that quick failures don't make it spin.
+const PAUSE: Duration = Duration::from_millis(100);
+
+impl Session {
+    /// Changes the value that observers see, for this session's claim with `token`. Unlike
+    /// [`Election::proclaim`](crate::Election::proclaim), it retries while the session lasts, and
+    /// takes effect once. With members before version 0.3.0, a delayed retry can take effect again.
+    ///
+    /// If the future is dropped, the change may still happen, even after a later one.
+    ///
+    /// # Errors
+    /// [`Error::NotHeld`] if the claim is gone or waits, [`Error::SessionLost`], and refusals.
+    pub async fn proclaim(&self, name: impl AsRef<[u8]>, token: Token, value: impl AsRef<[u8]>) -> Result<()> {
+        let (name, value) = (copy(name), copy(value));
+        let number = self.number_write().await?;
+        let request = v1::ElectionProclaimOnceRequest { name, request_id: Some(number.id), token, value };
+        let insisting = async {
+            while let Err(error) = self.proclaim_once(&request).await {
+                if !matches!(error, Error::Unavailable { .. } | Error::Unknown { .. }) {
+                    return Err(error);
+                }
+                sleep(PAUSE).await;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            result = insisting => result,
+            _ = self.lost() => Err(Error::SessionLost { session: self.id() }),
+        }
+    }
+
+    async fn proclaim_once(&self, request: &v1::ElectionProclaimOnceRequest) -> Result<()> {
+        let client = self.client();
+        let plan = client.write("proclaim", Safety::Idempotent).about(self.id(), request.token);
+        match client.call(plan, request.clone()).await.map_err(|failure| failure.error) {
+            // The member is too old for this call.
+            Err(Error::Protocol { .. }) => {
+                client.election(&request.name).proclaim(self.id(), request.token, &request.value).await
+            }
+            answer => answer.map(drop),
+        }
+    }
+}
