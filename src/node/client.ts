@@ -3,13 +3,24 @@
 import { Election } from "./election";
 import { call, engine, run, type Handle } from "./engine";
 import { Kv } from "./kv";
-import { acquire, clusters, holding, Lock, prepareClose, Session, type Grant } from "./locks";
+import {
+  acquire,
+  acquireAll,
+  clusters,
+  holding,
+  Lock,
+  prepareClose,
+  Session,
+  type Grant,
+  type Locks,
+} from "./locks";
 import {
   checked,
   splitWork,
   type ClientOptions,
   type Data,
   type LockOptions,
+  type LocksOptions,
   type OnceOptions,
   type SessionOptions,
   type WatchOptions,
@@ -81,6 +92,17 @@ export class Client {
   /** Takes a lock, for `await using` or `release()`. Locks aren't reentrant. */
   lock(name: Data, options: LockOptions = {}): Promise<Lock> {
     return acquire(this.on, name, options);
+  }
+
+  /** As `withLock`, for up to 32 locks at once: all or none, and without deadlock. */
+  async withLocks<T>(names: Iterable<Data>, ...args: Work<LocksOptions, Locks, T>): Promise<T> {
+    const [options, work] = splitWork(args);
+    return await holding(await this.lockAll(names, options), work);
+  }
+
+  /** Takes several locks at once, for `await using` or `release()`. */
+  lockAll(names: Iterable<Data>, options: LocksOptions = {}): Promise<Locks> {
+    return acquireAll(this.on, names, options);
   }
 
   /** Returns a decorator: each call of the function that it wraps runs under this lock. */

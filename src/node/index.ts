@@ -6,16 +6,19 @@
 export { Client, type Holder, type LockDecorator } from "./client";
 export type { Election, Leader, Term } from "./election";
 export * from "./errors";
+export type { Connection, Database } from "./fenced";
 export type { Entry, Key, Kv, PutResult, Txn, TxnResult } from "./kv";
-export type { Lock, Session } from "./locks";
+export type { Lock, Locks, Session } from "./locks";
 export type {
   Abortable,
   ClaimOptions,
+  ClaimsOptions,
   ClientOptions,
   Data,
   LeadOptions,
   ListOptions,
   LockOptions,
+  LocksOptions,
   OnceOptions,
   PutOptions,
   SessionOptions,

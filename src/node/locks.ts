@@ -3,9 +3,17 @@
 import { addAbortListener, getEventListeners, setMaxListeners } from "node:events";
 import { call, engine, exitHooks, inBackground, unwrap, type Handle } from "./engine";
 import { LockLostError, SessionLostError } from "./errors";
+import { fenced, type Connection, type Database } from "./fenced";
 import { Kv } from "./kv";
 import { warnIfNested, within, type Claim } from "./nesting";
-import { checked, splitWork, type ClaimOptions, type Data, type Work } from "./options";
+import {
+  checked,
+  splitWork,
+  type ClaimOptions,
+  type ClaimsOptions,
+  type Data,
+  type Work,
+} from "./options";
 
 /** The engine's description of a lock or session. */
 export interface Grant {
@@ -105,9 +113,11 @@ abstract class Hold {
     const listener = stop && addAbortListener(stop, () => controller.abort(stop.reason));
     void inBackground("ended", { on: handle })
       .catch((loss: unknown) => controller.abort(loss))
-      .finally(() => {
-        entries.delete(handle);
+      .then(async () => {
         listener?.[Symbol.dispose]();
+        // After a loss that leaves the lease intact, a close must still know of running work.
+        await inBackground("released", { on: handle }).catch(() => {});
+        entries.delete(handle);
       });
   }
 
@@ -162,17 +172,44 @@ abstract class Hold {
   }
 }
 
+/** One lock, or several. */
+export abstract class Claims extends Hold {
+  /**
+   * Runs `work` in a transaction that can't commit after one of a later holder. A refusal rejects
+   * with `LockLostError`. The database needs the output of `ringfence fence sql`.
+   */
+  fenced<C extends Connection, T>(
+    connection: C,
+    database: Database,
+    work: (connection: C) => T | PromiseLike<T>,
+  ): Promise<T> {
+    const lock = { handle: this.grant.handle, check: () => this.check() };
+    return fenced(lock, connection, database, work);
+  }
+
+  /** Releases it. Rejects with `LockLostError` if it was lost before. */
+  release(): Promise<void> {
+    return this.end();
+  }
+}
+
 /** A lock that is held. It renews itself, even while the event loop is blocked. */
-export class Lock extends Hold {
+export class Lock extends Claims {
   /** The fencing token. Throws `LockLostError` once the lock is no longer held. */
   get token(): number {
     this.check();
     return this.grant.token;
   }
+}
 
-  /** Releases the lock. Rejects with `LockLostError` if it was lost before. */
-  release(): Promise<void> {
-    return this.end();
+/** Several locks that were taken at once. Losing one of them counts as losing all. */
+export class Locks extends Claims {
+  /** The fencing token of one lock. Throws `LockLostError` once any of them is lost. */
+  token(name: Data): number {
+    this.check();
+    const claim = this.grant.claims.find((claim) => claim.name.equals(Buffer.from(name)));
+    if (!claim) throw new RangeError(`"${name}" isn't one of these locks`);
+    return claim.token;
   }
 }
 
@@ -194,6 +231,17 @@ export class Session extends Hold {
     return acquire(this.grant.handle, name, options);
   }
 
+  /** As `Client.withLocks`, with this session's lease. */
+  async withLocks<T>(names: Iterable<Data>, ...args: Work<ClaimsOptions, Locks, T>): Promise<T> {
+    const [options, work] = splitWork(args);
+    return await holding(await this.lockAll(names, options), work);
+  }
+
+  /** As `Client.lockAll`, with this session's lease. */
+  lockAll(names: Iterable<Data>, options: ClaimsOptions = {}): Promise<Locks> {
+    return acquireAll(this.grant.handle, names, options);
+  }
+
   /** Closes the session. Rejects with `SessionLostError` if it was lost before. */
   close(): Promise<void> {
     return this.end();
@@ -207,13 +255,33 @@ export async function acquire(on: Handle, name: Data, options: ClaimOptions): Pr
   return new Lock(await call("lock", { ...rest, on, name }, signal), on);
 }
 
-export function firstClaim(lock: Lock): { name: Buffer; token: number } {
+export async function acquireAll(
+  on: Handle,
+  names: unknown,
+  options: ClaimsOptions,
+): Promise<Locks> {
+  const { signal, ...rest } = checked(options);
+  const lists = { names: listed(names), shared: listed(rest.shared) };
+  for (const [kind, list] of Object.entries(lists)) {
+    if (rest.timeout === 0 || !Array.isArray(list)) continue;
+    for (const name of list) warnIfNested(clusterOf(on), name, kind === "shared");
+  }
+  return new Locks(await call("lock_all", { ...rest, ...lists, on }, signal), on);
+}
+
+/** Copies any collection of names. The engine refuses the rest, such as a single name. */
+function listed(names: unknown): unknown {
+  const isCollection = typeof names === "object" && names !== null && Symbol.iterator in names;
+  return isCollection && !ArrayBuffer.isView(names) ? [...(names as Iterable<unknown>)] : names;
+}
+
+export function firstClaim(lock: Claims): { name: Buffer; token: number } {
   const [{ name, token }] = entryOf(lock).claims;
   return { name, token };
 }
 
 /** Runs `work`, and warns if it waits for a lock that `held` has. */
-export function watched<Held extends Lock | Session, T>(
+export function watched<Held extends Claims | Session, T>(
   held: Held,
   work: (held: Held) => T | PromiseLike<T>,
 ): Promise<T> {
@@ -222,7 +290,7 @@ export function watched<Held extends Lock | Session, T>(
 }
 
 /** Runs `work`, then releases. A loss wins over the work's own error, which becomes its cause. */
-export async function holding<Held extends Lock | Session, T>(
+export async function holding<Held extends Claims | Session, T>(
   held: Held,
   work: (held: Held) => T | PromiseLike<T>,
 ): Promise<T> {

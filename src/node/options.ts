@@ -41,16 +41,32 @@ export interface ClaimOptions extends Abortable {
   value?: Data;
 }
 
-export interface LockOptions extends ClaimOptions, SessionOptions {}
+interface LeaseOptions extends SessionOptions {
+  /** The longest hold in milliseconds. The lock then counts as lost, and isn't renewed. */
+  maxHold?: number;
+}
 
-export interface LeadOptions extends SessionOptions {
+export interface LockOptions extends ClaimOptions, LeaseOptions {}
+
+export interface ClaimsOptions extends Omit<ClaimOptions, "shared" | "permits"> {
+  /** Further names, which are taken as shared locks. */
+  shared?: Iterable<Data>;
+}
+
+export interface LocksOptions extends ClaimsOptions, LeaseOptions {}
+
+export interface LeadOptions extends LeaseOptions {
+  /** 0 to 65535. Of the candidates that wait, the one with the highest leads next. */
+  priority?: number;
+  /** Ends a term once a candidate with a higher priority has waited so many milliseconds. */
+  yieldAfter?: number;
   /** The value that observers see, such as this candidate's address. */
   value?: Data;
   /** Ends the campaign, and aborts the signal of the present term. */
   signal?: AbortSignal;
 }
 
-export interface OnceOptions extends SessionOptions, Pick<ClaimOptions, "timeout"> {
+export interface OnceOptions extends LeaseOptions, Pick<ClaimOptions, "timeout"> {
   /** Milliseconds for which the cluster remembers the run. Default: 7 days. */
   keep?: number;
 }

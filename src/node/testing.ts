@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { Client, handleOf } from "./client";
 import { call } from "./engine";
 import { RingfenceError } from "./errors";
-import { firstClaim, Lock } from "./locks";
+import { Claims, firstClaim } from "./locks";
 import type { ClientOptions, Data } from "./options";
 
 const READY = /^ringfenced is ready on (\S+) /m;
@@ -63,15 +63,15 @@ export class TestServer {
    * Takes a lock or a leadership away, as an operator can. A name takes it from all its holders. A
    * lock or a term takes it from that holder, and waits until its signal has aborted.
    */
-  async lose(lock: Data | Lock): Promise<void> {
+  async lose(lock: Data | Claims): Promise<void> {
     this.#requireRunning();
-    const claim = lock instanceof Lock ? firstClaim(lock) : { name: lock };
+    const claim = lock instanceof Claims ? firstClaim(lock) : { name: lock };
     const on = handleOf((this.#operator ??= this.client()));
     if ((await call<number[]>("revoke", { ...claim, on })).length === 0) {
       const advice = "wait until the code under test has taken it";
       throw new ServerError(`nobody holds the lock "${claim.name}"; ${advice}`);
     }
-    if (lock instanceof Lock) await lock.sleep().catch(() => {});
+    if (lock instanceof Claims) await lock.sleep().catch(() => {});
   }
 
   /**

@@ -6,8 +6,9 @@
 `ringfence.aio` has the same names for asyncio.
 """
 
-from ._client import Client, Election, Lock, Session, Term
+from ._client import Client, Election, Session
 from ._kv import Kv, Stream
+from ._locks import Lock, Locks, Term
 from ._native import VERSION
 from ._types import Change, Delete, Entry, Holder, Leader, Put, PutResult, State, TxnResult
 from ._view import View
@@ -58,6 +59,7 @@ __all__ = [
     "Lock",
     "LockHeldError",
     "LockLostError",
+    "Locks",
     "Operation",
     "Put",
     "PutResult",

@@ -4,7 +4,7 @@ import os
 import sys
 import threading
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, Generic, ParamSpec, Self, TypeAlias, TypeVar
@@ -12,7 +12,7 @@ from weakref import WeakValueDictionary
 
 from ._engine import logger, prepare_close, process, run, wait
 from ._native import Handle, Interrupted
-from ._types import Seconds
+from ._types import Data, Seconds
 from .errors import ForkedError, LockLostError, RingfenceError, _unwrap
 
 T = TypeVar("T")
@@ -249,12 +249,8 @@ class BaseSession(BaseHold):
         return False
 
 
-class BaseLock(BaseHold):
-    @property
-    def token(self) -> int:
-        """The fencing token. Raises `LockLostError` once the lock is no longer held."""
-        self.check()
-        return int(self._granted()["token"])
+class BaseClaims(BaseHold):
+    """One lock, or several."""
 
     def _first_claim(self) -> tuple[bytes, int]:
         claim = self._granted()["claims"][0]
@@ -266,8 +262,36 @@ class BaseLock(BaseHold):
             return False
         raise loss from error
 
+
+class BaseLock(BaseClaims):
+    @property
+    def token(self) -> int:
+        """The fencing token. Raises `LockLostError` once the lock is no longer held."""
+        self.check()
+        return int(self._granted()["token"])
+
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._arguments['name']!r} held={self.held}>"
+
+
+class BaseLocks(BaseClaims):
+    def token(self, name: Data) -> int:
+        """The fencing token of one lock. Raises `LockLostError` once any of them is lost."""
+        self.check()
+        wanted = name.encode() if isinstance(name, str) else name
+        for claim in self._granted()["claims"]:
+            if claim["name"] == wanted:
+                return int(claim["token"])
+        raise KeyError(f"{name!r} isn't one of these locks")
+
+    def _wanted(self) -> list[tuple[object, bool]]:
+        lists = [(self._arguments["names"], False), (self._arguments["shared"], True)]
+        return [
+            (one, shared) for names, shared in lists if isinstance(names, list) for one in names
+        ]
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {[name for name, _ in self._wanted()]} held={self.held}>"
 
 
 class BaseTerm(BaseLock):
@@ -344,3 +368,9 @@ def check_decorated(function: object, is_async: bool) -> None:
     if inspect.iscoroutinefunction(function) != is_async:
         client = "ringfence.Client" if is_async else "ringfence.aio.Client"
         raise TypeError(f"this function needs a lock of {client}")
+
+
+def listed(names: object) -> object:
+    """Copies any collection of names. The engine refuses the rest, such as a single name."""
+    is_name = isinstance(names, str | bytes | bytearray | memoryview)
+    return list(names) if isinstance(names, Iterable) and not is_name else names

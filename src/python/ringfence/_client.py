@@ -1,71 +1,25 @@
 """The client, its locks, sessions and elections, for threads."""
 
-from collections.abc import Awaitable, Callable, Generator
-from functools import wraps
+from collections.abc import Awaitable, Callable, Generator, Iterable
 from typing import Any, Self, cast, overload
 
 from ._base import (
     BaseClient,
-    BaseLock,
     BaseSession,
-    BaseTerm,
     OnLost,
-    P,
     T,
     Target,
-    check_decorated,
     check_ran,
+    listed,
     takes_lock,
 )
 from ._engine import run, wait
 from ._hold import Hold
 from ._kv import Kv, Stream
+from ._locks import Lock, Locks, Term
 from ._types import Change, Data, Holder, Leader, Seconds, to_change, to_holder, to_leader
 from ._view import View
 from .errors import LockLostError
-
-
-class Lock(BaseLock, Hold):
-    """One acquisition of a lock. A block that loses it ends with `LockLostError`."""
-
-    @property
-    def kv(self) -> Kv:
-        """Keys whose writes take effect once, and only while this lock is held."""
-        self.check()
-        return Kv(self._target)
-
-    def acquire(self) -> Self:
-        """Takes the lock without a block. A loss then interrupts nothing."""
-        self._take()
-        return self
-
-    def release(self) -> None:
-        """Releases the lock. Raises `LockLostError` if it was lost before."""
-        self._release()
-
-    def sleep(self, duration: Seconds | None = None) -> None:
-        """Sleeps, by default without end. Raises `LockLostError` as soon as the lock is gone."""
-        wait("sleep", on=self._target(), duration=duration)
-
-    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
-        """Decorates a function: each call takes a lock with these arguments."""
-        check_decorated(function, is_async=False)
-
-        @wraps(function)
-        def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
-            with self._fresh():
-                result = function(*arguments, **keywords)
-            return result
-
-        return locked
-
-
-class Term(BaseTerm, Lock):
-    """One period of leadership. A loss ends its block quietly."""
-
-    def proclaim(self, value: Data) -> None:
-        """Changes the value that observers see."""
-        wait("proclaim", on=self._target(), value=value)
 
 
 class Session(BaseSession, Hold):
@@ -105,6 +59,20 @@ class Session(BaseSession, Hold):
         options = dict(name=name, timeout=timeout, shared=shared, permits=permits, value=value)
         return Lock("lock", self._target, on_lost, interrupt, **options)
 
+    def lock_all(
+        self,
+        names: Iterable[Data],
+        *,
+        shared: Iterable[Data] = (),
+        timeout: Seconds | None = None,
+        value: Data = b"",
+        interrupt: bool = True,
+        on_lost: OnLost | None = None,
+    ) -> Locks:
+        """As `Client.lock_all`, with this session's lease."""
+        options = dict(names=listed(names), shared=listed(shared), timeout=timeout, value=value)
+        return Locks("lock_all", self._target, on_lost, interrupt, **options)
+
 
 class Election:
     """An election, for candidates and observers."""
@@ -116,7 +84,10 @@ class Election:
         self,
         value: Data = b"",
         *,
+        priority: int | None = None,
+        yield_after: Seconds | None = None,
         ttl: Seconds = 10,
+        max_hold: Seconds | None = None,
         owner: str | None = None,
         interrupt: bool = True,
         on_lost: OnLost | None = None,
@@ -124,9 +95,12 @@ class Election:
         """Yields a term whenever this candidate leads, until the client is closed.
 
         The candidate resigns at the end of each round, and campaigns again through any outage.
-        Observers see `value`. The other arguments are those of `Client.lock`.
+        Observers see `value`. Of the candidates that wait, the one with the highest `priority`
+        leads next. A term ends once a candidate with a higher one has waited for `yield_after`.
+        The other arguments are those of `Client.lock`.
         """
-        options = dict(name=self._name, value=value, ttl=ttl, owner=owner)
+        options = dict(name=self._name, value=value, ttl=ttl, owner=owner, max_hold=max_hold)
+        options |= dict(priority=priority, yield_after=yield_after)
         while True:
             term = Term("campaign", self._target, on_lost, interrupt, **options)
             try:
@@ -162,6 +136,7 @@ class Client(BaseClient):
         *,
         ttl: Seconds = 10,
         timeout: Seconds | None = None,
+        max_hold: Seconds | None = None,
         shared: bool = False,
         permits: int | None = None,
         value: Data = b"",
@@ -174,6 +149,7 @@ class Client(BaseClient):
         Args:
             ttl: How long the lock outlives a holder that dies.
             timeout: The longest wait, then `WaitTimeoutError`. 0 tries once (`LockHeldError`).
+            max_hold: The longest hold. The lock then counts as lost, and isn't renewed.
             shared: Shares the lock with other shared holders.
             permits: Makes it a semaphore with this many holders at most.
             value: A note that `ringfence lock show` prints.
@@ -182,7 +158,29 @@ class Client(BaseClient):
             on_lost: Called with the error when the lock is lost.
         """
         options = dict(name=name, timeout=timeout, shared=shared, permits=permits, value=value)
-        return Lock("lock", self._target, on_lost, interrupt, ttl=ttl, owner=owner, **options)
+        options |= dict(ttl=ttl, owner=owner, max_hold=max_hold)
+        return Lock("lock", self._target, on_lost, interrupt, **options)
+
+    def lock_all(
+        self,
+        names: Iterable[Data],
+        *,
+        shared: Iterable[Data] = (),
+        ttl: Seconds = 10,
+        timeout: Seconds | None = None,
+        max_hold: Seconds | None = None,
+        value: Data = b"",
+        owner: str | None = None,
+        interrupt: bool = True,
+        on_lost: OnLost | None = None,
+    ) -> Locks:
+        """Returns up to 32 locks for one block: all or none, and without deadlock.
+
+        `names` are taken exclusively, and `shared` as shared locks. See `lock` for the rest.
+        """
+        options = dict(names=listed(names), shared=listed(shared), timeout=timeout, value=value)
+        options |= dict(ttl=ttl, owner=owner, max_hold=max_hold)
+        return Locks("lock_all", self._target, on_lost, interrupt, **options)
 
     def session(
         self, *, ttl: Seconds = 10, owner: str | None = None, on_lost: OnLost | None = None
@@ -236,6 +234,7 @@ class Client(BaseClient):
         *,
         ttl: Seconds = 10,
         timeout: Seconds | None = None,
+        max_hold: Seconds | None = None,
         keep: Seconds | None = None,
         owner: str | None = None,
         interrupt: bool = True,
@@ -245,7 +244,9 @@ class Client(BaseClient):
         The job gets the lock if it requires an argument. If it fails, the next caller repeats it.
         The cluster remembers a run for `keep`, 7 days by default.
         """
-        options = dict(name=name, ttl=ttl, timeout=timeout, keep=keep, owner=owner)
+        options = dict(
+            name=name, ttl=ttl, timeout=timeout, keep=keep, owner=owner, max_hold=max_hold
+        )
         lock = Lock("once", self._target, None, interrupt, **options)
         arguments = [lock] if takes_lock(job) else []
         try:

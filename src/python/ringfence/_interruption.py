@@ -42,12 +42,21 @@ def is_safe(frame: FrameType, offset: int, line: int) -> bool:
     # Python ignores an exception in a destructor. One in a signal handler could prevent an exit.
     if code.co_name == "__del__" or any(code is _handler_code(number) for number in _SIGNALS):
         return False
+    if _is_fencing(frame):
+        return False
     if not _is_in_library(frame):
         return True
     # A queue's method that the program has just called has done nothing yet.
     if module == "queue" and offset == 0 and frame.f_back and not _is_in_library(frame.f_back):
         return True
     return _is_safe_in_library(module, code, line)
+
+
+def _is_fencing(frame: FrameType | None) -> bool:
+    """True while `fenced` begins or ends a transaction, which an exception could leave open."""
+    while frame and frame.f_globals.get("__name__") != "ringfence._fenced":
+        frame = frame.f_back
+    return frame is not None
 
 
 def _is_in_library(frame: FrameType) -> bool:

@@ -1,10 +1,11 @@
 """The results of calls."""
 
 from datetime import UTC, datetime, timedelta
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, Literal, NamedTuple, TypeAlias
 
 Data: TypeAlias = str | bytes | bytearray | memoryview
 Seconds: TypeAlias = float | timedelta
+Database: TypeAlias = Literal["postgres", "mysql"]
 
 
 # Programs unpack and compare these tuples, so newer fields are attributes of subclasses.

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Self
 
 from . import aio
-from ._base import BaseLock
+from ._base import BaseClaims
 from ._client import Client
 from ._engine import wait
 from ._types import Data
@@ -64,19 +64,19 @@ class Server:
         self._clients.append(client := aio.Client._isolated(self.endpoint))
         return client
 
-    def lose(self, lock: Data | BaseLock) -> None:
+    def lose(self, lock: Data | BaseClaims) -> None:
         """Takes a lock or a leadership away, as an operator can.
 
         A name takes it from all its holders. A lock or a term takes it from that holder, and waits
         until the holder has noticed.
         """
         self._require_running()
-        name, token = lock._first_claim() if isinstance(lock, BaseLock) else (lock, None)
+        name, token = lock._first_claim() if isinstance(lock, BaseClaims) else (lock, None)
         if not wait("revoke", on=self._operator._target(), name=name, token=token):
             raise ServerError(
                 f"nobody holds the lock {name!r}; wait until the code under test has taken it"
             )
-        if isinstance(lock, BaseLock):
+        if isinstance(lock, BaseClaims):
             with suppress(LockLostError):
                 wait("ended", on=lock._target())
 

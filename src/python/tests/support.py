@@ -19,11 +19,11 @@ LONG_TTL = 10 * PATIENCE_S
 needs_node = pytest.mark.skipif(not HAS_NODE, reason="Node isn't installed")
 
 
-def until(condition):
+def until(condition, pause=0.02):
     end = time.monotonic() + PATIENCE_S
     while not (result := condition()):
         assert time.monotonic() < end, "the condition never held"
-        time.sleep(0.02)
+        time.sleep(pause)
     return result
 
 

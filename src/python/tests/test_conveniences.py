@@ -40,6 +40,8 @@ def test_a_decorator_refuses_work_that_would_run_after_the_release(client, name)
     ]:
         with pytest.raises(TypeError, match=message):
             lock(function)
+    with pytest.raises(TypeError, match="aio"):
+        client.lock(name)(lambda: coroutine())()
 
 
 def test_a_thread_that_waits_for_its_own_lock_is_warned(client, name, pool, caplog):

@@ -27,6 +27,8 @@ SHORT = {
     "session": "holding",
     "once": "ran",
     "view": "rate",
+    "transfer": "moved",
+    "limited": "gave up",
     "decorated": "held by",
 }
 PYTHON_SERVICES = {
@@ -36,7 +38,15 @@ PYTHON_SERVICES = {
     "schedule": "schedule",
 }
 NODE_SERVICES = ["server", "worker"]
-OTHERS = {"leader", "config", "reports", "celeryconfig", *PYTHON_SERVICES, *NODE_SERVICES}
+OTHERS = {
+    "leader",
+    "preferred",
+    "config",
+    "reports",
+    "celeryconfig",
+    *PYTHON_SERVICES,
+    *NODE_SERVICES,
+}
 
 
 @pytest.mark.parametrize(
@@ -59,6 +69,17 @@ def test_short_examples(cluster, client, name, start, interpreter, pattern):
     until(lambda: name in config.said()[-1])
     client.kv.delete("config/rate")
     until(lambda: name not in config.said()[-1])
+
+    preferred = start(interpreter, files["preferred"])
+    token = preferred.until("leading with token")
+    for term in client.election("primary").lead(priority=11):
+        with term:
+            assert term.token > int(token)
+        break
+    [token] = until(lambda: claims(client, "primary"))
+    preferred.until(f"leading with token {token}")
+    preferred.stop()
+    revoke(cluster, "primary", token)
 
     leader = start(interpreter, files["leader"])
     revoke(cluster, "scheduler", leader.until("leading with token"))

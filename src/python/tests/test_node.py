@@ -11,7 +11,7 @@ def test_node(start):
 
 
 @needs_node
-@pytest.mark.parametrize("file", ["kit.test.mjs", "view.test.mjs"])
+@pytest.mark.parametrize("file", ["coordination.test.mjs", "kit.test.mjs", "view.test.mjs"])
 def test_node_with_the_kit(start, file):
     succeeds(start("node", "--test", NODE_APPLICATION / file))
 

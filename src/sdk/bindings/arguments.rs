@@ -61,6 +61,14 @@ impl Arguments {
         position.map_or(Value::Null, |position| self.fields.swap_remove(position).1)
     }
 
+    /// Picks an option's name as the calling language spells it.
+    pub fn spelt(&self, python: &'static str, node: &'static str) -> &'static str {
+        match self.unit {
+            TimeUnit::Seconds => python,
+            TimeUnit::Milliseconds => node,
+        }
+    }
+
     /// The object that the operation works on.
     pub fn target(&mut self) -> Result<Handle> {
         match self.take("on") {
@@ -80,6 +88,22 @@ impl Arguments {
     pub fn nonempty(&mut self, name: &str) -> Result<Bytes> {
         let bytes = self.bytes(name)?;
         if bytes.is_empty() { Err(Failure::invalid(format!("`{name}` must not be empty"))) } else { Ok(bytes) }
+    }
+
+    /// Takes a list of names, which may be absent.
+    pub fn names(&mut self, name: &str) -> Result<Vec<Bytes>> {
+        let one = |item| match item {
+            Value::Bytes(bytes) => Ok(bytes),
+            Value::Text(text) => Ok(text.into()),
+            other => {
+                Err(Failure::wrong_type(format!("`{name}` must hold strings or bytes, not {}", other.type_name())))
+            }
+        };
+        match self.take(name) {
+            Value::Null => Ok(Vec::new()),
+            Value::List(items) => items.into_iter().map(one).collect(),
+            other => Err(mismatch(name, "a list of names", &other)),
+        }
     }
 
     pub fn selection(&mut self) -> Result<Selection> {

@@ -3,43 +3,65 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use ringfence_client::{Error, Lock, LockGuard, LockMode, Once, OnceTurn, SessionOptions};
+use ringfence_client::{Client, Error, Lock, LockGuard, LockMode, Once, OnceTurn, SessionOptions};
 use tokio::time::{Instant, sleep};
 
 use crate::{
     arguments::Arguments,
     connection::{Connection, null_if_closed},
     failure::{Failure, Result},
-    hold::{Hold, Owned},
+    hold::Hold,
+    keeper::{Owned, Purpose},
     value::Value,
 };
 
 /// Pause before a candidate tries again, so that quick failures don't make it spin.
 const CAMPAIGN_PAUSE: Duration = Duration::from_millis(500);
 
-/// The arguments that locks, elections and runs have in common.
+/// The arguments that locks, sets, elections and runs have in common.
 struct Request {
     connection: Arc<Connection>,
     /// The session that the lock uses, if it has none of its own.
     parent: Option<Arc<Hold>>,
-    name: Bytes,
     lock: Lock,
 }
 
 impl Request {
-    fn new(arguments: &mut Arguments) -> Result<Self> {
-        let (connection, session) = Hold::or_connection(&arguments.target()?)?;
+    fn named(arguments: &mut Arguments) -> Result<(Bytes, Self)> {
         let name = arguments.nonempty("name")?;
+        Ok((name.clone(), Self::new(arguments, |client| client.lock(name))?))
+    }
+
+    fn new(arguments: &mut Arguments, choose: impl FnOnce(Client) -> Lock) -> Result<Self> {
+        let (connection, session) = Hold::or_connection(&arguments.target()?)?;
         let value = arguments.optional("value", Arguments::bytes)?.unwrap_or_default();
-        let mut lock = connection.client()?.lock(&name).value(value);
+        let mut lock = choose(connection.client()?).value(value);
+        if let Some(limit) = arguments.optional(arguments.spelt("max_hold", "maxHold"), Arguments::positive_duration)? {
+            lock = lock.max_hold(limit);
+        }
         if let Some(hold) = session {
-            return Ok(Self { connection, name, lock: lock.session(&hold.session()?), parent: Some(hold) });
+            return Ok(Self { connection, lock: lock.session(&hold.session()?), parent: Some(hold) });
         }
         if let Some(ttl) = arguments.optional("ttl", Arguments::positive_duration)? {
             lock = lock.ttl(ttl);
         }
         let owner = arguments.optional("owner", Arguments::text)?.unwrap_or_default();
-        Ok(Self { connection, parent: None, name, lock: lock.owner(owner) })
+        Ok(Self { connection, parent: None, lock: lock.owner(owner) })
+    }
+
+    /// Waits for the grant, unless the client or the session ends first.
+    async fn hold(self, timeout: Option<Duration>) -> Result<Value> {
+        let Self { connection, parent, lock } = self;
+        let granted = async {
+            let Some(parent) = &parent else { return acquire(lock, timeout).await };
+            tokio::select! {
+                biased;
+                failure = parent.failed() => Err(failure),
+                granted = acquire(lock, timeout) => granted,
+            }
+        };
+        let guard = connection.while_open(granted).await?;
+        Ok(Hold::start(connection, parent.as_deref(), Owned::Lock(guard, Purpose::Plain)))
     }
 }
 
@@ -63,7 +85,7 @@ pub async fn session(mut arguments: Arguments) -> Result<Value> {
 }
 
 pub async fn lock(mut arguments: Arguments) -> Result<Value> {
-    let Request { connection, parent, lock, .. } = Request::new(&mut arguments)?;
+    let (_, request) = Request::named(&mut arguments)?;
     let timeout = arguments.optional("timeout", Arguments::duration)?;
     let mode = match (arguments.flag("shared")?, arguments.optional("permits", Arguments::integer)?) {
         (false, None) => LockMode::Exclusive,
@@ -75,25 +97,35 @@ pub async fn lock(mut arguments: Arguments) -> Result<Value> {
         },
     };
     arguments.finish()?;
-    let granted = async {
-        let Some(parent) = &parent else { return acquire(lock.mode(mode), timeout).await };
-        tokio::select! {
-            biased;
-            failure = parent.failed() => Err(failure),
-            granted = acquire(lock.mode(mode), timeout) => granted,
-        }
-    };
-    let guard = connection.while_open(granted).await?;
-    Ok(Hold::start(connection, parent.as_deref(), Owned::Lock(guard, None)))
+    Request { lock: request.lock.mode(mode), ..request }.hold(timeout).await
+}
+
+/// Takes several locks at once.
+pub async fn lock_all(mut arguments: Arguments) -> Result<Value> {
+    let (names, shared) = (arguments.names("names")?, arguments.names("shared")?);
+    let request =
+        Request::new(&mut arguments, |client| shared.into_iter().fold(client.lock_all(names), Lock::and_shared))?;
+    let timeout = arguments.optional("timeout", Arguments::duration)?;
+    arguments.finish()?;
+    request.hold(timeout).await
 }
 
 /// Waits for leadership through any outage. Returns null once the client is closed.
 pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
     let elected = async {
-        let Request { connection, name, lock, .. } = Request::new(&mut arguments)?;
+        let (name, Request { connection, mut lock, .. }) = Request::named(&mut arguments)?;
+        if let Some(priority) = arguments.optional("priority", Arguments::integer)? {
+            let too_high = |_| Failure::invalid(format!("`priority` must be 0 to 65535, not {priority}"));
+            lock = lock.priority(u16::try_from(priority).map_err(too_high)?);
+        }
+        let yield_after = arguments.optional(arguments.spelt("yield_after", "yieldAfter"), Arguments::duration)?;
         arguments.finish()?;
         let guard = connection.while_open(acquire_through_outages(&name, lock)).await?;
-        Result::Ok(Hold::start(connection, None, Owned::Lock(guard, None)))
+        Result::Ok(Hold::start(
+            connection,
+            None,
+            Owned::Lock(guard, yield_after.map_or(Purpose::Plain, Purpose::YieldsAfter)),
+        ))
     };
     elected.await.or_else(null_if_closed)
 }
@@ -129,7 +161,7 @@ async fn has_succeeded(once: &Once, timeout: Option<Duration>) -> Result<bool> {
 
 /// Waits for the caller's turn. Returns null if the run has already succeeded.
 pub async fn once(mut arguments: Arguments) -> Result<Value> {
-    let Request { connection, name, lock, .. } = Request::new(&mut arguments)?;
+    let (name, Request { connection, lock, .. }) = Request::named(&mut arguments)?;
     let timeout = arguments.optional("timeout", Arguments::duration)?;
     let mut once = connection.client()?.once(name);
     if let Some(keep) = arguments.optional("keep", Arguments::positive_duration)? {
@@ -151,7 +183,7 @@ pub async fn once(mut arguments: Arguments) -> Result<Value> {
                 None => acquire(lock.clone(), timeout).await?,
             };
             match once.begin(&guard).await {
-                Ok(OnceTurn::Ours(run)) => return Ok(Some(Owned::Lock(guard, Some(run)))),
+                Ok(OnceTurn::Ours(run)) => return Ok(Some(Owned::Lock(guard, Purpose::Run(run)))),
                 Err(error) if is_interruption(&error) => {}
                 finished_or_failed => {
                     let _ = guard.release().await;

@@ -7,7 +7,8 @@ use ringfence_client::{GetOptions, KeyValue, Kv, Op, OpResult, RangeResult, Sess
 use crate::{
     arguments::Arguments,
     failure::{Failure, Result},
-    hold::{Hold, REVOKED},
+    hold::Hold,
+    keeper::REVOKED,
     sweep,
     transaction::{self, Draft, Step},
     value::Value,

@@ -12,7 +12,8 @@
 //! - A forked child neither uses nor drops its parent's objects: see [`PerProcess`].
 //! - Dropping a call cancels it, and dropping the last handle of a lock releases it. So a lock that
 //!   is granted just as its caller gives up doesn't stay held.
-//! - A close or an exit reports the loss first, and releases a lock only after its work has ended.
+//! - A close, an exit, a hand-over or a hold limit reports the loss first, and releases a lock only
+//!   after its work has ended. So does the loss of one lock of a set.
 //! - A panic fails one call, never the process.
 //!
 //! # Files, in reading order
@@ -22,7 +23,8 @@
 //! | `engine` | runs and cancels calls |
 //! | `operations` | lists the operations |
 //! | `value`, `arguments`, `failure` | the data that crosses, its checks, and errors |
-//! | `connection`, `claims`, `hold`, `scope` | a client; waiting for a lock; holding it; closing |
+//! | `connection`, `claims`, `scope` | a client; waiting for a lock; closing |
+//! | `hold`, `keeper`, `fence` | a held lock; the task that releases it; fenced SQL |
 //! | `keys`, `transaction`, `sweep` | reads and fenced writes; deleting around claims |
 //! | `streams`, `view`, `holders` | watches and observers; a live copy of a prefix; others' locks |
 //! | `process`, `log` | `fork()`; the client's warnings |
@@ -32,8 +34,10 @@ mod claims;
 mod connection;
 mod engine;
 mod failure;
+mod fence;
 mod hold;
 mod holders;
+mod keeper;
 mod keys;
 mod log;
 mod operations;

@@ -29,8 +29,9 @@ from ..txn import (
     value,
     version,
 )
-from ._client import Client, Election, Lock, Session, Term
+from ._client import Client, Election, Session
 from ._kv import Kv, Stream
+from ._locks import Lock, Locks, Term
 from ._view import View
 
 __all__ = [
@@ -49,6 +50,7 @@ __all__ = [
     "Lock",
     "LockHeldError",
     "LockLostError",
+    "Locks",
     "Operation",
     "Put",
     "PutResult",

@@ -1,20 +1,16 @@
 """The client, its locks, sessions and elections, for asyncio."""
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
-from functools import wraps
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from typing import Any, Self, cast, overload
 
 from .._base import (
     BaseClient,
-    BaseLock,
     BaseSession,
-    BaseTerm,
     OnLost,
-    P,
     T,
     Target,
-    check_decorated,
     check_ran,
+    listed,
     takes_lock,
 )
 from .._engine import prepare_close, run
@@ -22,53 +18,9 @@ from .._types import Change, Data, Holder, Leader, Seconds, to_change, to_holder
 from ..errors import LockLostError
 from ._hold import Hold
 from ._kv import Kv, Stream
+from ._locks import Lock, Locks, Term
 from ._loop import wait
 from ._view import View
-
-
-class Lock(BaseLock, Hold):
-    """One acquisition of a lock. A block that loses it ends with `LockLostError`."""
-
-    @property
-    def kv(self) -> Kv:
-        """Keys whose writes take effect once, and only while this lock is held."""
-        self.check()
-        return Kv(self._target)
-
-    async def acquire(self) -> Self:
-        """Takes the lock without a block. A loss then cancels nothing."""
-        await self._take()
-        return self
-
-    async def release(self) -> None:
-        """Releases the lock. Raises `LockLostError` if it was lost before."""
-        await self._release()
-
-    async def sleep(self, duration: Seconds | None = None) -> None:
-        """Sleeps, by default without end. Raises `LockLostError` as soon as the lock is gone."""
-        await wait("sleep", on=self._target(), duration=duration)
-
-    def __call__(
-        self, function: Callable[P, Coroutine[Any, Any, T]]
-    ) -> Callable[P, Coroutine[Any, Any, T]]:
-        """Decorates a function: each call takes a lock with these arguments."""
-        check_decorated(function, is_async=True)
-
-        @wraps(function)
-        async def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
-            async with self._fresh():
-                result = await function(*arguments, **keywords)
-            return result
-
-        return locked
-
-
-class Term(BaseTerm, Lock):
-    """One period of leadership. A loss ends its block quietly."""
-
-    async def proclaim(self, value: Data) -> None:
-        """Changes the value that observers see."""
-        await wait("proclaim", on=self._target(), value=value)
 
 
 class Session(BaseSession, Hold):
@@ -108,6 +60,20 @@ class Session(BaseSession, Hold):
         options = dict(name=name, timeout=timeout, shared=shared, permits=permits, value=value)
         return Lock("lock", self._target, on_lost, interrupt, **options)
 
+    def lock_all(
+        self,
+        names: Iterable[Data],
+        *,
+        shared: Iterable[Data] = (),
+        timeout: Seconds | None = None,
+        value: Data = b"",
+        interrupt: bool = True,
+        on_lost: OnLost | None = None,
+    ) -> Locks:
+        """As `Client.lock_all`, with this session's lease."""
+        options = dict(names=listed(names), shared=listed(shared), timeout=timeout, value=value)
+        return Locks("lock_all", self._target, on_lost, interrupt, **options)
+
 
 class Election:
     """An election, for candidates and observers."""
@@ -119,7 +85,10 @@ class Election:
         self,
         value: Data = b"",
         *,
+        priority: int | None = None,
+        yield_after: Seconds | None = None,
         ttl: Seconds = 10,
+        max_hold: Seconds | None = None,
         owner: str | None = None,
         interrupt: bool = True,
         on_lost: OnLost | None = None,
@@ -127,9 +96,12 @@ class Election:
         """Yields a term whenever this candidate leads, until the client is closed.
 
         The candidate resigns at the end of each round, and campaigns again through any outage.
-        Observers see `value`. The other arguments are those of `Client.lock`.
+        Observers see `value`. Of the candidates that wait, the one with the highest `priority`
+        leads next. A term ends once a candidate with a higher one has waited for `yield_after`.
+        The other arguments are those of `Client.lock`.
         """
-        options = dict(name=self._name, value=value, ttl=ttl, owner=owner)
+        options = dict(name=self._name, value=value, ttl=ttl, owner=owner, max_hold=max_hold)
+        options |= dict(priority=priority, yield_after=yield_after)
         while True:
             term = Term("campaign", self._target, on_lost, interrupt, **options)
             try:
@@ -165,6 +137,7 @@ class Client(BaseClient):
         *,
         ttl: Seconds = 10,
         timeout: Seconds | None = None,
+        max_hold: Seconds | None = None,
         shared: bool = False,
         permits: int | None = None,
         value: Data = b"",
@@ -174,7 +147,29 @@ class Client(BaseClient):
     ) -> Lock:
         """Returns a lock for one `async with` block. See `ringfence.Client.lock`."""
         options = dict(name=name, timeout=timeout, shared=shared, permits=permits, value=value)
-        return Lock("lock", self._target, on_lost, interrupt, ttl=ttl, owner=owner, **options)
+        options |= dict(ttl=ttl, owner=owner, max_hold=max_hold)
+        return Lock("lock", self._target, on_lost, interrupt, **options)
+
+    def lock_all(
+        self,
+        names: Iterable[Data],
+        *,
+        shared: Iterable[Data] = (),
+        ttl: Seconds = 10,
+        timeout: Seconds | None = None,
+        max_hold: Seconds | None = None,
+        value: Data = b"",
+        owner: str | None = None,
+        interrupt: bool = True,
+        on_lost: OnLost | None = None,
+    ) -> Locks:
+        """Returns up to 32 locks for one block: all or none, and without deadlock.
+
+        `names` are taken exclusively, and `shared` as shared locks. See `lock` for the rest.
+        """
+        options = dict(names=listed(names), shared=listed(shared), timeout=timeout, value=value)
+        options |= dict(ttl=ttl, owner=owner, max_hold=max_hold)
+        return Locks("lock_all", self._target, on_lost, interrupt, **options)
 
     def session(
         self, *, ttl: Seconds = 10, owner: str | None = None, on_lost: OnLost | None = None
@@ -228,6 +223,7 @@ class Client(BaseClient):
         *,
         ttl: Seconds = 10,
         timeout: Seconds | None = None,
+        max_hold: Seconds | None = None,
         keep: Seconds | None = None,
         owner: str | None = None,
         interrupt: bool = True,
@@ -237,7 +233,9 @@ class Client(BaseClient):
         The job gets the lock if it requires an argument. If it fails, the next caller repeats it.
         The cluster remembers a run for `keep`, 7 days by default.
         """
-        options = dict(name=name, ttl=ttl, timeout=timeout, keep=keep, owner=owner)
+        options = dict(
+            name=name, ttl=ttl, timeout=timeout, keep=keep, owner=owner, max_hold=max_hold
+        )
         lock = Lock("once", self._target, None, interrupt, **options)
         arguments = [lock] if takes_lock(job) else []
         try:

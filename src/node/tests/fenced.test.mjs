@@ -1,0 +1,132 @@
+// Tests fenced transactions. src/python/tests/test_fenced.py provides the database.
+
+import assert from "node:assert/strict";
+import { afterEach, beforeEach, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import mysql from "mysql2/promise";
+import pg from "pg";
+import { LockLostError } from "ringfence";
+import { TestServer } from "ringfence/testing";
+
+const database = process.env.DATABASE;
+const isMysql = database === "mysql";
+const mysqlOptions = { socketPath: process.env.MYSQL_UNIX_PORT, user: "root", database: "shop" };
+const LEVELS = ["READ UNCOMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
+// The holder pauses before the first statement that contains this text.
+const MOMENTS = ["ringfence_fence(", "INSERT", "RELEASE", "COMMIT"];
+const WAITERS = isMysql
+  ? "SELECT 1 FROM performance_schema.data_lock_waits"
+  : "SELECT 1 FROM pg_locks WHERE NOT granted";
+// Longer than the tests may take, so an expiry can't pass for a release.
+const ttl = 1_800_000;
+
+async function connect() {
+  if (isMysql) return mysql.createConnection(mysqlOptions);
+  const connection = new pg.Client();
+  await connection.connect();
+  return connection;
+}
+
+let server, client, admin, connection, other;
+beforeEach(async () => {
+  server = await TestServer.start();
+  client = server.client();
+  [admin, connection, other] = [await connect(), await connect(), await connect()];
+  for (const table of ["ledger", "ringfence_fences"]) await admin.query(`DELETE FROM ${table}`);
+});
+afterEach(() => Promise.all([server.close(), admin.end(), connection.end(), other.end()]));
+
+async function ask(sql) {
+  const result = await admin.query(sql);
+  return isMysql ? result[0] : result.rows;
+}
+const written = async () =>
+  (await ask("SELECT token FROM ledger ORDER BY id")).map(({ token }) => Number(token));
+const insert = (token) => (link) => link.query(`INSERT INTO ledger (token) VALUES (${token})`);
+
+test("no stale transaction commits", async () => {
+  const attempts = Number(process.env.FENCED_ATTEMPTS ?? 1) / 10;
+  const rounds = Math.ceil(attempts / (LEVELS.length * MOMENTS.length));
+  let lock = await client.lock("race", { ttl });
+
+  async function race(moment) {
+    const old = lock;
+    let successor, isOvertaken;
+    async function query(sql) {
+      if (!successor && sql.includes(moment)) {
+        // The transaction's snapshot is then older than the successor's commit.
+        if (moment === MOMENTS[0]) await connection.query("SELECT * FROM ledger WHERE id = -1");
+        await server.lose("race");
+        lock = await client.lock("race", { ttl });
+        let isDone = false;
+        successor = lock.fenced(other, database, insert(lock.token)).finally(() => (isDone = true));
+        while (!isDone && (await ask(WAITERS)).length === 0) await setTimeout(2);
+        isOvertaken = isDone;
+      }
+      return connection.query(sql);
+    }
+    const work = insert(old.token);
+    // A holder that pauses just after its own check still believes in its lock.
+    old.check = () => {};
+    const error = await old.fenced({ query }, database, work).then(
+      () => null,
+      (error) => error,
+    );
+    await successor;
+    assert.equal(isOvertaken, moment === MOMENTS[0]);
+    if (isOvertaken) assert.ok(["stale_token", "40001"].includes(error?.code), error);
+    else assert.equal(error, null);
+  }
+
+  for (const level of LEVELS) {
+    const scope = isMysql ? "SESSION" : "SESSION CHARACTERISTICS AS";
+    await connection.query(`SET ${scope} TRANSACTION ISOLATION LEVEL ${level}`);
+    for (let round = 0; round < rounds; round++) for (const moment of MOMENTS) await race(moment);
+  }
+  const tokens = await written();
+  assert.equal(tokens.length, 7 * rounds * LEVELS.length);
+  assert.ok(tokens.every((token, index) => index === 0 || tokens[index - 1] <= token));
+});
+
+test("failed work rolls back, and the connection stays usable", async () => {
+  const lock = await client.lock("it's 100% :größer?\\", { ttl });
+  const failing = async () => JSON.parse((await insert(1)(connection)) && "");
+  await assert.rejects(lock.fenced(connection, database, failing), SyntaxError);
+  await lock.fenced(connection, database, insert(2));
+  await admin.query("UPDATE ringfence_fences SET token = 999");
+  const refusal = { name: "LockLostError", message: /stale token \d+, the database has seen 999/ };
+  await assert.rejects(lock.fenced(connection, database, insert(3)), refusal);
+
+  const locks = await client.lockAll(["a", "b"], { ttl });
+  const losing = () => insert(4)(connection).then(() => server.lose(locks));
+  await assert.rejects(locks.fenced(connection, database, losing), LockLostError);
+  await insert(5)(connection);
+  assert.deepEqual(await written(), [2, 5]);
+});
+
+test("mistakes are explained", async (context) => {
+  const lock = await client.lock("a", { ttl });
+  const fenced = (link, work = assert.fail) => lock.fenced(link, database, work);
+  await connection.query("BEGIN");
+  await assert.rejects(fenced(connection), /already in a transaction/);
+  await connection.query("ROLLBACK");
+  await Promise.all([
+    fenced(connection, insert(1)),
+    assert.rejects(fenced(connection), /already in a transaction/),
+  ]);
+  const committing = () => connection.query("COMMIT");
+  await assert.rejects(fenced(connection, committing), { code: "fence_ended" });
+
+  const pool = isMysql ? mysql.createPool(mysqlOptions) : new pg.Pool();
+  context.after(() => pool.end());
+  await assert.rejects(fenced(pool), /take one from it first/);
+  const pooled = await (isMysql ? pool.getConnection() : pool.connect());
+  await fenced(pooled, insert(2)).finally(() => pooled.release());
+  if (isMysql) await assert.rejects(fenced(connection.connection), /connection.promise/);
+  assert.deepEqual(await written(), [1, 2]);
+
+  const shared = await client.lock("b", { ttl, shared: true });
+  await assert.rejects(shared.fenced(connection, database, assert.fail), /exclusive/);
+  await connection.query(isMysql ? "USE mysql" : "SET search_path = pg_catalog");
+  await assert.rejects(fenced(connection), { code: "fence_missing" });
+});

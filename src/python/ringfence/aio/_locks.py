@@ -1,0 +1,72 @@
+"""Locks, sets of locks and terms, for asyncio."""
+
+from collections.abc import Callable, Coroutine
+from contextlib import AbstractAsyncContextManager
+from functools import wraps
+from typing import Any, Self
+
+from .._base import BaseClaims, BaseLock, BaseLocks, BaseTerm, P, T, check_decorated
+from .._types import Data, Database, Seconds
+from ._fenced import fenced
+from ._hold import Hold
+from ._kv import Kv
+from ._loop import wait
+
+
+class _Claims(BaseClaims, Hold):
+    @property
+    def kv(self) -> Kv:
+        """Keys whose writes take effect once, and only while this lock is held."""
+        self.check()
+        return Kv(self._target)
+
+    async def acquire(self) -> Self:
+        """Takes the lock without a block. A loss then cancels nothing."""
+        await self._take()
+        return self
+
+    async def release(self) -> None:
+        """Releases the lock. Raises `LockLostError` if it was lost before."""
+        await self._release()
+
+    async def sleep(self, duration: Seconds | None = None) -> None:
+        """Sleeps, by default without end. Raises `LockLostError` as soon as the lock is gone."""
+        await wait("sleep", on=self._target(), duration=duration)
+
+    def fenced(self, connection: T, database: Database) -> AbstractAsyncContextManager[T]:
+        """Runs a block in a transaction that can't commit after one of a later holder.
+
+        It begins the transaction, checks the token, and commits after the block. A refusal raises
+        `LockLostError`. The database needs the output of `ringfence fence sql`.
+        """
+        return fenced(self, connection, database)
+
+    def __call__(
+        self, function: Callable[P, Coroutine[Any, Any, T]]
+    ) -> Callable[P, Coroutine[Any, Any, T]]:
+        """Decorates a function: each call takes a lock with these arguments."""
+        check_decorated(function, is_async=True)
+
+        @wraps(function)
+        async def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
+            async with self._fresh():
+                result = await function(*arguments, **keywords)
+            return result
+
+        return locked
+
+
+class Lock(BaseLock, _Claims):
+    """One acquisition of a lock. A block that loses it ends with `LockLostError`."""
+
+
+class Locks(BaseLocks, _Claims):
+    """Several locks that were taken at once. Losing one of them counts as losing all."""
+
+
+class Term(BaseTerm, Lock):
+    """One period of leadership. A loss ends its block quietly."""
+
+    async def proclaim(self, value: Data) -> None:
+        """Changes the value that observers see."""
+        await wait("proclaim", on=self._target(), value=value)

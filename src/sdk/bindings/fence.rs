@@ -1,0 +1,123 @@
+//! The SQL of a fenced transaction, and the meaning of the database's errors. The packages run the
+//! statements on the program's connection.
+//!
+//! The statements have no parameters, because each driver marks those differently.
+
+use ringfence_client::{Claim, LockMode, fence::STALE_MESSAGE};
+
+use crate::{
+    arguments::Arguments,
+    failure::{Failure, Result},
+    hold::Hold,
+    value::Value,
+};
+
+/// A savepoint ends with its transaction. So releasing it proves that the transaction that has
+/// checked the token is the one that commits.
+const MARK: &str = "SAVEPOINT ringfence_fenced";
+const VERIFY: &str = "RELEASE SAVEPOINT ringfence_fenced";
+
+/// PostgreSQL's SQLSTATEs and MySQL's numbers for a missing routine or table.
+const MISSING: &[&str] = &["42883", "42P01", "1305", "1146"];
+/// The same for a missing savepoint or transaction.
+const NO_SAVEPOINT: &[&str] = &["3B001", "25P01", "1305"];
+/// The same for a statement that only works outside a transaction, or outside a failed one.
+const IN_TRANSACTION: &[&str] = &["25001", "25P02", "1568"];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Database {
+    Postgres,
+    Mysql,
+}
+
+impl Database {
+    /// Also takes the names that Django and SQLAlchemy use.
+    fn take(arguments: &mut Arguments) -> Result<Self> {
+        match arguments.text("database")?.trim().to_ascii_lowercase().as_str() {
+            "postgres" | "postgresql" => Ok(Self::Postgres),
+            "mysql" | "mariadb" => Ok(Self::Mysql),
+            other => Err(Failure::invalid(format!("`database` must be \"postgres\" or \"mysql\", not {other:?}"))),
+        }
+    }
+
+    fn name(self) -> &'static str {
+        if self == Self::Postgres { "postgres" } else { "mysql" }
+    }
+
+    /// Writes unusual names in hexadecimal, which neither a driver nor a setting can misread.
+    fn check(self, Claim { name, token, .. }: &Claim) -> String {
+        let is_plain = name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"/._- ".contains(byte));
+        let hex = || name.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        let name = match self {
+            _ if is_plain => format!("'{}'", name.escape_ascii()),
+            Self::Postgres => format!("convert_from(decode('{}', 'hex'), 'UTF8')", hex()),
+            Self::Mysql => format!("X'{}'", hex()),
+        };
+        format!("{} ringfence_fence({name}, {token})", if self == Self::Postgres { "SELECT" } else { "CALL" })
+    }
+}
+
+/// Returns the statements that follow `BEGIN`, and the one that precedes `COMMIT`.
+pub fn statements(mut arguments: Arguments) -> Result<Value> {
+    let hold = arguments.target()?.require::<Hold>()?;
+    let database = Database::take(&mut arguments)?;
+    let mut claims: Vec<_> = hold.claims.iter().filter(|claim| claim.mode == LockMode::Exclusive).collect();
+    if claims.is_empty() {
+        let why = "the holders of a shared lock or a semaphore would refuse each other's tokens";
+        return Err(Failure::invalid(format!("a fenced transaction needs an exclusive lock or an election: {why}")));
+    }
+    hold.check()?;
+    // A former holder may still lock rows. With one order, it can't deadlock with its successor.
+    claims.sort_by(|one, other| one.name.cmp(&other.name));
+    let mut checks = Vec::new();
+    if database == Database::Postgres {
+        let ttl_ms = hold.session()?.ttl().as_millis().min(i32::MAX as u128);
+        checks.push(format!("SET LOCAL idle_in_transaction_session_timeout = {ttl_ms}"));
+    }
+    checks.extend(claims.into_iter().map(|claim| database.check(claim)));
+    Ok(Value::map([
+        ("database", database.name().into()),
+        ("checks", checks.into()),
+        ("mark", MARK.into()),
+        ("verify", VERIFY.into()),
+    ]))
+}
+
+/// Fails with the error that explains a failed `step`. Succeeds if the driver's error should stay.
+///
+/// `codes` has the error's SQLSTATEs and numbers, separated by spaces.
+pub fn explain(mut arguments: Arguments) -> Result<Value> {
+    let database = Database::take(&mut arguments)?.name();
+    let (step, codes, message) = (arguments.text("step")?, arguments.text("codes")?, arguments.text("message")?);
+    let is_among = |known: &[&str]| codes.split(' ').any(|code| known.contains(&code));
+    let stale = message.find(STALE_MESSAGE).and_then(|start| message[start..].lines().next());
+    Err(match (step.as_str(), stale) {
+        ("check", Some(stale)) => Failure::new(
+            "LockLostError",
+            "stale_token",
+            format!(
+                "the database has refused the transaction ({stale}). The lock has had a later holder; \
+                 or the cluster is new, and an operator must advance its revision past that token"
+            ),
+        ),
+        ("check", _) if is_among(MISSING) => Failure::new(
+            "RingfenceError",
+            "fence_missing",
+            format!("this database lacks ringfence_fence; install the output of `ringfence fence sql {database}`"),
+        ),
+        ("idle", _) if is_among(IN_TRANSACTION) => Failure::invalid(
+            "the connection is already in a transaction; commit or roll it back first, \
+             because a fenced transaction must begin with the check of its token",
+        ),
+        ("begin", _) if is_among(NO_SAVEPOINT) => {
+            Failure::invalid("this connection can't begin a transaction; turn its AUTOCOMMIT isolation level off")
+        }
+        ("verify", _) if is_among(NO_SAVEPOINT) => Failure::new(
+            "RingfenceError",
+            "fence_ended",
+            "the fenced transaction ended before its work did, so later statements weren't fenced; \
+             don't commit, roll back, run DDL or ignore a deadlock inside it",
+        ),
+        _ => return Ok(Value::Null),
+    })
+}
