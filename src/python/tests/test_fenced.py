@@ -38,7 +38,8 @@ pytestmark = pytest.mark.skipif(
 
 
 @pytest.fixture(scope="module")
-def servers():
+def servers(new_cluster):
+    """`new_cluster` turns SIGTERM into an exception, so that the servers are stopped."""
     with ExitStack() as stack:
         yield cache(lambda kind: stack.enter_context(running(kind)))
 
