@@ -177,7 +177,7 @@ pub async fn sleep(mut arguments: Arguments) -> Result<Value> {
     }
 }
 
-/// Changes the leader's value. Values take effect in the order of the calls, even of cancelled ones.
+/// Changes the leader's value. Calls take effect in order, even if they are cancelled.
 pub async fn proclaim(mut arguments: Arguments) -> Result<Value> {
     let (hold, value) = (arguments.target()?.require::<Hold>()?, arguments.bytes("value")?);
     let claim = hold.claims.first().cloned().ok_or_else(|| Failure::internal("a session can't proclaim"))?;
