@@ -1,6 +1,6 @@
 //! `ringfence saga` with `format = 2`: ordinary HTTP, signals, and the operator's view.
 
-use std::{process::Stdio, sync::Arc};
+use std::{process::Stdio, sync::Arc, time::Duration};
 
 use opentelemetry_proto::tonic::{
     collector::trace::v1::{
@@ -185,9 +185,33 @@ async fn a_worker_that_stops_finishes_its_call() {
     terminate(&worker);
     let runs = ringfence_patterns::Runs::of(&shop.world.client().await, NAME).unwrap();
     until("the worker to leave", async || runs.workers().await.unwrap().pop_first().map_or(Ok(()), Err)).await;
+    // The call takes longer than the library's default grace.
+    tokio::time::sleep(Duration::from_secs(6)).await;
     service.answer("/render", "200 OK", "");
     assert!(within("the worker to end", worker.wait()).await.unwrap().success());
     assert_eq!((shop.saga("show", "1").await["state"].as_str(), service.calls("1").len()), (Some("done"), 1));
+}
+
+#[tokio::test]
+async fn waiting_runs_move_to_a_new_version_without_disturbing_its_calls() {
+    let (shop, service) = open("{ name = 'go', wait = 'signal' }, { name = 'ship', run = '${AT}/ship' }").await;
+    let mut old = work(&shop, &service);
+    shop.saga("start", "old").await;
+    shop.shows("old", "waits_for", "signal").await;
+    terminate(&old);
+    within("the worker to end", old.wait()).await.unwrap();
+    let steps = "{ name = 'check', run = '${AT}/check' }, { name = 'go', wait = 'signal' }, { name = 'ship', run = '${AT}/ship' }";
+    shop.save(&format!("format = 2\nname = '{NAME}'\nversion = 2\nstep = [{steps}]"));
+    service.answer("/check", HELD, "");
+    let _new = work(&shop, &service);
+    shop.saga("start", "new").await;
+    until("the call", async || service.calls("new").pop().ok_or(())).await;
+
+    assert_eq!(shop.cli.object(&["saga", "retry", NAME, "--all"]).await["id"], "old");
+    assert_eq!(shop.shows("old", "version", "2").await["waits_for"], "signal");
+    shop.cli.text(&["saga", "signal", NAME, "old", "go"]).await;
+    shop.ends("old", "done").await;
+    assert_eq!(service.paths("old"), ["/ship"]);
 }
 
 #[derive(Clone, Default)]

@@ -42,11 +42,16 @@ impl Shop {
     pub async fn with(file: &str) -> Self {
         let (world, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
         world.level().await;
-        // As PowerShell saves it.
+        let shop = Self { cli: Cli::of(&world), world, place };
+        shop.save(file);
+        shop
+    }
+
+    /// Saves the definition as PowerShell does.
+    pub fn save(&self, file: &str) {
         let text = format!("\u{feff}{}", file.replace('\n', "\r\n"));
         let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        fs::write(place.path().join("order.toml"), bytes).unwrap();
-        Self { cli: Cli::of(&world), world, place }
+        fs::write(self.place.path().join("order.toml"), bytes).unwrap();
     }
 
     pub fn worker(&self, at: &str, ttl: &str) -> Command {

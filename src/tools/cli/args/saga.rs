@@ -57,21 +57,30 @@ Examples:
   ringfence saga show shop/order 4711")]
     Show(RunName),
     /// Try a run's current step, or its undo, again now.
-    #[command(after_help = "\
+    #[command(
+        override_usage = "ringfence saga retry [OPTIONS] <NAME> <ID...|--stuck|--all>",
+        after_help = "\
 Examples:
   ringfence saga retry shop/order 4711
-  ringfence saga retry shop/order --stuck        after a service was repaired")]
+  ringfence saga retry shop/order --stuck        after a service was repaired"
+    )]
     Retry(AskArgs),
     /// Count a run's current step, or its undo, as done, and continue.
-    #[command(after_help = "\
+    #[command(
+        override_usage = "ringfence saga skip [OPTIONS] <NAME> <ID...|--stuck|--all>",
+        after_help = "\
 Examples:
-  ringfence saga skip shop/order 4711        after you did the step by hand")]
+  ringfence saga skip shop/order 4711        after you did the step by hand"
+    )]
     Skip(AskArgs),
     /// Give up an open run, and undo its steps in reverse order.
-    #[command(after_help = "\
+    #[command(
+        override_usage = "ringfence saga undo [OPTIONS] <NAME> <ID...|--stuck|--all>",
+        after_help = "\
 Examples:
   ringfence saga undo shop/order 4711 --reason 'the customer cancelled'
-  ringfence saga undo shop/order --all --step approval --dry-run")]
+  ringfence saga undo shop/order --all --step approval --dry-run"
+    )]
     Undo(AskArgs),
 }
 
@@ -88,7 +97,7 @@ pub struct AskArgs {
     /// All stuck runs.
     #[arg(long)]
     pub stuck: bool,
-    /// All open runs.
+    /// All open runs. A retry leaves out those that have no error and have a worker.
     #[arg(long)]
     pub all: bool,
     /// With --stuck or --all: only the runs that are at this step.

@@ -92,7 +92,9 @@ async fn select(runs: &Runs, verb: Verb, args: &AskArgs) -> Result<Vec<String>, 
     open.retain(|run| {
         // A run that no worker has taken has no step to retry or skip.
         let can_obey = verb == Verb::Undo || run.state != RunState::Waiting;
-        can_obey && (args.all || run.stuck.is_some()) && (args.step.is_none() || run.step == args.step)
+        // A retry drops the call under way, which would only disturb a healthy run.
+        let needs_it = verb != Verb::Retry || run.error.is_some();
+        can_obey && needs_it && (args.all || run.stuck.is_some()) && (args.step.is_none() || run.step == args.step)
     });
     Ok(open.into_iter().map(|run| run.id).collect())
 }

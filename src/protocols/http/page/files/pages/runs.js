@@ -2,9 +2,10 @@
 
 import { html } from "../lit/lit-html.js";
 import { hasStatus } from "../core/api.js";
-import { clock, commandLine, counted, number, shown } from "../core/format.js";
+import { clock, commandLine, counted, duration, number, shown } from "../core/format.js";
 import { filtered, here } from "../core/place.js";
 import { mayWrite } from "../core/rights.js";
+import { now as wallNow } from "../core/state.js";
 import { actionButton } from "../ui/action.js";
 import { explain } from "../ui/dialog.js";
 import { LIMIT, searchField, tabs } from "../ui/filters.js";
@@ -19,8 +20,6 @@ import { endedRuns, findSagas, openRuns, request, requestKey, signal, signalKey 
 const SAGAS_MAX = 50;
 /** Requests for many runs that are under way at a time. */
 const AT_ONCE = 20;
-/** @type {Record<string, string>} */
-const WAITS = { signal: "Waits for its signal", service: "Waits for the service" };
 const TABS = { "": "Open", done: "Done", undone: "Undone" };
 
 /** @param {Place} place @returns {Promise<Found>} */
@@ -152,11 +151,7 @@ const progress = (run) =>
       html` <button class="small" aria-label="History of ${shown(run.id)}" @click=${() => showHistory(run)}>
         History
       </button>`,
-    run.waitsFor &&
-      !run.stuck &&
-      html`<p class="quiet">
-        ${WAITS[run.waitsFor] ?? "Waits"}${run.until && run.waitsFor !== "service" ? ` until ${clock(run.until)}` : ""}
-      </p>`,
+    run.waitsFor && !run.stuck && html`<p class="quiet">${waitOf(run)}</p>`,
     run.signalled.length > 0 && html`<p class="quiet">Signal stored: ${shown(run.signalled.join(", "))}</p>`,
     run.why && html`<p class="quiet">Stopped at ${shown(run.refused)}: ${shown(run.why)}</p>`,
     run.error &&
@@ -165,6 +160,13 @@ const progress = (run) =>
       </p>`,
     run.asked && html`<p role="status">Asked to ${shown(run.asked)}; waiting for a worker</p>`,
   ].filter(Boolean);
+
+/** @param {Run} run */
+function waitOf({ waitsFor, until }) {
+  if (waitsFor === "service") return "Waits for the service";
+  const left = until ? `; ${duration(Math.max(until - wallNow(), 0))} left` : "";
+  return (waitsFor === "signal" ? "Waits for its signal" : "Waits") + left;
+}
 
 /** @param {Run} run */
 function showHistory(run) {
