@@ -145,13 +145,13 @@ pub const EXPECTED: &[Expected] = expected! {
     InstanceNotCompared, Mishaps, false, ["agreement", "raft", "alarms"], "A member accepts the messages of another cluster of the same name.";
     CalledFounderFounds, Calm, true, ["scenario"], "A founder with an empty disk founds a cluster, although a leader has called it.";
     HashesNotCompared, Lies, false, ["agreement"], "Members don't compare their state hashes.";
-    RedisOldClock, Default, false, ["progress"], "A Redis command reads the state's clock without waiting for a new entry.";
-    RedisEndNotCompared, Default, false, ["progress"], "A Redis command's transaction doesn't compare the expiry times of its keys.";
-    RedisTokenKept, Default, false, ["progress"], "A `SET` with another value keeps the key's creation revision, which is its token.";
-    RedisStaleRead, Default, false, ["progress"], "A member answers a Redis command that changes nothing without catching up.";
-    SetInTwoEntries, Default, false, ["progress"], "A member proposes the claims of a set in two log entries.";
-    SetTokensUnchecked, Default, false, ["progress"], "A member keeps a set whose tokens aren't consecutive.";
-    GrantAfterUnknownRequeue, Default, false, ["progress"], "A member reports a grant after a requeue with an unknown outcome.";
+    RedisOldClock, Redis, false, ["redis_linearizable", "redis_owners"], "A Redis command reads the state's clock without waiting for a new entry.";
+    RedisEndNotCompared, Redis, true, ["redis_linearizable"], "A Redis command's transaction doesn't compare the expiry times of its keys.";
+    RedisTokenKept, Redis, false, ["redis_tokens"], "A `SET` with another value keeps the key's creation revision, which is its token.";
+    RedisStaleRead, Redis, false, ["redis_linearizable"], "A member answers a Redis command that changes nothing without catching up.";
+    SetInTwoEntries, Sets, false, ["sets"], "A member proposes the claims of a set in two log entries.";
+    SetTokensUnchecked, Sets, true, ["sets"], "A member keeps a set whose tokens aren't consecutive.";
+    GrantAfterUnknownRequeue, Sets, false, ["sets", "one_owner", "linearizable_locks"], "A member reports a grant after a requeue with an unknown outcome.";
 };
 
 /// Returns the expected result for a mistake.

@@ -24,7 +24,7 @@ use ringfence_simulation::{
     schedule::{Profile, Schedule, draw::SECONDS, shrink::Shrink},
     several::several,
     techniques::Technique,
-    workload::patterns,
+    workload::{coordination, patterns, redis, zookeeper},
 };
 
 use crate::Arguments;
@@ -224,7 +224,9 @@ fn many(arguments: &Arguments, options: &Options) -> bool {
     progress.bar.finish_and_clear();
     let wanted = match options.profile {
         Some(Profile::Fleet(pattern)) => patterns::marks(pattern),
-        Some(Profile::ZooKeeper) => ringfence_simulation::workload::zookeeper::marks::ALL,
+        Some(Profile::ZooKeeper) => zookeeper::marks::ALL,
+        Some(Profile::Redis) => redis::marks::ALL,
+        Some(Profile::Sets) => coordination::marks::ALL,
         _ => marks::ALL,
     };
     if arguments.json {

@@ -30,7 +30,7 @@ struct Arguments {
     #[arg(long, value_name = "JOBS")]
     jobs: Option<usize>,
     /// Draw all faults from this profile: see --list. Without it, the seed chooses: any forty
-    /// consecutive seeds have every profile, and about half of them `default`.
+    /// consecutive seeds have every profile, and 17 of them `default`.
     #[arg(long, value_name = "PROFILE", value_parser = profile)]
     profile: Option<Profile>,
     /// Simulated seconds with faults.

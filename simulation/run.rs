@@ -274,6 +274,8 @@ fn history_lines(trace: &Trace, history: &History) {
     history.beliefs.iter().for_each(|belief| trace.add(&format!("{belief:?}")));
     history.patterns.iter().for_each(|noted| trace.add(&format!("{noted:?}")));
     history.zookeeper.iter().for_each(|connection| trace.add(&format!("{connection:?}")));
+    history.redis.calls.iter().for_each(|call| trace.add(&format!("{call:?}")));
+    history.redis.subscriptions.iter().for_each(|subscription| trace.add(&format!("{subscription:?}")));
     history.faults.iter().for_each(|fault: &Fault| trace.add(&format!("{fault:?}")));
 }
 
@@ -291,6 +293,8 @@ fn plan(schedule: &Schedule, without: Option<Technique>) -> Plan {
         sync_time: Duration::from_micros(schedule.sync_us),
         real_disks: schedule.profile.has_real_disks(),
         zookeeper: schedule.profile == Profile::ZooKeeper,
+        redis: schedule.profile == Profile::Redis,
+        sets: schedule.profile == Profile::Sets,
         moments: schedule.has_moments(),
         without,
     }
@@ -306,7 +310,12 @@ enum Clients {
 async fn tell(schedule: &Schedule, without: Option<Technique>, recorder: Recorder) -> (History, Vec<Broken>) {
     let world = World::start(&plan(schedule, without), recorder);
     let weights = Weights::draw(&mut SmallRng::seed_from_u64(schedule.seed));
-    let weights = if schedule.profile == Profile::Moments { weights.with_every_kind() } else { weights };
+    let weights = match schedule.profile {
+        Profile::Moments => weights.with_every_kind(),
+        Profile::Redis => weights.beside_redis(schedule.seed % 2 == 1),
+        Profile::Sets => weights.beside_sets(),
+        _ => weights,
+    };
     let faults = Injector::start(Arc::new(SimulatedTarget::new(&world)), schedule);
     let mut clients = match schedule.profile {
         Profile::Fleet(pattern) => Clients::Fleet(Fleet::start(&world, pattern)),
@@ -335,6 +344,12 @@ async fn tell(schedule: &Schedule, without: Option<Technique>, recorder: Recorde
     all_replaced(&world, operator).await;
     if world.plan().zookeeper {
         workload::zookeeper::liveness(&world, WORKS_WITHIN).await;
+    }
+    if world.plan().redis {
+        workload::redis::liveness(&world, WORKS_WITHIN).await;
+    }
+    if let (Clients::Workers(workers), true) = (&clients, world.plan().sets) {
+        workload::coordination::calm_period(workers).await;
     }
     let finished = match clients {
         Clients::Workers(ref mut workers) => workload::final_read(workers).await,

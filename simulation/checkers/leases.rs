@@ -18,11 +18,11 @@ use crate::history::{History, Led, Time};
 
 const MS: Time = 1_000_000;
 /// The longest renewal window.
-const WINDOW: Time = 500 * MS;
+pub(super) const WINDOW: Time = 500 * MS;
 /// One tick, plus the time for an entry to reach a quorum without faults.
 const SLACK: Time = 1_000 * MS;
 /// The state's clock counts whole milliseconds.
-const ROUNDING: Time = 2 * MS;
+pub(super) const ROUNDING: Time = 2 * MS;
 
 /// The earliest end of each session's lease: one TTL, by the fastest clock, after the last
 /// acknowledged renewal was sent.
@@ -30,20 +30,21 @@ pub(super) fn lease_ends(history: &History) -> BTreeMap<u64, Time> {
     let mut ends: BTreeMap<u64, Time> = BTreeMap::new();
     for renewed in &history.renewals {
         let end = ends.entry(renewed.session).or_default();
-        *end = renewed
-            .sent
-            .saturating_add(at_fastest(renewed.ttl_ms, history.drift_ppm_max))
-            .saturating_sub(ROUNDING)
-            .max(*end);
+        *end = earliest(history, renewed.sent, renewed.ttl_ms).max(*end);
     }
     ends
+}
+
+/// Returns the earliest time at which any clock has measured `ttl_ms` since `from`.
+pub(super) fn earliest(history: &History, from: Time, ttl_ms: u64) -> Time {
+    from.saturating_add(at_fastest(ttl_ms, history.drift_ppm_max)).saturating_sub(ROUNDING)
 }
 
 fn at_fastest(ttl_ms: u64, ppm: u64) -> Time {
     scaled(ttl_ms * MS, 1_000_000, 1_000_000 + ppm)
 }
 
-fn at_slowest(ttl_ms: u64, ppm: u64) -> Time {
+pub(super) fn at_slowest(ttl_ms: u64, ppm: u64) -> Time {
     scaled(ttl_ms * MS, 1_000_000, 1_000_000 - ppm.min(900_000))
 }
 
@@ -137,7 +138,7 @@ fn closed(history: &History) -> BTreeMap<u64, Time> {
 }
 
 /// The latest allowed expiry of a session that was last renewed at `from`, and expired at `at`.
-fn latest(facts: &Facts<'_>, weather: &Weather, from: Time, at: Time, ttl_ms: u64) -> Time {
+pub(super) fn latest(facts: &Facts<'_>, weather: &Weather, from: Time, at: Time, ttl_ms: u64) -> Time {
     let history = facts.history;
     let ttl = at_slowest(ttl_ms, history.drift_ppm_max);
     let changes = history.leaders.iter().filter(|led| led.from >= from && led.from <= at).count() as Time;

@@ -9,6 +9,7 @@
 mod agreement;
 mod alarms;
 mod certainty;
+mod coordination;
 mod deadlines;
 mod durability;
 mod elections;
@@ -30,6 +31,7 @@ mod queue_order;
 mod queues;
 mod raft;
 mod reads;
+mod redis;
 mod replicas;
 mod restores;
 mod revision_order;
@@ -70,11 +72,11 @@ type Checker = fn(&Facts<'_>, &mut Findings);
 
 /// All checkers in the order in which they run, each with the guarantee that it checks.
 const CHECKERS: &[(&str, &str, Checker)] = &[
-    ("raft", "the log is one, and what was committed stays and is on a majority of disks", raft::check),
+    ("raft", "all logs agree, and committed entries stay on a majority of disks", raft::check),
     ("replicas", "all servers have the same state after the same entry", replicas::check),
     ("agreement", "ready members never differ for long, and two clusters never merge", agreement::check),
     ("alarms", "no member is quarantined, differs or loses its log without a cause", alarms::check),
-    ("durability", "what was acknowledged is there", durability::check),
+    ("durability", "no acknowledged write is lost", durability::check),
     ("one_effect", "a write is done once, and one that was refused isn't done", one_effect::check),
     ("certainty", "a client reports no refusal while an earlier attempt may be done", certainty::check),
     ("revision_order", "revisions follow real time", revision_order::check),
@@ -84,36 +86,24 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
         "each key is a register: some order of the calls explains all answers",
         linearizable_keys::check,
     ),
-    (
-        "transactions",
-        "a transaction does what its comparisons say, all or nothing, and tells just that",
-        transactions::check,
-    ),
+    ("transactions", "a transaction follows its comparisons, is atomic, and reports its effects", transactions::check),
     ("terms", "a write is done in its connection's order, and where the rules allow it", terms::check),
     ("numbered_names", "names that the cluster numbers only grow", numbered_names::check),
     ("tokens", "fencing tokens only grow, and no two claims share one", tokens::check),
-    (
-        "one_owner",
-        "owners of a lock can share it, and nobody believes in one that another was granted",
-        one_owner::check,
-    ),
+    ("one_owner", "owners never conflict, in the log or in clients' beliefs", one_owner::check),
     ("looks", "lists and descriptions of locks and sessions show the revision that they name", looks::check),
-    ("queue_order", "nobody overtakes in a lock's queue, and nobody is forgotten there", queue_order::check),
+    ("queue_order", "no waiter is overtaken or forgotten", queue_order::check),
     ("told_in_time", "a waiter soon learns of its grant, and an observer of the leader", told_in_time::check),
-    ("elections", "observers are told who leads, and of none older after that", elections::check),
-    (
-        "fenced_register",
-        "what a token protects is written by its owner alone, and never goes back",
-        fenced_register::check,
-    ),
+    ("elections", "observers see their revision's leader, and never go back", elections::check),
+    ("fenced_register", "only the owner writes fenced data, which never goes back", fenced_register::check),
     ("linearizable_locks", "some order of the calls about a lock explains all answers", linearizable_locks::check),
     ("leases", "a session lives as long as its lease, and little longer", leases::check),
     ("deadlines", "by the state's clock sessions end at their deadlines, and renewals move them", deadlines::check),
     ("stamps", "no leader sets the state's clock back", stamps::check),
-    ("watches", "a watcher is told each change once, in order, and nothing else", watches::check),
+    ("watches", "a watcher receives each change once, in order, and nothing else", watches::check),
     ("restores", "a restore keeps owners and leases, drops waiters, and gives higher tokens", restores::check),
     ("levels", "the feature level is never above what a voter understands", levels::check),
-    ("progress", "servers go on, and once all is mended everything works again", progress::check),
+    ("progress", "no server exits, and every operation works after the faults", progress::check),
     ("shards", "a share has one owner; all are owned and spread evenly soon after the faults", patterns::shards::check),
     ("sagas", "steps take effect once and in order, then undos in reverse; every run ends", patterns::sagas::check),
     ("streams", "versions have no gaps; each reaction exists once, in order", patterns::streams::check),
@@ -128,6 +118,22 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("zk_watches", "each event comes once, before any reply that shows the change", zookeeper::watches::check),
     ("zk_sessions", "a session lasts one timeout after its client's last message", zookeeper::sessions::check),
     ("zk_lock", "the lock recipe has one owner, and its czxid grows", zookeeper::lock::check),
+    ("redis_linearizable", "the log explains every reply, and a call every change", redis::linearizable::check),
+    ("redis_owners", "no two holders believe in a lock at the same time", redis::owners::check),
+    ("redis_tokens", "each new holder has a higher token, and renewals keep it", redis::tokens::check),
+    ("redis_expiry", "a key lives as long as its TTL, and little longer", redis::expiry::check),
+    ("redis_messages", "a subscriber receives each message once, in order", redis::messages::check),
+    (
+        "sets",
+        "a set owns all its locks at once, with consecutive tokens, and is granted after the faults",
+        coordination::sets::check,
+    ),
+    ("priorities", "the best candidate leads after the faults, and stays", coordination::priorities::check),
+    (
+        "max_hold",
+        "a holder is interrupted and stops renewing at its limit, and not before",
+        coordination::max_hold::check,
+    ),
 ];
 
 /// The checkers whose promises hold even when a fault breaks the assumptions of the guarantees.

@@ -8,12 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 mod clients;
 mod conditions;
+pub mod coordination;
 mod health;
 mod ids;
+mod items;
 pub mod looks;
 mod open_waits;
 pub mod patterns;
 pub mod recorder;
+pub mod redis;
 mod restores;
 mod servers;
 mod waits;
@@ -24,6 +27,7 @@ pub use clients::*;
 pub use conditions::{Changed, Condition, Machine};
 pub use health::Health;
 pub use ids::{ClientId, Server, Time, say_term, term};
+pub use items::Recorded;
 pub use looks::Look;
 pub use open_waits::OpenWait;
 pub use recorder::{OpenCall, OpenWatch, Recorder};
@@ -82,6 +86,8 @@ pub struct History {
     pub patterns: Vec<patterns::Noted>,
     /// The connections of ZooKeeper clients, in the order in which they began.
     pub zookeeper: Vec<zookeeper::Connection>,
+    pub redis: redis::Redis,
+    pub coordination: coordination::Coordination,
     /// The log as it was applied.
     pub entries: BTreeMap<u64, Entry>,
     /// In order of time.

@@ -42,6 +42,9 @@ pub fn events(history: &History) -> Vec<Event> {
             all.add(*at, Lane::Clients, format!("{}: {} {message}", connection.client, connection.session));
         }
     }
+    for call in &history.redis.calls {
+        all.add(call.end, Lane::Clients, call.to_string());
+    }
     for tried in &history.liveness {
         all.add(tried.from, Lane::Clients, format!("must work from here on: {}", tried.what));
         if let Some(done) = tried.done {

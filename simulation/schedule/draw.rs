@@ -147,7 +147,7 @@ impl Schedule {
         if is_fleet {
             schedule.fleet(&mut faults);
         }
-        if profile == Profile::ZooKeeper {
+        if matches!(profile, Profile::ZooKeeper | Profile::Redis | Profile::Sets) {
             schedule.dying_leaders(&mut faults);
         }
         for family in Family::AT_RANDOM {
@@ -313,7 +313,7 @@ impl Schedule {
             return;
         }
         self.level = chance.0.random_range(1..LEVEL_NEWEST);
-        if self.profile == Profile::ZooKeeper {
+        if matches!(self.profile, Profile::ZooKeeper | Profile::Redis) {
             // Its clients can't work before the upgrade.
             faults.push((When::At(QUIET_MS), Fault::Rolling { down_ms: Ms(200), gap_ms: Ms(500) }));
         } else if chance.percent(85) {

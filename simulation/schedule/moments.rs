@@ -46,7 +46,9 @@ impl Schedule {
     pub fn has_moments(&self) -> bool {
         match self.profile {
             Profile::Moments => true,
-            Profile::Calm | Profile::Lies | Profile::ZooKeeper | Profile::Fleet(_) => false,
+            Profile::Calm | Profile::Lies | Profile::ZooKeeper | Profile::Redis | Profile::Sets | Profile::Fleet(_) => {
+                false
+            }
             _ => Chance::new(self.seed, "has moments").percent(25),
         }
     }

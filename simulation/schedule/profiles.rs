@@ -35,6 +35,10 @@ pub enum Profile {
     Moments,
     /// ZooKeeper clients and keys that expire, beside the other work.
     ZooKeeper,
+    /// Redis clients, alone or beside the other work.
+    Redis,
+    /// Sets, priorities and `max_hold`, on the names that single locks and etcd's clients use.
+    Sets,
     /// A fleet uses this pattern instead of plain calls, and its processes fail often.
     Fleet(Pattern),
 }
@@ -82,6 +86,8 @@ const TABLE: &[(Profile, &str, &str)] = &[
     (Profile::Fleet(Pattern::Breaker), "breaker", "registered instances, called through a circuit breaker"),
     (Profile::Fleet(Pattern::Rate), "rate", "callers that share a rate limit"),
     (Profile::Fleet(Pattern::Once), "once", "callers of runs that must succeed once"),
+    (Profile::Redis, "redis", "as default, with Redis clients that lock, race, publish and subscribe"),
+    (Profile::Sets, "sets", "as default, with sets of locks, ranked candidates and max_hold"),
 ];
 
 impl Profile {
@@ -155,6 +161,8 @@ impl Profile {
             | Profile::Five
             | Profile::Moments
             | Profile::ZooKeeper
+            | Profile::Redis
+            | Profile::Sets
             | Profile::Fleet(_) => false,
         }
     }

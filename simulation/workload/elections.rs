@@ -54,7 +54,7 @@ async fn stand(worker: &mut Worker, election: &str) {
 }
 
 /// Records a campaign whose claim was made at some time after `since`.
-fn stood(worker: &Worker, election: &str, session: u64, since: Time, ended: Ended) {
+pub(super) fn stood(worker: &Worker, election: &str, session: u64, since: Time, ended: Ended) {
     let action = Action::Acquire {
         lock: election.to_owned(),
         mode: Mode::Exclusive,

@@ -27,6 +27,16 @@ pub(super) struct Wanted {
     pub(super) mode: Mode,
 }
 
+impl Wanted {
+    pub(super) fn lock_mode(&self) -> LockMode {
+        match self.mode {
+            Mode::Exclusive => LockMode::Exclusive,
+            Mode::Shared => LockMode::Shared,
+            Mode::Permits(permits) => LockMode::Semaphore(permits),
+        }
+    }
+}
+
 /// A worker that takes locks, often several in one session, which it then ends.
 pub(super) async fn locker(mut worker: Worker) {
     while !worker.stopped() {
@@ -73,7 +83,7 @@ async fn one_turn(worker: &mut Worker, session: Option<&Session>) -> bool {
     given_back
 }
 
-fn wanted(worker: &mut Worker) -> Wanted {
+pub(super) fn wanted(worker: &mut Worker) -> Wanted {
     let number = worker.common.weights.locks.len();
     let number = worker.below(number);
     let mode = match worker.common.weights.locks.get(number) {
@@ -130,12 +140,7 @@ async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -
 }
 
 fn ready(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -> Lock {
-    let mode = match wanted.mode {
-        Mode::Exclusive => LockMode::Exclusive,
-        Mode::Shared => LockMode::Shared,
-        Mode::Permits(permits) => LockMode::Semaphore(permits),
-    };
-    let lock = testbed::marked(worker.client().lock(&wanted.lock).mode(mode), wanted.mode);
+    let lock = testbed::marked(worker.client().lock(&wanted.lock).mode(wanted.lock_mode()), wanted.mode);
     match session {
         Some(session) => lock.session(session),
         None => {

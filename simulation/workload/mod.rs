@@ -27,6 +27,8 @@ pub mod weights;
 
 #[cfg(madsim)]
 mod commands;
+#[cfg(madsim)]
+pub mod coordination;
 mod elections;
 pub mod ended;
 mod keys;
@@ -40,10 +42,14 @@ pub mod patterns;
 #[cfg(madsim)]
 mod plain;
 mod reads;
+#[cfg(madsim)]
+pub mod redis;
 mod register;
 mod sessions;
 mod start;
 mod stop;
+#[cfg(madsim)]
+mod voters;
 mod watches;
 mod worker;
 #[cfg(madsim)]

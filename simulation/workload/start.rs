@@ -71,6 +71,16 @@ enum Commanding {
     Expirer,
     ZooKeeperPipeliner,
     ZooKeeperLocker,
+    RedisLocker(super::redis::Recipe),
+    RedisRacer,
+    RedisPublisher,
+    RedisSubscriber,
+    SetLocker,
+    PatientSetLocker,
+    SetResumer,
+    RankedCandidate,
+    Contestant { priority: u16 },
+    HungHolder,
     Repeater,
     Intruder,
     Listener,
@@ -86,6 +96,10 @@ pub fn start(testbed: &Testbed, weights: &Weights, seed: u64, stop: Stop) -> Wor
     let all = kinds(weights);
     #[cfg(madsim)]
     let all = if testbed.plan().zookeeper { with_zookeeper(all) } else { all };
+    #[cfg(madsim)]
+    let all = if testbed.plan().redis { with_redis(all) } else { all };
+    #[cfg(madsim)]
+    let all = if testbed.plan().sets { with_sets(all) } else { all };
     #[cfg(madsim)]
     let all = if testbed.plan().moments { with_moments(all) } else { all };
     #[cfg(madsim)]
@@ -130,6 +144,27 @@ fn kinds(weights: &Weights) -> Vec<Kind> {
 fn with_zookeeper(mut kinds: Vec<Kind>) -> Vec<Kind> {
     kinds.extend([Commanding::ZooKeeperPipeliner, Commanding::ZooKeeperLocker].map(Kind::Command).repeat(3));
     kinds.push(Kind::Command(Commanding::Expirer));
+    kinds
+}
+
+#[cfg(madsim)]
+fn with_redis(mut kinds: Vec<Kind>) -> Vec<Kind> {
+    use super::redis::Recipe;
+    let lockers = [Recipe::String, Recipe::Hash, Recipe::Time].map(Commanding::RedisLocker);
+    let others = [Commanding::RedisRacer, Commanding::RedisRacer, Commanding::RedisSubscriber];
+    kinds.extend(
+        [lockers, others].concat().repeat(3).into_iter().chain([Commanding::RedisPublisher]).map(Kind::Command),
+    );
+    kinds
+}
+
+#[cfg(madsim)]
+fn with_sets(mut kinds: Vec<Kind>) -> Vec<Kind> {
+    let pairs =
+        [Commanding::SetLocker, Commanding::PatientSetLocker, Commanding::SetResumer, Commanding::RankedCandidate];
+    let contestants = (1..=4).map(|priority| Commanding::Contestant { priority });
+    let others = [Commanding::RankedCandidate, Commanding::HungHolder];
+    kinds.extend(pairs.repeat(2).into_iter().chain(contestants).chain(others).map(Kind::Command));
     kinds
 }
 
@@ -219,6 +254,12 @@ async fn counted(common: Arc<Common>, kind: Kind, worker: Worker) {
     match kind {
         // Some watchers stay to the end, and all of them stop promptly by themselves.
         Kind::Watcher => work(kind, worker).await,
+        // These work through the calm period.
+        #[cfg(madsim)]
+        Kind::Command(Commanding::PatientSetLocker | Commanding::Contestant { .. }) => {
+            let _enduring = Counted::new(&common.enduring);
+            work(kind, worker).await;
+        }
         _ => drop(common.cut.or(work(kind, worker)).await),
     }
 }
@@ -244,7 +285,10 @@ fn work(kind: Kind, worker: Worker) -> Pin<Box<dyn Future<Output = ()> + Send>> 
 
 #[cfg(madsim)]
 fn command(kind: Commanding, worker: Worker) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-    use super::commands::{backups, claims, connections, ends, raw_watches, rules, settings, transactions, users};
+    use super::{
+        commands::{backups, claims, connections, ends, raw_watches, rules, settings, transactions, users},
+        coordination, redis,
+    };
     match kind {
         Commanding::Transactor => Box::pin(transactions::transactor(worker)),
         Commanding::Claimer => Box::pin(claims::claimer(worker)),
@@ -259,6 +303,16 @@ fn command(kind: Commanding, worker: Worker) -> Pin<Box<dyn Future<Output = ()> 
         Commanding::Expirer => Box::pin(ends::expirer(worker)),
         Commanding::ZooKeeperPipeliner => Box::pin(super::zookeeper::pipeliner(worker)),
         Commanding::ZooKeeperLocker => Box::pin(super::zookeeper::locker(worker)),
+        Commanding::RedisLocker(recipe) => Box::pin(redis::locker(worker, recipe)),
+        Commanding::RedisRacer => Box::pin(redis::racer(worker)),
+        Commanding::RedisPublisher => Box::pin(redis::publisher(worker)),
+        Commanding::RedisSubscriber => Box::pin(redis::subscriber(worker)),
+        Commanding::SetLocker => Box::pin(coordination::set_locker(worker)),
+        Commanding::PatientSetLocker => Box::pin(coordination::patient_set_locker(worker)),
+        Commanding::SetResumer => Box::pin(coordination::set_resumer(worker)),
+        Commanding::RankedCandidate => Box::pin(coordination::ranked_candidate(worker)),
+        Commanding::Contestant { priority } => Box::pin(coordination::contestant(worker, priority)),
+        Commanding::HungHolder => Box::pin(coordination::hung_holder(worker)),
         Commanding::Repeater => Box::pin(users::repeater(worker)),
         Commanding::Intruder => Box::pin(users::intruder(worker)),
         Commanding::Listener => Box::pin(super::plain::listener(worker)),

@@ -127,6 +127,44 @@ impl Weights {
         self
     }
 
+    /// Adjusts the work beside Redis clients. Those don't log in, so no worker enforces rules. If
+    /// they are `alone`, the log is idle whenever they rest.
+    #[must_use]
+    pub fn beside_redis(self, alone: bool) -> Self {
+        if !alone {
+            return Self { commands: Commands { ruled: 0, ..self.commands }, ..self };
+        }
+        Self {
+            lockers: 0,
+            candidates: 0,
+            observers: 0,
+            mortals: 0,
+            writers: 0,
+            readers: 0,
+            watchers: 0,
+            describers: 0,
+            compactors: 0,
+            breakers: 0,
+            commands: Commands::default(),
+            ..self
+        }
+    }
+
+    /// Adjusts the work beside sets. Single claims and etcd's clients share at least three locks
+    /// with them, and keep the queues short enough for sets to be granted often.
+    #[must_use]
+    pub fn beside_sets(mut self) -> Self {
+        self.locks.resize(self.locks.len().max(3), Sharing::Exclusive);
+        self.lockers = self.lockers.clamp(2, 4);
+        self.candidates = self.candidates.min(2);
+        self.commands.contenders = self.commands.contenders.clamp(2, 3);
+        self.commands.claimers = self.commands.claimers.min(1);
+        self.hold_ms_max = self.hold_ms_max.min(500.0);
+        self.ttl_ms_max = self.ttl_ms_max.min(4_000.0);
+        self.abandoned = self.abandoned.min(0.1);
+        self
+    }
+
     /// Returns the number of workers.
     #[must_use]
     pub fn workers(&self) -> u64 {

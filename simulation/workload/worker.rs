@@ -33,7 +33,7 @@ pub(super) struct Common {
     pub(super) last_revision: AtomicU64,
     /// The number of running workers.
     pub(super) working: AtomicU64,
-    /// The number of those that are watchers which stay to the end.
+    /// The number of those that outlast the others: some watchers, sets and candidates.
     pub(super) enduring: AtomicU64,
     /// Cancels workers that should have stopped long ago.
     pub(super) cut: Stop,
@@ -42,6 +42,9 @@ pub(super) struct Common {
     /// Signals that access rules are enforced.
     #[cfg(madsim)]
     pub(super) enforced: Stop,
+    /// Signals that the calm period is over.
+    #[cfg(madsim)]
+    pub(super) calm_over: Stop,
     /// The newest session that a named user opened; 0 before the first.
     #[cfg(madsim)]
     pub(super) users_session: AtomicU64,
@@ -62,6 +65,8 @@ impl Common {
             over: Stop::new(),
             #[cfg(madsim)]
             enforced: Stop::new(),
+            #[cfg(madsim)]
+            calm_over: Stop::new(),
             #[cfg(madsim)]
             users_session: AtomicU64::new(0),
         }

@@ -18,7 +18,7 @@ use super::{
     CLIENT_PORT, Machine, PEER_PORT, Setup, World, address, ip,
     mishaps::{RESTORED, Unrecorded},
     observer::Follower,
-    zookeeper_address,
+    redis_address, zookeeper_address,
 };
 use crate::{
     history::{self, Condition},
@@ -398,6 +398,7 @@ impl World {
         settings.node.level = server.level;
         settings.zookeeper.listen = (plan.zookeeper && server.level >= LEVEL_TREE).then(|| zookeeper_address(id));
         settings.zookeeper.linearizable_reads = plan.seed.is_multiple_of(5);
+        settings.redis.listen = (plan.redis && server.level >= LEVEL_TREE).then(|| redis_address(id));
         server.setup.adjust(&mut settings);
         settings
     }

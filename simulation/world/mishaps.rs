@@ -49,6 +49,7 @@ impl Setup {
         settings.join = self == Self::Restored { joins: true };
         settings.members = vec![super::lives::member(id)];
         settings.zookeeper.listen = None;
+        settings.redis.listen = None;
         if matches!(self, Self::HiddenTwin | Self::Twin { serves_clients: false }) {
             settings.client_listen = address(id, UNKNOWN_CLIENT_PORT);
         }

@@ -6,6 +6,7 @@
 //! - [`net`]: cut and slow links, and the fates of messages.
 //! - [`connections`]: the same for TCP connections.
 //! - [`observer`]: records the entries that replicas apply.
+//! - `redis_keys`: records the changes of Redis keys.
 //! - `direct_calls`: client requests that the public API doesn't offer.
 //! - `hooks`: internal events that servers and clients report, and their queries to the world.
 //! - [`look`]: creates clients, and polls for conditions.
@@ -44,6 +45,7 @@ pub mod look;
 mod mishaps;
 pub mod net;
 pub mod observer;
+mod redis_keys;
 mod requests;
 
 pub use crate::{history::Machine, schedule::Kept};
@@ -59,6 +61,7 @@ use net::Net;
 const CLIENT_PORT: u16 = 7601;
 const PEER_PORT: u16 = 7611;
 const ZOOKEEPER_PORT: u16 = 7621;
+const REDIS_PORT: u16 = 7641;
 /// The interval at which the logs on the disks are sampled.
 const LOGS_EVERY: Duration = Duration::from_secs(5);
 /// Maximum drift of a clock. Leases allow for a hundredth of the TTL, shared by two clocks.
@@ -92,6 +95,10 @@ pub struct Plan {
     pub real_disks: bool,
     /// Servers whose version has ZooKeeper's protocol serve it.
     pub zookeeper: bool,
+    /// Servers whose version has Redis' protocol serve it.
+    pub redis: bool,
+    /// Workers take sets of locks, campaign with priorities, and hang under `max_hold`.
+    pub sets: bool,
     /// Workers bring rare moments about, and watches get each revision in small parts.
     pub moments: bool,
     /// A technique to leave out.
@@ -121,6 +128,8 @@ impl Default for Plan {
             sync_time: Duration::from_millis(1),
             real_disks: false,
             zookeeper: false,
+            redis: false,
+            sets: false,
             moments: false,
             without: None,
         }
@@ -153,6 +162,7 @@ struct Inner {
     happened: BTreeMap<Happening, u64>,
     terms: logs::Terms,
     states: observer::States,
+    redis_keys: redis_keys::RedisKeys,
     state_bytes_max: Option<u64>,
     next_server: u64,
     gone: BTreeSet<u64>,
@@ -207,6 +217,7 @@ impl World {
             happened: BTreeMap::new(),
             terms: logs::Terms::default(),
             states: observer::States::default(),
+            redis_keys: redis_keys::RedisKeys::default(),
             state_bytes_max: None,
             next_server: u64::from(plan.servers) + 1,
             gone: BTreeSet::new(),
@@ -367,6 +378,12 @@ fn drawn(seed: u64, purpose: &str, machine: Machine) -> u64 {
 #[must_use]
 pub fn zookeeper_address(id: u64) -> SocketAddr {
     address(id, ZOOKEEPER_PORT)
+}
+
+/// The address at which a server accepts Redis clients.
+#[must_use]
+pub fn redis_address(id: u64) -> SocketAddr {
+    address(id, REDIS_PORT)
 }
 
 fn address(id: u64, port: u16) -> SocketAddr {

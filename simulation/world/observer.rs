@@ -113,6 +113,9 @@ impl Observer for Follower {
             let is_alive = |(id, _): &&(u64, u64)| state.read(&Session(SessionId(*id))).is_ok();
             let alive = news.opened.iter().filter(is_alive).copied().collect();
             recorder.entry(index, Entry { clock_ms: Some(stats.clock_ms), alive, ..news });
+            if self.world.plan().redis {
+                self.world.inner().redis_keys.follow(recorder, index, outcome, &state);
+            }
             if let Some(groups) = voters {
                 recorder.voters(index, groups);
             }

@@ -129,7 +129,7 @@ impl Worker {
         Asking { world: self.common.testbed.clone(), server, principal: "", patience: self.deadline() }
     }
 
-    async fn propose(&mut self, command: Command) -> Asked<Reply> {
+    pub(super) async fn propose(&mut self, command: Command) -> Asked<Reply> {
         self.asking().write(command, None).await
     }
 }

@@ -1,0 +1,5 @@
+//! The promises of sets of locks, priorities and maximum hold times.
+
+pub(super) mod max_hold;
+pub(super) mod priorities;
+pub(super) mod sets;

@@ -1,0 +1,56 @@
+//! If all candidates have priorities and yield, the best one leads after the faults end, and stays.
+
+use crate::{
+    checkers::{Findings, facts::Facts},
+    history::{Time, coordination::Leading},
+};
+
+const SECOND: Time = 1_000_000_000;
+/// The last part of the calm period, throughout which the best candidate must lead.
+const STAYS_FOR: Time = 10 * SECOND;
+/// A leader checks its leadership at least this often.
+const LOOKS_EVERY: Time = SECOND;
+
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+    let coordination = &facts.history.coordination;
+    let (Some((_, until)), Some(best)) = (coordination.calm, coordination.candidates.iter().max()) else { return };
+    let from = until.saturating_sub(STAYS_FOR);
+    let late: Vec<&Leading> =
+        coordination.leading.iter().filter(|leading| (from..=until).contains(&leading.at)).collect();
+    let times: Vec<Time> = [from].into_iter().chain(late.iter().map(|leading| leading.at)).chain([until]).collect();
+    if let Some(worse) = late.iter().find(|leading| leading.priority != *best) {
+        findings
+            .broken(worse.at, format!("priority {} leads after the faults, although {best} campaigns", worse.priority));
+    } else if let Some(pair) = late.windows(2).find(|pair| pair[0].token != pair[1].token) {
+        findings.broken(pair[1].at, format!("the best candidate lost token {} without a fault", pair[0].token));
+    } else if let Some(gap) = times.windows(2).find(|pair| pair[1] - pair[0] > LOOKS_EVERY) {
+        findings.broken(gap[0], format!("no candidate leads after the faults, although {best} campaigns"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SECOND, check};
+    use crate::{
+        checkers::hand::*,
+        history::{History, coordination::Leading},
+    };
+
+    /// Priorities 1 and 2 campaign for 30 s. `leader` gives each second's priority and token.
+    fn led(leader: fn(u64) -> Option<(u16, u64)>) -> History {
+        let mut history = calls(vec![]);
+        let leading = |second| leader(second).map(|(priority, token)| Leading { at: second * SECOND, priority, token });
+        history.coordination.leading = (0..=30).filter_map(leading).collect();
+        history.coordination.candidates = vec![1, 2];
+        history.coordination.calm = Some((0, 30 * SECOND));
+        history
+    }
+
+    #[test]
+    fn the_best_candidate_must_lead_and_stay() {
+        accepts(check, &led(|second| Some(if second < 15 { (1, 5) } else { (2, 6) })));
+        rejects(check, &led(|_| Some((1, 5))), "priority 1 leads");
+        rejects(check, &led(|second| Some((2, second / 25))), "lost token");
+        rejects(check, &led(|second| (second < 25).then_some((2, 6))), "no candidate leads");
+    }
+}

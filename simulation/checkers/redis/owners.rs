@@ -1,0 +1,31 @@
+//! No two holders of a Redis lock believe at the same time that they have it.
+//!
+//! The promise needs clocks that drift by less than the allowance.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    checkers::{
+        Findings,
+        facts::{Facts, time},
+    },
+    history::redis::Belief,
+};
+
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+    if !facts.history.clocks_within_allowance {
+        return;
+    }
+    // A holder believes without a break, so it overlaps any other that believes in between.
+    let mut last: BTreeMap<&str, &Belief> = BTreeMap::new();
+    let mut holders = BTreeSet::new();
+    for belief in &facts.history.redis.beliefs {
+        let is_first = holders.insert(&belief.holder);
+        if let Some(other) = last.insert(&belief.key, belief).filter(|other| other.holder != belief.holder && !is_first)
+        {
+            let Belief { at, key, holder } = belief;
+            let what = format!("{holder} still believed that it held {key}");
+            findings.broken(*at, format!("{what}, after {} did at {}", other.holder, time(other.at)));
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Sets of locks, locks with a maximum hold time, and the election that has only ranked candidates.
+
+use super::{ClientId, Time};
+
+/// Everything that concerns sets, hold limits and priorities in one world. Their single claims are
+/// also among the history's calls and beliefs.
+#[derive(Clone, Debug, Default)]
+pub struct Coordination {
+    /// In order of their starts.
+    pub sets: Vec<SetCall>,
+    /// In order of their grants.
+    pub holds: Vec<LimitedHold>,
+    /// In order of time.
+    pub leading: Vec<Leading>,
+    /// The priorities of the candidates that still campaigned at the end of the calm period.
+    pub candidates: Vec<u16>,
+    /// The period after all faults in which only patient sets and ranked candidates work.
+    pub calm: Option<(Time, Time)>,
+}
+
+/// A call for several locks at once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetCall {
+    pub client: ClientId,
+    pub start: Time,
+    /// The time of the answer; `None` if the caller crashed or gave up.
+    pub end: Option<Time>,
+    pub locks: Vec<String>,
+    /// The tokens in the order of the locks; empty unless the set was granted.
+    pub tokens: Vec<u64>,
+    /// True if the caller still waited at the end of the calm period.
+    pub is_left_waiting: bool,
+}
+
+/// A lock that was taken with `max_hold`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LimitedHold {
+    pub lock: String,
+    pub token: u64,
+    pub limit_ms: u64,
+    /// The time at which the caller received its guard.
+    pub acquired: Time,
+    /// The last time at which the guard was valid.
+    pub valid_until: Time,
+    /// The time at which the guard reported `HeldTooLong`.
+    pub interrupted: Option<Time>,
+}
+
+/// A moment at which a ranked candidate found that it led.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leading {
+    pub at: Time,
+    pub priority: u16,
+    pub token: u64,
+}

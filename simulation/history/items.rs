@@ -1,0 +1,35 @@
+//! Items of the history that their workers complete later.
+
+use super::{History, Recorder, Time};
+
+/// A handle to an item in one of the history's lists.
+pub struct Recorded<T> {
+    recorder: Recorder,
+    list: fn(&mut History) -> &mut Vec<T>,
+    index: usize,
+}
+
+impl Recorder {
+    /// Appends an item to a list. It stays as it is if its worker crashes.
+    pub fn push<T>(&self, list: fn(&mut History) -> &mut Vec<T>, item: T) -> Recorded<T> {
+        // A finished history gives the item no index.
+        let mut index = usize::MAX;
+        self.add(|history| {
+            index = list(history).len();
+            list(history).push(item);
+        });
+        Recorded { recorder: self.clone(), list, index }
+    }
+}
+
+impl<T> Recorded<T> {
+    /// Calls `change` with the item and the current time.
+    pub fn update(&self, change: impl FnOnce(&mut T, Time)) {
+        let now = self.recorder.now();
+        self.recorder.add(|history| {
+            if let Some(item) = (self.list)(history).get_mut(self.index) {
+                change(item, now);
+            }
+        });
+    }
+}

@@ -1,0 +1,41 @@
+//! The calm period after all faults, in which sets and ranked candidates must succeed.
+
+use std::time::Duration;
+
+use ringfence_client::Client;
+use tokio::time::sleep;
+
+use crate::{
+    workload::{Workers, worker::Worker},
+    world::World,
+};
+
+/// Long enough for the claims of crashed clients to expire, and for the checkers' bounds after
+/// that.
+const CALM: Duration = Duration::from_secs(30);
+const DEADLINE: Duration = Duration::from_secs(5);
+
+/// Lets the remaining workers run for the calm period, and then stops them. Call it after
+/// [`Workers::finish`].
+pub async fn calm_period(workers: &Workers) {
+    let recorder = workers.common.testbed.recorder();
+    let from = recorder.now();
+    sleep(CALM).await;
+    let until = recorder.now();
+    recorder.add(|history| history.coordination.calm = Some((from, until)));
+    workers.common.calm_over.stop();
+}
+
+/// Creates a client of the current servers, and a future that ends when all of those are retired. A
+/// client that was away meanwhile can't find the cluster, so an operator would restart it then.
+pub(super) fn new_client(worker: &Worker) -> (Client, impl Future<Output = ()> + use<>) {
+    let (world, servers) = (worker.common.testbed.clone(), worker.common.testbed.servers());
+    let client = world.client(&servers, DEADLINE).expect("the servers' addresses are valid");
+    (client, all_retired(world, servers))
+}
+
+async fn all_retired(world: World, servers: Vec<u64>) {
+    while !servers.iter().all(|server| world.is_retired(*server)) {
+        sleep(Duration::from_secs(1)).await;
+    }
+}

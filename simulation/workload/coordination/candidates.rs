@@ -1,0 +1,131 @@
+//! Candidates with priorities, which step back as waiters and yield as leaders.
+
+use std::time::Duration;
+
+use ringfence_client::{Client, Error};
+use ringfence_probes::hit;
+use tokio::time::sleep;
+
+use super::{calm::new_client, marks};
+use crate::{
+    history::{Answer, Ended, Mode, coordination::Leading},
+    workload::{
+        elections::{self, stood},
+        worker::Worker,
+    },
+};
+
+/// The election in which all candidates have priorities and yield.
+const CONTEST: &str = "p/0";
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+const TTL: Duration = Duration::from_secs(2);
+
+struct Candidacy<'a> {
+    worker: &'a Worker,
+    client: Client,
+    election: String,
+    priority: u16,
+    yield_after: Duration,
+}
+
+/// A worker that campaigns among candidates without priorities.
+pub(in crate::workload) async fn ranked_candidate(mut worker: Worker) {
+    while !worker.stopped() {
+        let election = elections::name(worker.below(worker.common.weights.elections as usize));
+        let (client, priority) = (worker.client(), worker.below(4) as u16);
+        let (yield_after, life) = (worker.time(1.0, 1_000.0), worker.time(500.0, 15_000.0));
+        let candidacy = Candidacy { worker: &worker, client, election, priority, yield_after };
+        worker.stop().or(tokio::time::timeout(life, candidacy.campaign())).await;
+        worker.pause().await;
+    }
+}
+
+/// A worker that campaigns in [`CONTEST`]. It leaves and returns until the faults end, and then
+/// stays through the calm period.
+pub(in crate::workload) async fn contestant(mut worker: Worker, priority: u16) {
+    let (stop, over) = (worker.stop(), worker.common.calm_over.clone());
+    loop {
+        let (client, outdated) = new_client(&worker);
+        let (yield_after, life) = (worker.time(1.0, 1_000.0), worker.time(500.0, 15_000.0));
+        let candidacy = Candidacy { worker: &worker, client, election: CONTEST.to_owned(), priority, yield_after };
+        let leaves = async {
+            if stop.or(sleep(life)).await.is_none() {
+                std::future::pending::<()>().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = over.wait() => break,
+            () = outdated => {}
+            () = leaves => {}
+            () = candidacy.campaign() => {}
+        }
+        stop.sleep(worker.time(50.0, 4_000.0)).await;
+    }
+    worker.recorder().add(|history| history.coordination.candidates.push(priority));
+}
+
+impl Candidacy<'_> {
+    /// Campaigns again and again: with a latch, or with a lock as the Python and Node packages do.
+    async fn campaign(&self) {
+        match self.priority % 2 {
+            0 => self.with_latch().await,
+            _ => self.with_lock().await,
+        }
+    }
+
+    async fn with_latch(&self) {
+        let mut since = self.worker.recorder().now();
+        let latch = self.client.latch(&self.election).priority(self.priority).ttl(TTL).start();
+        while let Ok(token) = latch.wait_for_leadership().await {
+            stood(self.worker, &self.election, 0, since, Ended::Ok(Answer::Token { token }));
+            since = self.worker.recorder().now();
+            let leads = || latch.has_leadership() && latch.token() == Some(token);
+            if self.lead(token, leads, latch.successor(self.yield_after)).await {
+                drop(latch.step_down().await);
+            }
+        }
+        sleep(LOOK_EVERY).await;
+    }
+
+    async fn with_lock(&self) {
+        loop {
+            let since = self.worker.recorder().now();
+            let Ok(guard) = self.client.lock(&self.election).priority(self.priority).ttl(TTL).acquire().await else {
+                sleep(LOOK_EVERY).await;
+                continue;
+            };
+            let token = guard.token();
+            stood(self.worker, &self.election, 0, since, Ended::Ok(Answer::Token { token }));
+            self.lead(token, || guard.is_valid(), guard.successor(self.yield_after)).await;
+            drop(guard.release().await);
+        }
+    }
+
+    /// Leads until the leadership is lost, or a successor waits. Returns true in the second case.
+    async fn lead<T>(
+        &self,
+        token: u64,
+        leads: impl Fn() -> bool,
+        successor: impl Future<Output = Result<T, Error>>,
+    ) -> bool {
+        let (recorder, priority) = (self.worker.recorder(), self.priority);
+        let believing = async {
+            while recorder.belief(self.worker.me(), &self.election, Mode::Exclusive, token, &leads) {
+                if self.election == CONTEST {
+                    let leading = Leading { at: recorder.now(), priority, token };
+                    recorder.add(|history| history.coordination.leading.push(leading));
+                }
+                sleep(LOOK_EVERY).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = believing => false,
+            Ok(_) = successor => {
+                hit(marks::YIELDED);
+                true
+            }
+        }
+    }
+}

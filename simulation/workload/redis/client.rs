@@ -1,0 +1,132 @@
+//! A Redis client that records its calls, and connects to a random server after each failure.
+//!
+//! Methods return `None` unless the command got a regular reply.
+
+use std::time::Duration;
+
+use ringfence_probes::hit;
+use tokio::time::{sleep, timeout};
+
+use super::{
+    marks,
+    wire::{Socket, encode, request},
+};
+use crate::{
+    history::redis::{Call, Command, Outcome, Reply},
+    workload::worker::Worker,
+};
+
+/// The errors that faults can cause. Any other counts as a reply, which the checkers reject.
+const REFUSALS: [&str; 2] = ["LOADING", "TRYAGAIN"];
+/// All workers rest during the last part of each period.
+const PERIOD: Duration = Duration::from_secs(15);
+const REST: Duration = Duration::from_secs(4);
+
+pub(super) struct Client {
+    pub worker: Worker,
+    key: String,
+    socket: Option<Socket>,
+}
+
+impl Client {
+    /// Creates a client whose commands are all about one key.
+    pub fn new(worker: Worker, key: String) -> Self {
+        Self { worker, key, socket: None }
+    }
+
+    pub fn key(&self) -> &str {
+        &self.key
+    }
+
+    /// Pauses for at most `longest_ms`, and through any common rest. Returns false once the work is
+    /// over.
+    pub async fn pause(&mut self, longest_ms: f64) -> bool {
+        let pause = self.worker.time(1.0, longest_ms);
+        self.worker.stop().sleep(pause).await;
+        let left = PERIOD - Duration::from_nanos(self.worker.recorder().now() % PERIOD.as_nanos() as u64);
+        if left < REST {
+            self.worker.stop().sleep(left).await;
+        }
+        !self.worker.stopped()
+    }
+
+    pub async fn call(&mut self, command: Command) -> Option<Reply> {
+        let mut socket = self.connect().await?;
+        let reply = self.record(&mut socket, command).await?;
+        self.socket = Some(socket);
+        Some(reply)
+    }
+
+    /// Runs a command in a transaction that watches the key. With a `holder`, it first reads the
+    /// key, and does nothing unless that is the holder's.
+    pub async fn call_watching(&mut self, holder: Option<&str>, command: Command) -> Option<Reply> {
+        let mut socket = self.connect().await?;
+        let (from, watch) = (self.worker.recorder().now(), request(&["WATCH", &self.key]));
+        self.expect_ok(&mut socket, &watch).await?;
+        let until = self.worker.recorder().now();
+        if let Some(holder) = holder {
+            self.record(&mut socket, Command::Get).await.filter(|value| *value == Reply::Text(holder.to_owned()))?;
+        }
+        self.expect_ok(&mut socket, &request(&["MULTI"])).await?;
+        let reply = self.record(&mut socket, Command::Exec { from, until, command: Box::new(command) }).await?;
+        self.socket = Some(socket);
+        Some(reply)
+    }
+
+    /// Takes the open connection, or opens one. Sometimes moves without a need.
+    async fn connect(&mut self) -> Option<Socket> {
+        if let Some(socket) = self.socket.take().filter(|_| self.worker.chance(0.95)) {
+            return Some(socket);
+        }
+        let socket = Socket::open(self.worker.any_server()?).await;
+        if socket.is_none() {
+            sleep(Duration::from_millis(50)).await;
+        }
+        socket
+    }
+
+    async fn expect_ok(&mut self, socket: &mut Socket, request: &str) -> Option<()> {
+        let reply = timeout(self.worker.deadline(), socket.ask(request)).await.ok()??;
+        (reply == Reply::Text("OK".to_owned())).then_some(())
+    }
+
+    /// Sends a command, and records it with its outcome.
+    async fn record(&mut self, socket: &mut Socket, command: Command) -> Option<Reply> {
+        let (recorder, requests) = (self.worker.recorder().clone(), encode(&self.key, &command));
+        let is_exec = matches!(command, Command::Exec { .. });
+        let (client, server, key, start) = (self.worker.me(), socket.server, self.key.clone(), recorder.now());
+        let call = Call { client, server, start, end: start, key, command, outcome: Outcome::Unknown };
+        let recorded = recorder.push(|history| &mut history.redis.calls, call);
+        let replied = timeout(self.worker.deadline(), exchange(socket, &requests, is_exec)).await;
+        let (outcome, reply) = match replied.ok().flatten() {
+            None => {
+                hit(marks::UNANSWERED);
+                return None;
+            }
+            Some(Reply::Error(error)) if REFUSALS.iter().any(|kind| error.starts_with(kind)) => {
+                hit(marks::REFUSED);
+                (Outcome::Refused(error), None)
+            }
+            Some(reply) => (Outcome::Replied(reply.clone()), Some(reply)),
+        };
+        recorded.update(|call, now| (call.end, call.outcome) = (now, outcome));
+        reply
+    }
+}
+
+/// Sends requests, and returns the reply to their command.
+async fn exchange(socket: &mut Socket, requests: &str, is_exec: bool) -> Option<Reply> {
+    let first = socket.ask(requests).await?;
+    if !is_exec || first != Reply::Text("QUEUED".to_owned()) {
+        return Some(first);
+    }
+    match socket.read().await? {
+        Reply::Array(mut replies) if replies.len() == 1 => replies.pop(),
+        other => {
+            if other == Reply::Aborted {
+                hit(marks::ABORTED);
+            }
+            Some(other)
+        }
+    }
+}
