@@ -10,12 +10,13 @@ use clap::Parser;
 use ringfence_power::{
     restoring,
     trial::{self, Plan},
+    upgrading,
 };
 
 /// Cuts in one life.
 const CUTS_PER_LIFE: usize = 40;
 
-/// How far it is, is said this often, beside what it finds.
+/// How often progress is printed.
 const SAY_EVERY: Duration = Duration::from_secs(10);
 
 /// Works on a real log and real snapshot files, builds the images that power cuts at many moments
@@ -36,14 +37,17 @@ struct Arguments {
     /// Restores of a backup instead of a member at work.
     #[arg(long)]
     restore: bool,
+    /// Upgrades of a former version's directory instead of a member at work.
+    #[arg(long)]
+    upgrade: bool,
     /// Break a rule of the disk, or several; `flush-alone` breaks all six of the log's. A loss is
-    /// what is wanted then.
+    /// expected then.
     #[arg(long = "break", value_name = "RULE")]
     broken: Vec<String>,
     /// Names the rules that can be broken.
     #[arg(long)]
     list: bool,
-    /// Tell at most so many losses.
+    /// Print at most so many losses.
     #[arg(long, default_value_t = 5)]
     show: usize,
 }
@@ -76,7 +80,7 @@ fn break_rules(names: &[String]) -> Result<()> {
 
 #[cfg(not(feature = "broken-rules"))]
 fn break_rules(names: &[String]) -> Result<()> {
-    anyhow::ensure!(names.is_empty(), "rules can be broken only in what is built with the feature broken-rules");
+    anyhow::ensure!(names.is_empty(), "rules can be broken only in a build with the feature broken-rules");
     Ok(())
 }
 
@@ -95,6 +99,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
         let plan = Plan::new(seed, CUTS_PER_LIFE, arguments.cut);
         let outcome = match arguments.broken.is_empty() {
             _ if arguments.restore => restoring::run(seed, CUTS_PER_LIFE, arguments.cut),
+            _ if arguments.upgrade => upgrading::run(seed, CUTS_PER_LIFE, arguments.cut),
             true => trial::run(plan),
             false => trial::run_broken(plan),
         }?;

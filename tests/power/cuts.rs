@@ -1,10 +1,10 @@
-//! The disk as it is loses nothing; with a rule broken it does, which shows that the test can find
-//! it.
+//! Power cuts lose nothing. With a broken rule they do, which shows that the test can find a loss.
 #![cfg(not(madsim))]
 
 use ringfence_power::{
     restoring,
     trial::{self, Plan},
+    upgrading,
 };
 
 /// Cuts in one life.
@@ -18,14 +18,25 @@ fn plan(seed: u64) -> Plan {
 #[test]
 fn a_power_cut_loses_nothing_that_was_acknowledged() {
     let mut images = 0;
-    // Each load, and each setting.
-    for seed in [1, 5, 6] {
+    // Each load, and each segment size.
+    for seed in [0, 1, 6, 7] {
         let outcome = trial::run(plan(seed)).unwrap();
         let losses: Vec<String> = outcome.losses.iter().map(ToString::to_string).collect();
         assert!(losses.is_empty(), "{}", losses.join("\n"));
         images += outcome.images;
     }
     assert!(images > 150, "only {images} images were tried");
+}
+
+#[cfg(not(feature = "broken-rules"))]
+#[test]
+fn a_power_cut_during_an_upgrade_loses_nothing() {
+    // The last release's directory, and a generated one.
+    for seed in [2, 3] {
+        let outcome = upgrading::run(seed, CUTS, None).unwrap();
+        let losses: Vec<String> = outcome.losses.iter().map(ToString::to_string).collect();
+        assert!(losses.is_empty() && outcome.images > CUTS, "{}", losses.join("\n"));
+    }
 }
 
 /// Into each kind of directory.
@@ -46,14 +57,14 @@ fn a_power_cut_leaves_a_restore_cut_off_or_whole() {
 fn found(broken: &[ringfence_raft::engine::rules::Rule], first_seed: u64) -> bool {
     use ringfence_raft::engine::rules::break_only;
     break_only(broken);
-    // Lives of the same load.
-    let seeds = [first_seed, first_seed + 3, first_seed + 6];
+    // Lives of the same load and segment size.
+    let seeds = [first_seed, first_seed + 8, first_seed + 16];
     let found = seeds.into_iter().any(|seed| !trial::run_broken(plan(seed)).unwrap().losses.is_empty());
     break_only(&[]);
     found
 }
 
-/// One test, since what is broken is broken in the whole process.
+/// One test for all rules, because a rule is broken in the whole process.
 ///
 /// `OpenSynced` and `NoFlusher` aren't here: broken alone, nothing was lost in the images that were
 /// tried. See `docs/testing.md`.
@@ -67,8 +78,6 @@ fn broken_rules_are_found() {
         Rule::Chunks,
         Rule::RealSync,
         Rule::Bounded,
-        Rule::TailSynced,
-        Rule::TailHeld,
         Rule::DirectorySynced,
         Rule::SnapshotSynced,
         Rule::SnapshotNameSynced,
@@ -76,9 +85,9 @@ fn broken_rules_are_found() {
     // Large values make large leaves, and large batches several segments: only these rules are
     // about them.
     let seed = |rule| match rule {
-        Rule::Chunks => 2,
-        Rule::Bounded => 7,
-        _ => 3,
+        Rule::Chunks => 6,
+        Rule::Bounded => 5,
+        _ => 0,
     };
     let missed = rules.into_iter().filter(|rule| !found(&[*rule], seed(*rule)));
     let mut missed: Vec<&str> = missed.map(Rule::name).collect();
@@ -86,8 +95,11 @@ fn broken_rules_are_found() {
     if RESTORES.all(|seed| restoring::run(seed, CUTS, None).unwrap().losses.is_empty()) {
         missed.push("the data directory's name in a restore");
     }
-    break_only(&[]);
-    if !found(&Rule::ALL[..7], 3) {
+    break_only(&[Rule::RealSync]);
+    if upgrading::run(3, CUTS, None).unwrap().losses.is_empty() {
+        missed.push("the sync before a tail is deleted");
+    }
+    if !found(&Rule::ALL[..7], 0) {
         missed.push("all rules of the log");
     }
     assert!(missed.is_empty(), "broken, and not found: {missed:?}");

@@ -5,8 +5,8 @@
 //! runs. For many moments, it then builds the [images](image) that a disk could hold after a power
 //! cut. It opens each with the same code, and compares it with what was [acknowledged](promise) by
 //! then. Some images [run on](work), and are cut a second time. One such run, from a seed, is a
-//! [trial]. Restores are tested [in the same way](restoring), and `ringfenced check` must [agree
-//! with the server](checked) about each image.
+//! [trial]. [Restores](restoring) and [upgrades](upgrading) are tested in the same way, and
+//! `ringfenced check` must [agree with the server](checked).
 //!
 //! To show that the test can find a loss, `cuts.rs` breaks the disk code's rules one at a time.
 //!
@@ -14,10 +14,12 @@
 #![cfg(not(madsim))]
 
 pub mod checked;
+pub mod former;
 pub mod image;
 mod interpose;
 pub mod promise;
 pub mod recording;
 pub mod restoring;
 pub mod trial;
+pub mod upgrading;
 pub mod work;

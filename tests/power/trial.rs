@@ -11,9 +11,11 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
+use ringfence_raft::engine::disk::create;
 
 use crate::{
     checked::{Verdict, verdict},
+    former::DATABASE_SEGMENT_BYTES,
     image::{Disk, Kind, Names, Writes},
     promise::{Promise, Step},
     recording::{Note, Op, Record, Recording, Tree},
@@ -27,37 +29,27 @@ const SECOND_CUTS: usize = 3;
 /// One image in so many lives on.
 const SECOND_EVERY: usize = 4;
 
-/// What is tried.
+/// The parameters of a trial.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
-    /// Everything follows from it.
+    /// The seed of all random choices.
     pub seed: u64,
-    /// What is written.
+    /// The kind of entries.
     pub load: Load,
-    /// The node's setting, which says how much stands before the log's database.
-    pub snapshot_bytes: u64,
+    /// Start with an empty database that has the small segments of former versions.
+    pub small_segments: bool,
     /// How many cuts of the first life. One in four leads to a second life, and three more images.
     pub cuts: usize,
-    /// Only this one of the cuts, if only one is of interest.
+    /// Try only the cut with this number.
     pub only: Option<usize>,
 }
 
 impl Plan {
-    /// With so many cuts. Every third seed has the same load, and after that every third the same
-    /// setting: with the first one everything goes into the log's database at once, with the second
-    /// one some does, and with the third hardly anything.
+    /// The plan of a seed. Seeds take the four loads in turn, and change the segment size after
+    /// each such round.
     pub fn new(seed: u64, cuts: usize, only: Option<usize>) -> Self {
-        let load = match seed % 3 {
-            0 => Load::Mixed,
-            1 => Load::Bulk,
-            _ => Load::Large,
-        };
-        let snapshot_bytes = match seed / 3 % 3 {
-            0 => 1 << 20,
-            1 => 4 << 20,
-            _ => 64 << 20,
-        };
-        Self { seed, load, snapshot_bytes, cuts, only }
+        let load = [Load::Mixed, Load::Bulk, Load::Large, Load::Small][(seed % 4) as usize];
+        Self { seed, load, small_segments: seed / 4 % 2 == 1, cuts, only }
     }
 }
 
@@ -143,8 +135,7 @@ pub(crate) fn generator(seed: u64, number: usize) -> SmallRng {
     SmallRng::seed_from_u64(seed << 20 ^ number as u64 ^ 0x5eed)
 }
 
-/// In memory where there is a file system of it: no power is going to be cut, so nothing need be on
-/// a disk.
+/// A directory in memory if possible, because no real power is cut.
 pub(crate) fn scratch() -> Result<tempfile::TempDir> {
     let memory = Path::new("/dev/shm");
     Ok(if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }?)
@@ -155,7 +146,7 @@ thread_local! {
     static IN_TRIAL: RefCell<bool> = const { RefCell::new(false) };
 }
 
-/// What panics on a broken image is a finding, and is told as one.
+/// Turns panics on a broken image into findings, instead of printing them.
 pub(crate) fn keep_quiet_in_trials() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
@@ -172,12 +163,19 @@ pub(crate) fn keep_quiet_in_trials() {
 
 async fn first_life(root: &Path, plan: Plan) -> Result<(Record, Life)> {
     let mut rng = SmallRng::seed_from_u64(plan.seed);
+    let data = root.join(DATA);
+    if plan.small_segments {
+        fs::create_dir_all(&data)?;
+        create(&data.join("log"), DATABASE_SEGMENT_BYTES)?;
+        work::wait_for_close(&data)?;
+    }
     let recording = Recording::begin(root)?;
-    let (life, worker) = Life::live(root, plan.snapshot_bytes, &recording, plan.load, None, &mut rng, |found| {
+    let (life, worker) = Life::live(root, &recording, plan.load, None, &mut rng, |found| {
         Promise::default().check(None, found, false).map_err(|what| anyhow!(what))
     })
     .await?;
     worker.close().await;
+    work::wait_for_close(&data)?;
     let record = recording.end();
     let mut disk = Disk::new(&record);
     disk.advance(record.ops.len());
@@ -213,10 +211,8 @@ impl Cuts {
         Self { opening, begun: places(Note::Begun), done, ops: record.ops.len() }
     }
 
-    /// While the disk is opened, right after something was acknowledged, in the middle of a step,
-    /// or anywhere: each often enough, since a large step may be few operations and opening is
-    /// many. What is between two syncs there is as likely as any other, however few operations it
-    /// is.
+    /// Draws a cut: during the open, right after an acknowledgement, within a step, or anywhere.
+    /// Each kind has a fixed share, because a large step may take few operations, and an open many.
     pub(crate) fn draw(&self, rng: &mut SmallRng) -> usize {
         match rng.random_range(0..10) {
             0..2 => {
@@ -342,22 +338,20 @@ impl Trial {
     async fn second_life(&self, cut: &Cut<'_>, torn: bool, rng: &mut SmallRng) -> Result<(Record, Life)> {
         let recording = Recording::begin(&self.image)?;
         let check = |found: &_| cut.promise.check(cut.doing, found, torn).map_err(|what| anyhow!(what));
-        let (life, worker) =
-            Life::live(&self.image, self.plan.snapshot_bytes, &recording, Load::Mixed, Some(SECOND_STEPS), rng, check)
-                .await?;
+        let (life, worker) = Life::live(&self.image, &recording, Load::Mixed, Some(SECOND_STEPS), rng, check).await?;
         let record = recording.end();
         worker.close().await;
         Ok((record, life))
     }
 
-    /// Opens the image, and holds what is there against what must be.
+    /// Opens the image, and compares its contents with what was acknowledged.
     async fn opened(&self, cut: &Cut<'_>, torn: bool) -> Result<()> {
         if matches!(cut.doing, Some(Step::Open))
             && let Verdict::Damaged(what) = verdict(&self.image)?
         {
             bail!("a check says of a first start that was cut off: {what}");
         }
-        let mut worker = Worker::open(&self.image, self.plan.snapshot_bytes)?;
+        let mut worker = Worker::open(&self.image)?;
         let found = worker.look().await?;
         worker.close().await;
         cut.promise.check(cut.doing, &found, torn).map_err(|what| anyhow!(what))

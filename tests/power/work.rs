@@ -2,6 +2,7 @@
 //! everything drawn from a seed.
 
 use std::{
+    fs::File,
     net::{Ipv4Addr, SocketAddr},
     path::Path,
     sync::Arc,
@@ -32,7 +33,7 @@ pub const NODE: u64 = 1;
 /// where nothing was set up.
 pub const DATA: &str = "var/ringfence";
 
-/// What the entries are like.
+/// The kind of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
     /// Of every size, mostly small, one or a few at a time, with votes, truncations, snapshots and
@@ -42,13 +43,16 @@ pub enum Load {
     Bulk,
     /// Hundreds of kilobytes each.
     Large,
+    /// Up to hundreds of small ones at a time, as a follower gets them when it catches up. Rule 5
+    /// allows the most changes between two syncs then.
+    Small,
 }
 
 impl Load {
     /// How many steps a life takes.
     fn steps(self) -> usize {
         match self {
-            Self::Mixed => 60,
+            Self::Mixed | Self::Small => 80,
             Self::Bulk => 2,
             Self::Large => 30,
         }
@@ -57,12 +61,11 @@ impl Load {
     fn sizes(self, rng: &mut SmallRng) -> Vec<usize> {
         let (count, size): (usize, fn(&mut SmallRng) -> usize) = match self {
             Self::Mixed => (if rng.random_bool(0.5) { 1 } else { rng.random_range(2..12) }, mixed_size),
-            Self::Bulk => (rng.random_range(26..30), |rng| rng.random_range(900_000..1_200_000)),
-            Self::Large => (rng.random_range(1..4), |rng| rng.random_range(100_000..500_000)),
+            Self::Bulk => (rng.random_range(2..4), |rng| rng.random_range(900_000..1_200_000)),
+            Self::Large => (rng.random_range(1..4), |rng| rng.random_range(100_000..300_000)),
+            Self::Small => (rng.random_range(1..200), |rng| rng.random_range(10..400)),
         };
-        let sizes = (0..count).map(|_| size(rng));
-        // Larger than any frame: the database takes it, and before it all that the tail holds.
-        sizes.chain((self == Self::Bulk).then_some(5 << 20)).collect()
+        (0..count).map(|_| size(rng)).collect()
     }
 }
 
@@ -156,7 +159,7 @@ fn hash(state: &State) -> Result<u64> {
     Ok(state.read(&Stats).map_err(|refusal| anyhow!("{refusal}"))?.hash)
 }
 
-/// A member's disk at work.
+/// Works on a member's disk.
 pub struct Worker {
     disk: Disk,
     /// What it has acknowledged.
@@ -164,20 +167,18 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Opens the data directory below this one, as a node does that makes a snapshot after so many
-    /// bytes.
+    /// Opens the data directory below this one, as a node does.
     ///
     /// # Errors
     /// If it is damaged.
-    pub fn open(root: &Path, snapshot_bytes: u64) -> Result<Self> {
+    pub fn open(root: &Path) -> Result<Self> {
         let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let mut settings = NodeSettings::new(CLUSTER, NODE, listen, DataPlace::Directory(root.join(DATA)));
-        settings.snapshot_bytes = snapshot_bytes;
+        let settings = NodeSettings::new(CLUSTER, NODE, listen, DataPlace::Directory(root.join(DATA)));
         let disk = disk::open(&settings, Arc::new(Failure::default()))?;
         Ok(Self { disk, promise: Promise::default() })
     }
 
-    /// What is there. From now on it must stay.
+    /// Reads the disk's contents, which count as acknowledged from now on.
     ///
     /// # Errors
     /// If something can't be read.
@@ -257,10 +258,19 @@ impl Worker {
         Ok(())
     }
 
-    /// Lets go of the disk as a server does that stops.
+    /// Closes the disk, as a server does when it stops.
     pub async fn close(self) {
         self.disk.log.close().await;
     }
+}
+
+/// Waits until sled's threads have closed the database in this data directory. They may still
+/// shorten its file after the engine was dropped.
+///
+/// # Errors
+/// If the database's file can't be opened.
+pub fn wait_for_close(data: &Path) -> Result<()> {
+    Ok(File::open(data.join("log/db"))?.lock()?)
 }
 
 /// A life that was recorded.
@@ -289,7 +299,6 @@ impl Life {
     /// What the disk, or the check, says.
     pub async fn live(
         root: &Path,
-        snapshot_bytes: u64,
         recording: &Recording,
         load: Load,
         steps: Option<usize>,
@@ -298,7 +307,7 @@ impl Life {
     ) -> Result<(Self, Worker)> {
         let mut life = Self { before: Promise::default(), steps: vec![Step::Open] };
         recording.note(Note::Begun);
-        let mut worker = Worker::open(root, snapshot_bytes)?;
+        let mut worker = Worker::open(root)?;
         recording.note(Note::Done);
         let found = worker.look().await?;
         check(&found)?;

@@ -29,6 +29,9 @@ pub const REPLACE: &str = crate::errors::REMEDY;
 /// Advice for a damaged snapshot when another one is intact.
 const SPARE: &str = "nothing is lost: the server starts from another snapshot and the log, and renames this file when it \
                      writes the next snapshot. Check the disk";
+/// Advice for a quarantined member's directory.
+const QUARANTINE: &str = "move the directory away, and start the member with an empty one. Keep this one: it may hold \
+                          acknowledged writes that the cluster has lost";
 
 /// Why nothing could be checked. The message says what to do.
 #[derive(Debug, thiserror::Error)]
@@ -113,9 +116,11 @@ pub struct Report {
     pub purged_index: u64,
     /// Whole snapshots, oldest first.
     pub snapshots: Vec<Snapshot>,
-    /// A server refuses to start on this directory. Without this, damage is limited to snapshots
-    /// that it can do without.
+    /// A server refuses to start on this directory. It does start with a quarantine, or with a
+    /// damaged snapshot that it can do without.
     pub refused: bool,
+    /// The member is quarantined. A server starts on this directory, but neither serves nor votes.
+    pub quarantined: bool,
     /// The damage found.
     pub damage: Vec<Damage>,
 }
@@ -167,6 +172,10 @@ pub(crate) fn examine(directory: &Path, copies: &Path) -> Result<Examined, Check
     if let Verdict::Refused(Flaw { file, what }) = verdict {
         report.refused = true;
         report.damage.push(Damage { file, what, next: REPLACE });
+    }
+    if report.quarantined {
+        let what = "its member is quarantined, because its state differs from the majority's".to_owned();
+        report.damage.push(Damage { file: directory.to_owned(), what, next: QUARANTINE });
     }
     for Flaw { file, what } in unreadable {
         if report.damage.iter().all(|known| known.file != file) {
@@ -246,8 +255,7 @@ fn copy_file(from: &Path, to: &Path) -> Result<u64, CheckError> {
 
 /// Opens the log's copy, and checks its marks and records.
 fn read_log(copy: &Path, report: &mut Report) -> io::Result<(DiskEngine, Option<pb::Identity>, Scan)> {
-    // With this limit the engine moves nothing from the tail into the copied database.
-    let engine = DiskEngine::open(copy, u64::from(u32::MAX))?;
+    let engine = DiskEngine::open(copy)?;
     let identity = scan::mark::<pb::Identity>(&engine, Mark::Identity)?;
     if let Some(identity) = &identity {
         if identity.format > disk::FORMAT {
@@ -256,6 +264,7 @@ fn read_log(copy: &Path, report: &mut Report) -> io::Result<(DiskEngine, Option<
             return Err(io::Error::new(io::ErrorKind::Unsupported, what));
         }
         (report.cluster, report.node) = (identity.cluster, identity.node);
+        report.quarantined = identity.quarantined_wall_ms != 0;
     }
     let scan = Scan::of(&engine)?;
     report.term = scan.vote.map_or(0, |vote| vote.leader_id.term);

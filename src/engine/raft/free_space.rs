@@ -97,9 +97,10 @@ impl FreeSpace {
         self.free_bytes() >= self.inner.reserve.saturating_add(bytes)
     }
 
-    /// Records appended bytes. A quarter of the reserve triggers an immediate check.
+    /// Records appended bytes. A sixteenth of the reserve triggers an immediate check, because the
+    /// log's database writes each byte up to five times.
     pub fn appended(&self, bytes: u64) {
-        let most = self.inner.reserve / 4;
+        let most = self.inner.reserve / 16;
         let before = self.inner.appended.fetch_add(bytes, Ordering::AcqRel);
         if before < most && before + bytes >= most {
             self.inner.look.notify_one();
@@ -247,9 +248,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_quarter_of_the_reserve_is_worth_a_look() {
+    async fn appending_a_sixteenth_of_the_reserve_triggers_a_check() {
         let (_disk, space) = space(1000);
-        space.appended(24);
+        space.appended(5);
         let looked = space.inner.look.notified();
         let mut looked = std::pin::pin!(looked);
         assert!(futures::poll!(looked.as_mut()).is_pending());

@@ -1,8 +1,7 @@
 //! Counts the growth of the log, and decides when a snapshot is due.
 //!
 //! An entry may be as small as a tick or as large as a batch of values, so bytes count as well as
-//! entries. A small entry that comes alone takes a whole page of the tail. While snapshots are
-//! small, those pages count too, so that entries are purged before they must move to the database.
+//! entries.
 
 use std::sync::{
     Arc,
@@ -19,15 +18,10 @@ pub struct Growth {
     entries: Count,
     /// Their bytes.
     bytes: Count,
-    /// Disk bytes that they took in the tail.
-    placed: Count,
     /// A snapshot was written.
     written: AtomicBool,
     notify: Notify,
 }
-
-/// A snapshot is small if the space that it frees is at least this many times its size.
-const SMALLER: u64 = 4;
 
 impl Growth {
     /// Creates counters that request a snapshot after `entries_max` entries or `bytes_max` bytes.
@@ -37,7 +31,6 @@ impl Growth {
         Arc::new(Self {
             entries: Count::new(entries_max, member),
             bytes: Count::new(bytes_max, member),
-            placed: Count::new(bytes_max, member),
             written: AtomicBool::default(),
             notify: Notify::default(),
         })
@@ -50,29 +43,21 @@ impl Growth {
         }
     }
 
-    /// Records bytes written to the tail.
-    pub fn placed(&self, bytes: u64) {
-        if self.placed.add(bytes) {
-            self.notify.notify_one();
-        }
-    }
-
     /// Makes a snapshot due now, however little the log has grown.
     pub fn request_snapshot(&self) {
         self.entries.now.store(self.entries.max, Ordering::Release);
         self.notify.notify_one();
     }
 
-    /// Whether a snapshot is due, assuming that it is as large as the last one.
-    pub fn is_due(&self, snapshot_bytes: u64) -> bool {
-        let is_small = snapshot_bytes <= self.placed.max / SMALLER;
-        self.entries.is_full() || self.bytes.is_full() || (self.placed.is_full() && is_small)
+    /// Whether a snapshot is due.
+    pub fn is_due(&self) -> bool {
+        self.entries.is_full() || self.bytes.is_full()
     }
 
     /// Records that a snapshot of the applied state was begun or postponed. Further growth counts
     /// toward the next one, however long this one takes.
     pub fn snapshot_tried(&self) {
-        for count in [&self.entries, &self.bytes, &self.placed] {
+        for count in [&self.entries, &self.bytes] {
             count.now.store(0, Ordering::Release);
         }
     }
@@ -124,19 +109,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_is_due_by_what_entries_say_and_while_it_is_small_by_what_they_take() {
+    fn a_snapshot_is_due_after_enough_entries_or_bytes() {
         let growth = Growth::new(10, 1000, 0);
         growth.appended(9, 999);
-        growth.placed(999);
-        assert!(!growth.is_due(0));
-        growth.placed(1);
-        assert!(growth.is_due(250) && !growth.is_due(251));
+        assert!(!growth.is_due());
         growth.appended(0, 1);
-        assert!(growth.is_due(u64::MAX));
+        assert!(growth.is_due());
         growth.snapshot_tried();
-        assert!(!growth.is_due(0));
+        assert!(!growth.is_due());
         growth.appended(10, 10);
-        assert!(growth.is_due(u64::MAX));
+        assert!(growth.is_due());
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The raft layer: the log on disk, the snapshots, the peers' network. The rest of the server sees
-//! [`Node`] and the few types beside it, and none of openraft's.
+//! The Raft layer: the log on disk, the snapshots, and the network between members. The rest of the
+//! server sees only [`Node`] and the few types beside it, and none of openraft's.
 //!
 //! Read [`node`](Node) first, then `state_machine`, `log_store` with its [`engine`]s, `snapshots`,
 //! and `network`. `types` fills in openraft's generics; [`codec`] defines the formats on disk and

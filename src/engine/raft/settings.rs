@@ -1,4 +1,4 @@
-//! What a node is told at its start.
+//! A node's settings.
 
 use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, time::Duration};
 
@@ -7,8 +7,6 @@ use ringfence_listen::TlsFiles;
 
 use super::{StartError, engine::memory::MemoryDisk};
 
-/// However rare snapshots are.
-const TAIL_BYTES_MAX: u64 = 1 << 30;
 /// The longest that a snapshot may take to reach a member.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 /// A leader tries a member that it doesn't reach at least every 100 ms.
@@ -26,7 +24,7 @@ pub enum DataPlace {
     Memory(MemoryDisk),
 }
 
-/// What a node is told at its start.
+/// The settings that a node starts with.
 #[derive(Clone, Debug)]
 pub struct NodeSettings {
     /// The cluster's id, equal on all members and never 0: a hash of the configured name. Foreign
@@ -34,9 +32,9 @@ pub struct NodeSettings {
     pub cluster: u64,
     /// This node's id, 1 to 2^63 - 1. Never one that was used before in this cluster.
     pub id: u64,
-    /// `host:port` under which clients reach this node; what it tells others.
+    /// `host:port` that this node advertises to clients.
     pub client_address: String,
-    /// `host:port` under which members reach this node; what it tells others.
+    /// `host:port` that this node advertises to other members.
     pub peer_address: String,
     /// Where the peer service listens.
     pub peer_listen: SocketAddr,
@@ -48,12 +46,11 @@ pub struct NodeSettings {
     /// Founders that never ran and won't soon, as the operator knows: the others found the cluster
     /// without them.
     pub found_without: BTreeSet<u64>,
-    /// How long a node that founds a cluster alone listens before, whether there is a leader that
-    /// knows it.
+    /// How long a lone founder waits for a call from an existing cluster before it founds one.
     pub listens_before_founding: Duration,
     /// Where log and snapshots are.
     pub data: DataPlace,
-    /// How often a leader that has nothing to say is heard, in milliseconds.
+    /// The interval between an idle leader's heartbeats, in milliseconds.
     pub heartbeat_ms: u64,
     /// Shortest silence of a leader after which a follower stands for election, in milliseconds. At
     /// least three heartbeats.
@@ -78,12 +75,6 @@ pub struct NodeSettings {
 }
 
 impl NodeSettings {
-    /// Bytes of what stands before the log's database, at most. Entries are removed after two
-    /// snapshots: what is still there then needn't go into the database.
-    pub fn tail_bytes_max(&self) -> u64 {
-        self.snapshot_bytes.saturating_mul(3).min(TAIL_BYTES_MAX)
-    }
-
     /// How long a leader may be silent, or go without an answer of a majority, until it counts as
     /// none.
     pub fn silence_max(&self) -> Duration {
@@ -118,7 +109,7 @@ impl NodeSettings {
         }
     }
 
-    /// What openraft is told.
+    /// Builds openraft's configuration.
     ///
     /// # Errors
     /// If the settings contradict each other.
@@ -134,8 +125,8 @@ impl NodeSettings {
             install_snapshot_timeout: u64::try_from(SNAPSHOT_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
             max_payload_entries: REPLICATE_ENTRIES_MAX,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
-            // What is purged is said by `upkeep` alone: where both do, openraft's own may fall
-            // behind ours, which it takes for a mistake.
+            // Only `upkeep` purges. If openraft did too, its purge could fall behind ours, which it
+            // treats as a bug.
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.snapshot_entries.saturating_add(self.keep_entries),
             enable_pre_vote: Some(true),

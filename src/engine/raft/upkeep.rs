@@ -48,7 +48,7 @@ pub async fn keep_short(
         {
             return;
         }
-        if growth.is_due(snapshots.disk_bytes()) && raft.trigger().snapshot().await.is_err() {
+        if growth.is_due() && raft.trigger().snapshot().await.is_err() {
             return;
         }
     }

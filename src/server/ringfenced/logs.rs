@@ -98,6 +98,10 @@ fn meant_by(target: &str, part: &str, place: &str) -> Option<String> {
 fn log_panics() {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
+        if let Some(error) = ringfence_raft::disk::damage_behind_panic() {
+            tracing::error!(%panic, "can't start: {error}");
+            std::process::exit(crate::exit::CANNOT_START.into());
+        }
         tracing::error!(%panic, "this is a bug in ringfenced, which ends now; please report it");
         before(panic);
         std::process::abort();

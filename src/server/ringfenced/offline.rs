@@ -12,6 +12,7 @@ use ringfence_consensus::Member;
 use ringfence_input::typed;
 use ringfence_raft::{
     check::{self, Report},
+    disk,
     restore::{self, Founding, Restored},
 };
 use ringfence_server::config::offline::{self, load_restore};
@@ -43,6 +44,7 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
         others: settings.members.iter().filter(|member| member.id != settings.node.id).cloned().collect(),
         revision_jump: matches.get_one("revision-jump").copied(),
     };
+    report_damage_behind_panics(file);
     match restore::restore(file, directory, &founding) {
         Ok(restored) if matches.get_flag("json") => say(&restored_object(&founding, &restored, directory).to_string()),
         Ok(restored) => {
@@ -56,6 +58,19 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
         Err(error) => return failed(&error.to_string()),
     }
     ExitCode::SUCCESS
+}
+
+/// Reports a panic of sled as damage in the data directory `source`.
+fn report_damage_behind_panics(source: &Path) {
+    let (before, database) = (std::panic::take_hook(), source.join("log").join("db"));
+    std::panic::set_hook(Box::new(move |panic| {
+        if disk::damage_behind_panic().is_some() {
+            let next = "empty the new directory, and restore a backup or another member's directory";
+            failed(&format!("{}: it can't be opened: the database's own checks fail; {next}", database.display()));
+            std::process::exit(CANNOT_START.into());
+        }
+        before(panic);
+    }));
 }
 
 fn restored_object(founding: &Founding, restored: &Restored, directory: &Path) -> Value {
@@ -211,7 +226,7 @@ fn report_object(directory: &Path, report: &Report) -> Value {
     json!({
         "data_dir": directory.display().to_string(),
         "sound": report.damage.is_empty(),
-        "verdict": if report.refused { "refused" } else if report.unused { "empty" } else { "whole" },
+        "verdict": if report.refused { "refused" } else if report.quarantined { "quarantined" } else if report.unused { "empty" } else { "whole" },
         "unused": report.unused,
         "cluster_id": format!("{:016x}", report.cluster),
         "node_id": report.node,
@@ -232,6 +247,7 @@ fn report_lines(report: &Report) -> String {
     let verdict = match (report.damage.is_empty(), report.refused) {
         (true, _) => "all of it is sound",
         (false, true) => "damage was found, so a server refuses to start",
+        (false, false) if report.quarantined => "it is quarantined, so a server starts but neither serves nor votes",
         (false, false) => "damage was found, but a server starts and has lost nothing",
     };
     let mut lines = if report.node == 0 {

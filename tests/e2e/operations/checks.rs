@@ -43,11 +43,9 @@ fn all(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-/// One node with a log and a snapshot, stopped. With snapshots after so many bytes, a third of what
-/// may stand before the log's database.
-async fn stopped(snapshot_bytes: u32) -> TestCluster {
-    let cluster = Cluster::builder().nodes(1).setting("snapshot_entries", 100);
-    let world = TestCluster::of(cluster.setting("snapshot_bytes", snapshot_bytes)).await;
+/// One node with a log and a snapshot, stopped.
+async fn stopped() -> TestCluster {
+    let world = TestCluster::of(Cluster::builder().nodes(1).setting("snapshot_entries", 100)).await;
     let mut node = world.raw(1);
     until("a snapshot to be there", async || {
         node.put("k", "v").await.unwrap();
@@ -79,22 +77,30 @@ fn position(bytes: &[u8], what: &[u8]) -> usize {
 }
 
 #[tokio::test]
-async fn damage_of_what_stands_before_the_database_is_named() {
-    let world = stopped(64 << 20).await;
-    let directory = world.node(1).data().to_owned();
-    let (code, said) = check(&directory).await;
-    assert_eq!(code, Some(0), "{said}");
-    let tail = directory.join("log.tail");
-    let in_an_entry = position(&fs::read(&tail).unwrap(), MARK.as_bytes()) + 3;
-    with_damage(&tail, in_an_entry, &directory).await;
-    world.revive(1).await;
-    assert_eq!(world.raw(1).get("k19").await.unwrap().as_deref(), Some(MARK));
+async fn damage_in_the_middle_of_a_long_log_is_named_by_the_check_the_server_and_a_restore() {
+    let world = TestCluster::start(1).await;
+    let mut node = world.raw(1);
+    node.put("early", MARK).await.unwrap();
+    for n in 0..8 {
+        node.put(&format!("k{n}"), &"v".repeat(500_000)).await.unwrap();
+    }
+    world.node(1).kill().await.unwrap();
+    let (directory, new) = (world.node(1).data(), TestCluster::prepare(Cluster::builder().name("new").nodes(1)));
+    let database = directory.join("log").join("db");
+    // sled skips the rest of each segment after such a page, and panics at the pages that it lacks.
+    let mut bytes = fs::read(&database).unwrap();
+    bytes.chunks_exact_mut(2 << 20).for_each(|segment| segment[1 << 20..][..4096].fill(0xff));
+    fs::write(&database, bytes).unwrap();
+    let [directory, own, new] = [directory, world.node(1).config(), new.node(1).config()].map(|p| p.to_str().unwrap());
+    for arguments in [&["check", directory][..], &["restore", directory, "--config", new], &["--config", own]] {
+        let (code, said) = binaries::run_server(arguments).await;
+        assert!(code == Some(3) && said.contains(database.to_str().unwrap()), "{arguments:?}: {said}");
+    }
 }
 
 #[tokio::test]
 async fn what_is_sound_stays_as_it_is_and_damage_is_named() {
-    // Everything goes into the database at once.
-    let world = stopped(1 << 20).await;
+    let world = stopped().await;
     let directory = world.node(1).data().to_owned();
     let before = all(&directory);
     let (code, said) = check(&directory).await;
@@ -102,9 +108,6 @@ async fn what_is_sound_stays_as_it_is_and_damage_is_named() {
     assert!(said.contains("all of it is sound") && said.contains("snapshot "), "{said}");
     assert!(all(&directory) == before, "nothing is changed");
 
-    // As when the tail has begun anew since, so that nothing is there twice.
-    fs::write(directory.join("log.tail"), vec![0; before[&directory.join("log.tail")].len()]).unwrap();
-    let before = all(&directory);
     let database = directory.join("log").join("db");
     let in_an_entry = position(&before[&database], MARK.as_bytes()) + 3;
     with_damage(&database, in_an_entry, &directory).await;

@@ -72,9 +72,9 @@ async fn a_sole_survivor_is_rescued_in_each_way() {
         assert_eq!(new.raw(1).get("k").await.unwrap().as_deref(), Some("acknowledged"), "{source}");
     }
 
-    fs::remove_file(world.node(1).data().join("log.tail")).unwrap();
+    fs::remove_file(world.node(1).data().join("log.synced")).unwrap();
     let (code, said) = restore(&early, data, &[]).await;
-    assert!(code == Some(3) && said.contains("log.tail: it is missing"), "{said}");
+    assert!(code == Some(3) && said.contains("log.synced: it is missing"), "{said}");
     assert!(!early.node(1).data().exists());
 }
 

@@ -148,9 +148,9 @@ async fn a_log_record_that_was_damaged() {
         fs::write(&path, bytes).unwrap();
     }
     assert!(damaged > 0, "the value must be on the disk somewhere");
-    refuses(world.node(1).config(), REFUSED, &["log.tail", "may have lost writes", "data directory"]).await;
+    refuses(world.node(1).config(), REFUSED, &["log/db", "may have lost writes", "data directory"]).await;
     // The server keeps refusing until an operator fixes the damage.
-    refuses(world.node(1).config(), REFUSED, &["log.tail", "may have lost writes", "data directory"]).await;
+    refuses(world.node(1).config(), REFUSED, &["log/db", "may have lost writes", "data directory"]).await;
 }
 
 #[tokio::test]

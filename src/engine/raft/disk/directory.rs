@@ -15,7 +15,7 @@ use crate::engine::rules::{Rule, kept};
 pub const RESTORING: &str = "restoring";
 /// The file that a process locks while it uses the data directory.
 pub const LOCK: &str = "lock";
-/// All names that a member creates in the directory.
+/// All names that a member creates in the directory. Only former versions create `log.tail`.
 const OWN: [&str; 7] = [LOCK, RESTORING, "log", "log.new", "log.synced", "log.tail", "snapshots"];
 /// Other names that a new volume may hold, besides hidden files.
 const OF_VOLUMES: [&str; 7] = [

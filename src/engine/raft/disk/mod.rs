@@ -72,6 +72,7 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
         None => at(error),
     };
     let free_space = FreeSpace::new(settings.data.clone(), settings.disk_reserve_bytes).map_err(at)?;
+    let mut on_disk = None;
     let (engine, files, lock): (Arc<dyn LogEngine>, Arc<dyn Files>, _) = match &settings.data {
         DataPlace::Directory(path) => {
             directory::make(path).map_err(at)?;
@@ -80,9 +81,9 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
                 return Err(StartError::HalfRestored { path: path.clone() });
             }
             verdict::expect_files(path).map_err(in_log)?;
-            let engine = DiskEngine::open(&path.join("log"), settings.tail_bytes_max()).map_err(in_log)?;
+            let engine = on_disk.insert(Arc::new(DiskEngine::open(&path.join("log")).map_err(in_log)?));
             let files = RealFiles::open(&path.join("snapshots")).map_err(at)?;
-            (Arc::new(engine), Arc::new(files), Some(lock))
+            (engine.clone(), Arc::new(files), Some(lock))
         }
         DataPlace::Memory(disk) => (Arc::new(disk.open()), Arc::new(disk.open()), None),
     };
@@ -103,6 +104,7 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
     for flaw in unreadable {
         tracing::warn!(%flaw, "a snapshot is damaged; the one before it and the log after that are used");
     }
+    on_disk.map_or(Ok(()), |engine| engine.remove_tail()).map_err(at)?;
     let identity = identity.map_or_else(|| write_identity(&*engine, settings), Ok).map_err(at)?;
     snapshots.remove_unfinished().map_err(at)?;
     let stall = Stall::default();
@@ -111,6 +113,11 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
     let log = LogStore::open(engine, scan, failure, growth.clone(), free_space.clone(), stall.clone()).map_err(at)?;
     let identity = StoredIdentity::new(identity, log.clone());
     Ok(Disk { identity, log, snapshots, free_space, stall, growth, lock })
+}
+
+/// For panic hooks: describes a panic as a damaged log, if this thread is opening one.
+pub fn damage_behind_panic() -> Option<StartError> {
+    crate::engine::disk::damage_behind_panic().map(damaged)
 }
 
 /// Locks the directory for this process, until the file is closed.

@@ -1,5 +1,5 @@
-//! How a record lies in the [database](super::sled): cut into chunks, each under the record's index
-//! and its own number.
+//! The layout of a record in the [database](super::sled). It is cut into chunks, each stored under
+//! the record's index and the chunk's number.
 
 use std::io;
 
@@ -20,7 +20,7 @@ pub struct Joined {
 }
 
 impl Joined {
-    /// Takes a chunk, with its place as [`parse_key`] gives it.
+    /// Adds a chunk, given its [parsed key](parse_key).
     ///
     /// # Errors
     /// If it isn't the record's next one.
@@ -42,10 +42,10 @@ impl Joined {
         Ok(())
     }
 
-    /// The record, if one was begun. Ready for the next one then.
+    /// Takes the record, if one was begun, and leaves this empty.
     ///
     /// # Errors
-    /// If a part of it isn't there.
+    /// If a part of it is missing.
     pub fn take(&mut self) -> io::Result<Option<(u64, Bytes)>> {
         let joined = std::mem::take(self);
         if joined.next_chunk == 0 {
@@ -58,19 +58,18 @@ impl Joined {
     }
 }
 
-/// Where a chunk lies in the log's tree.
+/// A chunk's key in the log's tree.
 pub fn key(index: u64, chunk: u32) -> [u8; KEY_BYTES] {
     let mut key = [0; KEY_BYTES];
-    let (head, tail) = key.split_at_mut(8);
-    head.copy_from_slice(&index.to_be_bytes());
-    tail.copy_from_slice(&chunk.to_be_bytes());
+    key[..8].copy_from_slice(&index.to_be_bytes());
+    key[8..].copy_from_slice(&chunk.to_be_bytes());
     key
 }
 
-/// The index and the number of the chunk that lie there.
+/// Splits a key into the record's index and the chunk's number.
 ///
 /// # Errors
-/// If no such key was ever written.
+/// If the key has another length.
 pub fn parse_key(key: &[u8]) -> io::Result<(u64, u32)> {
     let parsed = key
         .split_first_chunk::<8>()
@@ -80,7 +79,7 @@ pub fn parse_key(key: &[u8]) -> io::Result<(u64, u32)> {
     })
 }
 
-/// A record of which a part isn't there.
-pub fn incomplete(index: u64, what: &str) -> io::Error {
+/// The error for a record that lacks a part.
+fn incomplete(index: u64, what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, format!("tree log, index {index}: the record {what}"))
 }

@@ -1,7 +1,7 @@
 //! Checks that a log's files are all there, and stay there.
 //!
-//! A first start creates the database, the tail and the sync marker in this order, and makes each
-//! durable before the next. So each file proves that the earlier ones existed, after any crash.
+//! A first start creates the database, makes it durable, and then creates the sync marker. So the
+//! marker proves that the database existed, after any crash.
 
 use std::{
     fs,
@@ -10,7 +10,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Flaw, beside, sync_marker, tail};
+use super::{
+    Flaw, beside,
+    sync_marker::{self, Marked},
+    tail,
+};
 
 /// Returns a file's length; `None` if it doesn't exist.
 fn length(file: &Path) -> io::Result<Option<u64>> {
@@ -36,14 +40,6 @@ fn expect(file: PathBuf, bytes_min: u64, proof: &str) -> io::Result<()> {
     Err(Flaw { file, what: format!("it {state}, although {proof}") }.into())
 }
 
-/// Requires the tail beside this database. `proof` says why it must exist.
-///
-/// # Errors
-/// A [`Flaw`] if it is missing or cut short; otherwise the disk's I/O error.
-pub fn expect_tail(database: &Path, proof: &str) -> io::Result<()> {
-    expect(beside(database, tail::SUFFIX), tail::SEGMENT_BYTES as u64, proof)
-}
-
 /// Checks that no file of this log is missing or emptied, without opening any. `proof` names other
 /// evidence that the log was complete once, if the caller has some.
 ///
@@ -57,7 +53,11 @@ pub fn expect_complete(database: &Path, proof: Option<&str>) -> io::Result<()> {
     if proof.is_some() || exists(&beside(database, tail::SUFFIX))? || exists(&parts[0])? || exists(&parts[1])? {
         parts.into_iter().try_for_each(|part| expect(part, 1, proof.unwrap_or(OTHERS)))?;
     }
-    proof.map_or(Ok(()), |proof| expect_tail(database, proof))
+    if Marked::read(database)?.is_some_and(|marked| marked.digest.is_none()) {
+        let proof = "log.synced, unless it is damaged, was last written by a version that kept entries there";
+        expect(beside(database, tail::SUFFIX), tail::SEGMENT_BYTES as u64, proof)?;
+    }
+    Ok(())
 }
 
 /// The files that a running engine has open. It would go on writing to them after they were deleted
@@ -70,12 +70,7 @@ impl OpenFiles {
     /// # Errors
     /// Any I/O error from the disk.
     pub fn of(database: &Path) -> io::Result<Self> {
-        let files = [
-            database.join("db"),
-            database.join("conf"),
-            beside(database, tail::SUFFIX),
-            beside(database, sync_marker::SUFFIX),
-        ];
+        let files = [database.join("db"), database.join("conf"), beside(database, sync_marker::SUFFIX)];
         let identify = |file: PathBuf| fs::metadata(&file).map(|found| (file, (found.dev(), found.ino())));
         files.into_iter().map(identify).collect::<Result<_, _>>().map(Self)
     }

@@ -25,8 +25,8 @@ pub struct MemoryDisk {
     gate: Arc<Gate>,
 }
 
-/// Where syncs of the log wait while it is shut. In a simulation, where nothing may block, they
-/// take time instead.
+/// Blocks the log's syncs while it is shut. In a simulation nothing may block, so syncs take
+/// simulated time instead.
 #[cfg(not(madsim))]
 #[derive(Debug, Default)]
 struct Gate {
@@ -52,7 +52,7 @@ struct Inner {
     files: BTreeMap<String, Bytes>,
     fail_syncs: bool,
     full: bool,
-    /// Bytes that are said to be free, if not without bounds.
+    /// The free bytes to report; `None` means unlimited.
     room: Option<u64>,
     sync_time: Duration,
 }
@@ -90,15 +90,13 @@ impl MemoryDisk {
         Self::default()
     }
 
-    /// Power cut: what was not synced is lost, and whoever has the disk open can neither read nor
-    /// write it any more. Call it before the node is killed, since destructors of a killed node
-    /// still run. The next start opens what is left.
+    /// Cuts the power: unsynced writes are lost, and open handles stop working. Call it before the
+    /// node is killed, because a killed node's destructors still run.
     pub fn crash(&self) {
         self.crash_keeping(0);
     }
 
-    /// As [`MemoryDisk::crash`], but the first so many of the writes that were not synced happen to
-    /// have reached the disk.
+    /// As [`MemoryDisk::crash`], but the first `writes` unsynced writes have reached the disk.
     pub fn crash_keeping(&self, writes: usize) {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
@@ -146,21 +144,19 @@ impl MemoryDisk {
         self.inner.lock().pending.len()
     }
 
-    /// From now on each sync fails, or no longer.
+    /// Sets whether syncs fail.
     pub fn fail_syncs(&self, fail: bool) {
         self.inner.lock().fail_syncs = fail;
     }
 
-    /// From now on each sync of the log waits, or no longer: those that wait then go on. The thread
-    /// that syncs is blocked meanwhile.
+    /// Sets whether the log's syncs block their thread. Blocked ones continue after `false`.
     #[cfg(not(madsim))]
     pub fn hold_syncs(&self, hold: bool) {
         *self.gate.shut.lock() = hold;
         self.gate.opened.notify_all();
     }
 
-    /// Flips one bit of the record at this index; false if there is none. For tests of what damage
-    /// does.
+    /// Flips one bit of the record at this index; false if there is none.
     pub fn damage(&self, index: u64) -> bool {
         let mut inner = self.inner.lock();
         let Some(record) = inner.synced.records.get(&index) else { return false };
@@ -173,7 +169,7 @@ impl MemoryDisk {
         true
     }
 
-    /// How long a sync takes from now on, in simulated time.
+    /// Sets the simulated duration of a sync.
     pub fn set_sync_time(&self, time: Duration) {
         self.inner.lock().sync_time = time;
     }
@@ -183,23 +179,22 @@ impl MemoryDisk {
         self.inner.lock().sync_time
     }
 
-    /// The disk has no room from now on, or has again: writes fail.
+    /// Sets whether writes fail for lack of space.
     pub fn set_full(&self, full: bool) {
         self.inner.lock().full = full;
     }
 
-    /// So many bytes are said to be free from now on. Nothing else depends on it.
+    /// Sets the free bytes that the disk reports. Writes don't depend on them.
     pub fn set_room(&self, bytes: u64) {
         self.inner.lock().room = Some(bytes);
     }
 
-    /// Bytes that are said to be free.
+    /// The free bytes that the disk reports.
     pub fn room(&self) -> u64 {
         self.inner.lock().room.unwrap_or(u64::MAX)
     }
 
-    /// Flips one bit of one of the durable records; which one is drawn from the number. Its index,
-    /// if there are records.
+    /// Flips one bit of a durable record that `number` selects. Returns its index, if there is one.
     pub fn rot(&self, number: u64) -> Option<u64> {
         let index = {
             let inner = self.inner.lock();
@@ -275,8 +270,7 @@ impl LogEngine for Handle {
         self.disk.gate.pass();
         self.with(|inner| {
             if inner.fail_syncs {
-                // As an operating system does it: what it couldn't write it forgets, and the next
-                // sync says nothing of it.
+                // Like a kernel, drop the unwritten data, and report nothing at the next sync.
                 inner.pending.clear();
                 return Err(io::Error::other("the sync failed, as it was told to"));
             }
@@ -285,6 +279,12 @@ impl LogEngine for Handle {
             }
             Ok(())
         })?
+    }
+
+    fn remove_some(&self, indexes: Range<u64>) -> io::Result<u64> {
+        const SLICE_RECORDS: u64 = 64;
+        let end = indexes.end.min(indexes.start.saturating_add(SLICE_RECORDS));
+        self.write(&[Write::Remove { indexes: indexes.start..end }]).map(|()| end)
     }
 
     fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
@@ -362,7 +362,7 @@ impl Files for Handle {
     }
 }
 
-/// A file that is written: it is on the disk once it is synced, and not at all before.
+/// A file being written. It appears on the disk only when it is synced.
 struct Writing {
     handle: Handle,
     name: String,

@@ -12,15 +12,14 @@ use std::{
 
 use bytes::Bytes;
 
+mod budget;
 mod chunks;
 pub mod disk;
-mod frame;
+mod io_threads;
 pub(crate) mod layout;
 pub mod memory;
-mod pending;
 pub mod rules;
 mod sled;
-mod stamp;
 mod sync_marker;
 mod tail;
 
@@ -59,10 +58,10 @@ impl From<Flaw> for io::Error {
     }
 }
 
-/// A value of its own, beside the entries.
+/// A value that is stored beside the entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Mark {
-    /// Whose data these are.
+    /// The cluster and the member that own the data.
     Identity,
     /// The vote.
     Vote,
@@ -73,10 +72,10 @@ pub enum Mark {
 }
 
 impl Mark {
-    /// All of them.
+    /// All marks.
     pub const ALL: [Self; 4] = [Self::Identity, Self::Vote, Self::Committed, Self::Purged];
 
-    /// Its name on disk and in messages.
+    /// The mark's name on disk and in messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Identity => "identity",
@@ -87,82 +86,72 @@ impl Mark {
     }
 }
 
-/// One change.
+/// One change of the log.
 #[derive(Clone, Debug)]
 pub enum Write {
-    /// Puts a record at an index: the one after the last, or any if there are none.
+    /// Adds a record at the end of the log.
     Append {
-        /// The index.
+        /// The index after the last record's, or any index if there are no records.
         index: u64,
         /// The record.
         record: Bytes,
     },
     /// Sets a mark.
     Mark {
-        /// Which.
+        /// The mark to set.
         mark: Mark,
         /// Its value.
         value: Bytes,
     },
-    /// Removes the record at this index and all after it, the last one first.
+    /// Removes records from the end of the log, the last one first.
     Truncate {
-        /// The first that goes.
+        /// The lowest index to remove.
         from: u64,
     },
-    /// Removes the records of these indexes, the first one first. There are none before them.
+    /// Removes records from the start of the log, the first one first.
     Remove {
-        /// Which.
+        /// The indexes to remove. There are no records before them.
         indexes: Range<u64>,
     },
 }
 
-/// What [`LogEngine::settle`] tells.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Settled {
-    /// There is more to do.
-    pub more: bool,
-    /// Bytes that what was written since the last time takes before the database, where something
-    /// stands there. The first time, with what was found when the engine was opened.
-    pub placed_bytes: u64,
-}
-
-/// A place for the log. Its calls block. One thread writes; any may read.
+/// A store for the log. Its calls block. One thread writes; any may read. The engine can't be used
+/// after a call that writes has failed, because it is unknown then what is durable.
 pub trait LogEngine: Send + Sync + 'static {
-    /// Does these changes, in this order. They can be read and are durable after the next
-    /// [`LogEngine::sync`]; after a crash before it, a prefix of them may be there.
+    /// Applies these changes in order. They are durable after the next [`LogEngine::sync`]. A crash
+    /// before that may keep a prefix of them.
     ///
     /// # Errors
-    /// Final: the engine can't be used after one.
+    /// Any I/O error from the disk.
     fn write(&self, writes: &[Write]) -> io::Result<()>;
 
-    /// Returns when everything written before is durable.
+    /// Makes all earlier writes durable.
     ///
     /// # Errors
-    /// Final: what is durable is not known after one, and a second call would not tell.
+    /// Any I/O error from the disk.
     fn sync(&self) -> io::Result<()>;
 
-    /// Does some of what a sync has left to do and nobody need wait for.
+    /// Removes a slice from the front of these purged records, small enough not to delay the next
+    /// write. Returns the first index that may be left. A crash may undo the removal.
     ///
     /// # Errors
-    /// Final, as those of [`LogEngine::sync`].
-    fn settle(&self) -> io::Result<Settled> {
-        Ok(Settled::default())
-    }
+    /// Any I/O error from the disk.
+    fn remove_some(&self, indexes: Range<u64>) -> io::Result<u64>;
 
     /// Checks that the next start would find what this engine has written. Only the writing thread
     /// may call it.
     ///
     /// # Errors
-    /// The file that was deleted, replaced or overwritten. Final.
+    /// The file that was deleted, replaced or overwritten. The engine can't be used afterwards.
     fn verify(&self) -> Result<(), Flaw> {
         Ok(())
     }
 
-    /// Records of these indexes, in order, until their bytes pass the limit; at least one if there
-    /// is one.
+    /// Reads the records of these indexes in order, until their bytes reach the limit. Returns at
+    /// least one if there is one.
     ///
     /// # Errors
-    /// If the disk can't be read, or what is read can't be right.
+    /// If the disk can't be read, or a record is incomplete.
     fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>>;
 
     /// The first and the last index, if there are records.
@@ -180,14 +169,14 @@ pub trait LogEngine: Send + Sync + 'static {
     /// Bytes on disk.
     fn disk_bytes(&self) -> u64;
 
-    /// How long a sync takes, where time is simulated.
+    /// The simulated duration of a sync.
     #[cfg(madsim)]
     fn sync_time(&self) -> std::time::Duration {
         std::time::Duration::ZERO
     }
 }
 
-/// The place beside a database whose name is the database's with this added.
+/// The database's path with a suffix.
 fn beside(database: &Path, suffix: &str) -> PathBuf {
     let mut name = database.as_os_str().to_owned();
     name.push(suffix);

@@ -1,30 +1,24 @@
-//! The rules of the disk by name, so that the test of power cuts can break one and show that it
-//! would be missed.
+//! Names the rules of the disk, so that the power-cut test can break one and show that it notices.
 //!
-//! In what is built without the feature `broken-rules`, and so in every program that runs, all of
-//! them are kept and nothing can change that.
+//! Only builds with the feature `broken-rules` can break a rule. No server is built with it.
 
 /// A rule of the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
     /// Rule 1 of the database: a database is made under another name, synced and renamed.
     MadeAside,
-    /// Rule 2: what an open that was cut short left is deleted.
+    /// Rule 2: an interrupted open's leftovers are deleted.
     LeftoversDeleted,
-    /// Rule 2: what an open wrote is synced.
+    /// Rule 2: an open's writes are synced.
     OpenSynced,
     /// Rule 3: values are cut into chunks.
     Chunks,
     /// Rule 4: `fdatasync` after `flush`.
     RealSync,
-    /// Rule 5: at most so much is written between two syncs.
+    /// Rule 5: the bytes between two syncs are limited.
     Bounded,
     /// Rule 6: sled's flusher is off.
     NoFlusher,
-    /// Each batch is synced in the tail.
-    TailSynced,
-    /// A segment of the tail is used again only when the database has durably what it holds.
-    TailHeld,
     /// The data directory's own name is synced.
     DirectorySynced,
     /// A snapshot is synced before it gets its name.
@@ -34,8 +28,8 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// All of them.
-    pub const ALL: [Self; 12] = [
+    /// All rules.
+    pub const ALL: [Self; 10] = [
         Self::MadeAside,
         Self::LeftoversDeleted,
         Self::OpenSynced,
@@ -43,8 +37,6 @@ impl Rule {
         Self::RealSync,
         Self::Bounded,
         Self::NoFlusher,
-        Self::TailSynced,
-        Self::TailHeld,
         Self::DirectorySynced,
         Self::SnapshotSynced,
         Self::SnapshotNameSynced,
@@ -60,8 +52,6 @@ impl Rule {
             Self::RealSync => "real-sync",
             Self::Bounded => "bounded",
             Self::NoFlusher => "no-flusher",
-            Self::TailSynced => "tail-synced",
-            Self::TailHeld => "tail-held",
             Self::DirectorySynced => "directory-synced",
             Self::SnapshotSynced => "snapshot-synced",
             Self::SnapshotNameSynced => "snapshot-name-synced",
@@ -84,10 +74,10 @@ mod broken {
 
     use super::Rule;
 
-    /// A bit for each.
+    /// One bit for each broken rule.
     static BROKEN: AtomicU32 = AtomicU32::new(0);
 
-    /// Breaks these in the whole process from now on, and no others.
+    /// Breaks exactly these rules, in the whole process.
     pub fn break_only(rules: &[Rule]) {
         let bits = rules.iter().fold(0, |bits, rule| bits | 1 << *rule as u32);
         BROKEN.store(bits, Ordering::Release);

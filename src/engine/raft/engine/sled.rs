@@ -1,42 +1,34 @@
-//! The database behind the [tail](super::tail), on sled 0.34.7. No other file names sled.
+//! The log's database, on sled 0.34.7. No other file names sled.
 //!
-//! sled alone isn't durable: its `flush` ends in `sync_file_range`, which is no sync. With the
-//! following six rules none of thousands of power-cut images lost anything that was acknowledged.
-//! `tests/power` goes on trying, and breaks them by name (see [`super::rules`]) to show which it
-//! would miss.
+//! sled alone isn't durable: its `flush` ends in `sync_file_range`, which is no sync. These six
+//! rules make it survive power cuts. `tests/power` checks that, and breaks them by name (see
+//! [`super::rules`]) to show that it would notice.
 //!
-//! 1. *The database is made under another name*, its trees opened and flushed, its files and
-//!    directories synced, and then renamed; the parent is synced last. sled never syncs `conf`, and
-//!    a cut while it is made leaves a database that can't be opened.
-//! 2. *Before each open, `snap.*.generating` is deleted*: a half-written one makes sled unopenable
-//!    for good. After each open, rule 1's syncs are done again, for what recovery wrote.
-//! 3. *Values are cut into chunks of 4 KiB*, with segments of 512 KiB: 17 chunks, which is what a
-//!    leaf can hold, stay well under a quarter of a segment. Larger leaves go to blob files, which
-//!    nobody syncs.
-//! 4. *Durable means `flush`, then `fdatasync` on our own handle of the file `db`*, and then the
-//!    acknowledgement.
-//! 5. *At most two segments may be written between two such syncs*, since segment headers vouch for
-//!    data that isn't durable yet. Each insert and each remove counts its bytes and the share of a
-//!    leaf's rewriting that it may cause; at half a segment rule 4 is done, also in the middle of a
-//!    batch, a truncation or a purge.
-//! 6. *sled's own flusher is off* (`flush_every_ms(None)`): it would write at times that nobody
-//!    counts.
+//! 1. *Create the database under another name*, flush its trees, sync its files and directories,
+//!    rename it, and sync the parent. sled never syncs `conf`, so a power cut during its creation
+//!    would leave a database that can't be opened.
+//! 2. *Delete `snap.*.generating` before each open*, because a half-written one makes sled
+//!    unopenable for good. Repeat rule 1's syncs after each open, for what the recovery wrote.
+//! 3. *Cut values into chunks of 4 KiB*, so that a leaf's 17 chunks stay well under a quarter of a
+//!    segment. sled puts larger leaves into blob files, which it never syncs.
+//! 4. *Call `flush`, then `fdatasync` on our own handle of `db`*, and only then acknowledge.
+//! 5. *Write to at most two segments between two such syncs*, because a third one's header would
+//!    vouch for data that aren't durable yet. When the [budget](super::budget) is spent, do rule 4,
+//!    also in the middle of a batch, a truncation or a purge.
+//! 6. *Turn sled's own flusher off*, so that it writes only when we expect it.
 //!
-//! Besides: since entries lie in chunks, a cut may leave the last entry incomplete; it was never
-//! acknowledged, and [`Database::open`] drops it. What was durable once and is gone is damage: see
-//! the `sync_marker`. The purge mark is written, and synced in the tail, before what it covers is
-//! removed. After a sync that failed the database is never closed: closing it would sync once more,
-//! and sled panics if that fails.
+//! A *batch* is everything between two acknowledgements. After a crash sled keeps a prefix of the
+//! changes, and a batch's first change is its number. So a database whose number is that of an
+//! acknowledged batch holds no part of a later one, and must have the digest that it had then.
+//!
+//! Released versions open this database too: keep its trees, keys and values as they are.
 
 use std::{
     fs::{self, File},
     io,
     ops::Range,
+    os::unix::fs::FileExt,
     path::Path,
-    sync::{
-        Once,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
-    },
     time::{Duration, Instant},
 };
 
@@ -44,322 +36,215 @@ use bytes::Bytes;
 
 use super::{
     Flaw, Mark, Write, beside,
-    chunks::{Joined, LENGTH_BYTES, incomplete, key, parse_key},
+    budget::Budget,
+    chunks::{Joined, LENGTH_BYTES, key, parse_key},
+    io_threads,
     rules::{Rule, kept},
 };
 use crate::{failure::is_full, snapshots::files::sync_parent};
 
-/// Rule 3. Opening takes memory for two segments, of which an idle server would keep most: 16 MiB
-/// with those of 8 MiB that former versions made.
-const SEGMENT_BYTES: usize = 512 << 10;
+/// The segment size of a new database. Larger segments allow larger batches with one sync (rule 5),
+/// but sled keeps up to two in memory. A database keeps its size: former versions chose 512 KiB.
+const SEGMENT_BYTES: usize = 2 << 20;
 /// Rule 3.
 const CHUNK_BYTES: usize = 4 << 10;
-/// Rule 5: half a segment.
-const UNSYNCED_BYTES_MAX: usize = SEGMENT_BYTES / 2;
-/// Rule 5: what one insert or remove may cost beyond its own bytes.
-const REWRITE_BYTES: usize = 17 * CHUNK_BYTES / 8 + 64;
-/// Pages that sled keeps in memory. The log store has a cache of its own, so few are needed.
+/// Chunks in the smallest slice of a purge. The next batch waits for one slice at most.
+const SLICE_CHUNKS_MIN: usize = 16;
+/// The size of sled's cache. It can be small, because the log store caches the newest entries.
 const CACHE_BYTES: u64 = 4 << 20;
-/// How long an open waits for sled's threads of an earlier open in this process, which hold its
-/// lock a little longer.
+/// How long an open waits for the database's lock. After a close in this process, sled's threads
+/// hold it a little longer.
 const LOCK_PATIENCE: Duration = Duration::from_secs(5);
 
-/// In the tree of marks: the number of the last batch that is durable with all of it.
-const NUMBER: &str = "syncs";
-/// In the tree of marks: the log's [id](super::stamp).
-const ID: &str = "id";
+/// In the tree of marks: the number of the last batch that was begun.
+const NUMBER: &[u8] = b"syncs";
+/// In the tree of marks: the log's random id.
+const ID: &[u8] = b"id";
 
-/// A sled database that holds the log. One thread writes; any may read.
+#[derive(Clone, Copy)]
+enum Tree {
+    Log,
+    Marks,
+}
+
+/// A sled database that holds the log. It can't be used after a write or a sync has failed.
 pub struct Database {
     db: sled::Db,
     log: sled::Tree,
     marks: sled::Tree,
     /// Rule 4: our own handle.
     file: File,
-    /// Done once a sync has failed.
-    left_open: Once,
-    /// Rule 5: counted since the last sync.
-    unsynced: AtomicUsize,
-    /// The number of the last batch that is here with all of it.
-    number: AtomicU64,
-    /// The number of the last batch that is durable here with all of it.
-    durable: AtomicU64,
+    budget: Budget,
+    id: Option<u64>,
+    number: u64,
+    /// A batch was begun, and isn't durable yet.
+    in_batch: bool,
+    /// The sum of the checksums of all keys and values, except the batch's number.
+    digest: u64,
+    /// Chunks that the last call of [`Database::write`] appended.
+    appended: usize,
+    /// The position in sled's own log at the last sync.
+    synced_to: i64,
+    /// The file was seen to begin with a segment's header.
+    had_header: bool,
 }
 
 impl Database {
-    /// Opens the database in this directory, or makes it. Its parent must exist.
+    /// Opens the database in this directory, or creates it, and reads all of it. The parent must
+    /// exist. Call [`Database::prepare`] before the first write.
     ///
     /// # Errors
     /// If the directory can't be used, or sled finds damage.
+    ///
+    /// # Panics
+    /// sled panics at some kinds of damage.
     pub fn open(path: &Path) -> io::Result<Self> {
         if kept(Rule::MadeAside) && !path.exists() {
-            create(path)?;
+            create(path, SEGMENT_BYTES)?;
         }
         if kept(Rule::LeftoversDeleted) && path.exists() {
             remove_half_written(path)?;
         }
         let db = open_patiently(path)?;
-        let marks = db.open_tree("marks")?;
-        let number =
-            marks.get(NUMBER)?.and_then(|number| number.as_ref().try_into().ok()).map_or(0, u64::from_be_bytes);
-        let engine = Self {
-            log: db.open_tree("log")?,
-            marks,
+        let (log, marks) = (db.open_tree("log")?, db.open_tree("marks")?);
+        let number = |key| marks.get(key).map(|value| Some(u64::from_be_bytes(value?.as_ref().try_into().ok()?)));
+        let mut database = Self {
             file: File::open(path.join("db"))?,
-            left_open: Once::new(),
-            unsynced: AtomicUsize::new(0),
-            number: AtomicU64::new(number),
-            durable: AtomicU64::new(number),
+            budget: Budget::new(db.context.segment_size),
+            id: number(ID)?,
+            number: number(NUMBER)?.unwrap_or(0),
+            in_batch: false,
+            digest: 0,
+            appended: 0,
+            synced_to: 0,
+            had_header: false,
             db,
+            log,
+            marks,
         };
-        engine.db.flush()?;
+        for chunk in &database.log {
+            let (key, value) = chunk?;
+            database.budget.stored(parse_key(&key)?.0, value.len());
+            database.digest = database.digest.wrapping_add(checksum(&key, Some(&value)));
+        }
+        for mark in &database.marks {
+            let (key, value) = mark?;
+            database.digest = database.digest.wrapping_add(checksum(&key, Some(&value)));
+        }
+        database.db.flush()?;
+        // These builds open many databases in one process, break rule 5, or control all threads.
+        if !cfg!(any(test, feature = "broken-rules", madsim)) {
+            io_threads::park_spare(|| database.db.flush_async());
+        }
         if kept(Rule::OpenSynced) {
             sync_all(path)?;
         }
-        engine.drop_incomplete_tail()?;
-        Ok(engine)
+        (database.synced_to, database.had_header) = (database.position(), database.has_header());
+        Ok(database)
     }
 
-    fn drop_incomplete_tail(&self) -> io::Result<()> {
-        while let Some((key, _)) = self.log.last()? {
-            let (index, _) = parse_key(&key)?;
-            match self.read_record(index) {
-                Ok(_) => break,
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => self.remove_record(index)?,
-                Err(error) => return Err(error),
+    /// Repeats the batches of a former version's tail, of which `last` is the last. The database
+    /// may have a part of them already. Its number changes only after all of them, so the next
+    /// start repeats an interrupted replay from its beginning.
+    ///
+    /// # Errors
+    /// Any error of `batches`, or of the disk.
+    pub fn replay(&mut self, mut batches: impl Iterator<Item = io::Result<Vec<Write>>>, last: u64) -> io::Result<()> {
+        self.in_batch = true;
+        batches.try_for_each(|writes| self.write(&writes?))?;
+        (self.number, self.in_batch) = (last, false);
+        self.checking_space(Self::begin_batch)
+    }
+
+    /// Drops a last record that a crash left incomplete, which was never acknowledged, and draws an
+    /// id if the log has none. Durable when this returns.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub fn prepare(&mut self) -> io::Result<()> {
+        if let Some((_, last)) = self.bounds()? {
+            match self.read(last..last + 1, usize::MAX) {
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                    self.write(&[Write::Truncate { from: last }])?;
+                }
+                read => drop(read?),
             }
         }
-        self.make_durable()
+        if self.id.is_none() {
+            let id = *self.id.insert(rand::random());
+            self.checking_space(|database| database.change(Tree::Marks, ID, Some(&id.to_be_bytes())))?;
+        }
+        self.end_batch()
     }
 
     /// The log's id; `None` in a new database, and in one of a version without ids.
-    ///
-    /// # Errors
-    /// If the disk can't be read.
-    pub fn id(&self) -> io::Result<Option<u64>> {
-        Ok(self.marks.get(ID)?.and_then(|id| id.as_ref().try_into().ok()).map(u64::from_be_bytes))
+    pub fn id(&self) -> Option<u64> {
+        self.id
     }
 
-    /// Sets the log's id. Durable when this returns.
-    ///
-    /// # Errors
-    /// Final.
-    pub fn set_id(&self, id: u64) -> io::Result<()> {
-        self.judged(self.insert(&self.marks, ID.as_bytes(), id.to_be_bytes().to_vec()))?;
-        self.make_durable()
-    }
-
-    /// The number of the last batch that is here.
+    /// The number of the last batch that was begun.
     pub fn number(&self) -> u64 {
-        self.number.load(Ordering::Acquire)
+        self.number
     }
 
-    /// The number of the last batch that is durable here.
-    pub fn durable(&self) -> u64 {
-        self.durable.load(Ordering::Acquire)
+    /// A checksum of the database's contents.
+    pub fn digest(&self) -> u64 {
+        self.digest
     }
 
-    /// Rule 5: counts what the next change may write, and syncs first if that would be too much.
-    fn count(&self, bytes: usize) -> io::Result<()> {
-        let cost = bytes + REWRITE_BYTES;
-        let unsynced = self.unsynced.fetch_add(cost, Ordering::AcqRel) + cost;
-        if unsynced >= UNSYNCED_BYTES_MAX && kept(Rule::Bounded) {
-            self.sync()?;
-            self.unsynced.store(cost, Ordering::Release);
-        }
-        Ok(())
-    }
-
-    fn insert(&self, tree: &sled::Tree, key: &[u8], value: Vec<u8>) -> io::Result<()> {
-        self.count(key.len() + value.len())?;
-        tree.insert(key, value)?;
-        Ok(())
-    }
-
-    fn append(&self, index: u64, record: &[u8]) -> io::Result<()> {
-        let length = u32::try_from(record.len()).map_err(|_| io::Error::other("a record passes 4 GiB"))?;
-        let chunk_bytes = if kept(Rule::Chunks) { CHUNK_BYTES } else { usize::MAX };
-        let first = record.len().min(chunk_bytes - LENGTH_BYTES);
-        let (head, tail) = record.split_at(first);
-        let mut value = Vec::with_capacity(LENGTH_BYTES + head.len());
-        value.extend_from_slice(&length.to_be_bytes());
-        value.extend_from_slice(head);
-        self.insert(&self.log, &key(index, 0), value)?;
-        for (chunk, number) in tail.chunks(chunk_bytes).zip(1..) {
-            self.insert(&self.log, &key(index, number), chunk.to_vec())?;
-        }
-        Ok(())
-    }
-
-    fn remove_record(&self, index: u64) -> io::Result<()> {
-        // From the last chunk to the first: a cut in between leaves a record that is seen to be
-        // incomplete.
-        let chunks: Vec<_> = self.log.scan_prefix(index.to_be_bytes()).keys().collect::<Result<_, _>>()?;
-        for key in chunks.iter().rev() {
-            self.count(key.len())?;
-            self.log.remove(key)?;
-        }
-        Ok(())
-    }
-
-    fn read_record(&self, index: u64) -> io::Result<Bytes> {
-        let mut joined = Joined::default();
-        for chunk in self.log.scan_prefix(index.to_be_bytes()) {
-            let (key, value) = chunk?;
-            joined.add(parse_key(&key)?, &value)?;
-        }
-        joined.take()?.map(|(_, record)| record).ok_or_else(|| incomplete(index, "is missing"))
-    }
-}
-
-impl Database {
-    fn write_all(&self, writes: &[Write]) -> io::Result<()> {
-        for write in writes {
-            match write {
-                Write::Append { index, record } => self.append(*index, record)?,
-                Write::Mark { mark, value } => self.insert(&self.marks, mark.name().as_bytes(), value.to_vec())?,
-                Write::Truncate { from } => self.truncate(*from)?,
-                Write::Remove { indexes } => {
-                    self.remove_chunks(indexes.clone(), &mut { usize::MAX })?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn truncate(&self, from: u64) -> io::Result<()> {
-        while let Some((key, _)) = self.log.last()? {
-            let (index, _) = parse_key(&key)?;
-            if index < from {
-                break;
-            }
-            self.remove_record(index)?;
-        }
-        Ok(())
-    }
-
-    /// Gives the first index of which something may be there still.
-    fn remove_chunks(&self, indexes: Range<u64>, chunks_max: &mut usize) -> io::Result<u64> {
-        for chunk in self.log.range(key(indexes.start, 0)..key(indexes.end, 0)).keys() {
-            let chunk = chunk?;
-            let Some(left) = chunks_max.checked_sub(1) else { return Ok(parse_key(&chunk)?.0) };
-            *chunks_max = left;
-            self.count(chunk.len())?;
-            self.log.remove(&chunk)?;
-        }
-        Ok(indexes.end)
-    }
-
-    /// Rule 4.
-    fn sync(&self) -> io::Result<()> {
-        let number = self.number();
-        self.marks.insert(NUMBER, &number.to_be_bytes())?;
-        self.db.flush()?;
-        if kept(Rule::RealSync) {
-            // What it says is never a mere lack of room: the kernel may have forgotten what it
-            // couldn't write.
-            self.sync_file().map_err(|error| io::Error::other(format!("a sync failed: {error}")))?;
-        }
-        self.unsynced.store(0, Ordering::Release);
-        self.durable.store(number, Ordering::Release);
-        Ok(())
-    }
-
-    fn sync_file(&self) -> io::Result<()> {
-        // The kernel says it once on each handle of the file, so sled's own would hear of it, too,
-        // when it closes.
-        self.file.sync_data().inspect_err(|_| self.leave_open())
-    }
-
-    /// Has sled never close it.
-    fn leave_open(&self) {
-        self.left_open.call_once(|| std::mem::forget(self.db.clone()));
-    }
-
-    /// No room is something that can pass, if it is all that is wrong: if what was written before
-    /// can't be synced either, nobody knows what is on the disk.
-    fn judged<T>(&self, result: io::Result<T>) -> io::Result<T> {
-        match result {
-            Err(error) if is_full(&error) => match self.sync_file() {
-                Ok(()) => Err(error),
-                Err(sync) => Err(io::Error::other(format!("{error}, and a sync failed: {sync}"))),
-            },
-            result => result,
-        }
-    }
-}
-
-impl Drop for Database {
-    /// Leaves sled nothing to sync, and so nothing that could fail. What it panicked at once may
-    /// have it panic again, which nobody could catch: it isn't closed then.
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            self.leave_open();
-            return;
-        }
-        if let Err(error) = self.db.flush().map_err(io::Error::from).and_then(|_| self.sync_file()) {
-            tracing::warn!(%error, "the log was not closed in good order");
-        }
-    }
-}
-
-impl Database {
-    /// Takes the batch with this number. It can be read when this returns, and is durable after the
-    /// next [`Database::make_durable`]; until then a part of it may be.
+    /// Adds writes to the batch. They can be read at once.
     ///
     /// # Errors
-    /// Final: the database can't be used after one.
-    pub fn take(&self, number: u64, writes: &[Write]) -> io::Result<()> {
-        self.judged(self.write_all(writes))?;
-        self.number.store(number, Ordering::Release);
+    /// Any I/O error from the disk.
+    pub fn write(&mut self, writes: &[Write]) -> io::Result<()> {
+        self.appended = 0;
+        self.checking_space(|database| {
+            writes.iter().try_for_each(|write| match write {
+                Write::Append { index, record } => database.append(*index, record),
+                Write::Mark { mark, value } => database.change(Tree::Marks, mark.name().as_bytes(), Some(value)),
+                Write::Truncate { from } => database.truncate(*from),
+                Write::Remove { indexes } => database.remove(indexes.clone(), usize::MAX).map(drop),
+            })
+        })
+    }
+
+    /// See [`LogEngine::remove_some`](super::LogEngine::remove_some). A slice is larger than the
+    /// last batch, so that purges keep up with any load.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub fn remove_some(&mut self, indexes: Range<u64>) -> io::Result<u64> {
+        let chunks_max = SLICE_CHUNKS_MIN + std::mem::take(&mut self.appended);
+        self.checking_space(|database| database.remove(indexes, chunks_max))
+    }
+
+    /// Makes the batch durable, if one was begun.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk. It is unknown then what is durable.
+    pub fn end_batch(&mut self) -> io::Result<()> {
+        if self.in_batch {
+            self.checking_space(Self::sync)?;
+            self.budget.refill();
+            self.in_batch = false;
+        }
         Ok(())
-    }
-
-    /// Removes the record at this index and all after it, none of which it was to take, but a part
-    /// of which it may have since before it was opened.
-    ///
-    /// # Errors
-    /// Final.
-    pub fn cut(&self, from: u64) -> io::Result<()> {
-        self.judged(self.truncate(from))
-    }
-
-    /// Removes the chunks of these records, the first one first, as many as are allowed at most,
-    /// and counts down how many are. Gives the first index of which some may be left.
-    ///
-    /// # Errors
-    /// Final.
-    pub fn remove(&self, indexes: Range<u64>, chunks_max: &mut usize) -> io::Result<u64> {
-        self.judged(self.remove_chunks(indexes, chunks_max))
-    }
-
-    /// Returns when everything taken before is durable.
-    ///
-    /// # Errors
-    /// Final: what is durable is not known after one, and a second call would not tell.
-    pub fn make_durable(&self) -> io::Result<()> {
-        self.judged(self.sync())
     }
 
     /// See [`LogEngine::read`](super::LogEngine::read).
     ///
     /// # Errors
-    /// As there.
+    /// If the disk can't be read, or a record is incomplete.
     pub fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
-        let mut records = Vec::new();
-        if indexes.is_empty() {
-            return Ok(records);
-        }
-        let mut bytes = 0;
-        let mut joined = Joined::default();
-        for chunk in self.log.range(key(indexes.start, 0)..key(indexes.end, 0)) {
-            let (chunk_key, value) = chunk?;
-            let place = parse_key(&chunk_key)?;
-            if place.1 == 0 {
-                if let Some(record) = joined.take()? {
-                    bytes += record.1.len();
-                    records.push(record);
-                }
+        let (mut records, mut bytes, mut joined) = (Vec::new(), 0, Joined::default());
+        for chunk in self.chunks(indexes) {
+            let (key, value) = chunk?;
+            let place = parse_key(&key)?;
+            if place.1 == 0
+                && let Some(record) = joined.take()?
+            {
+                bytes += record.1.len();
+                records.push(record);
                 if bytes >= bytes_max {
                     return Ok(records);
                 }
@@ -370,18 +255,14 @@ impl Database {
         Ok(records)
     }
 
-    /// The first and the last of these indexes, if there are records with them.
+    /// The first and the last index, if there are records.
     ///
     /// # Errors
     /// If the disk can't be read.
-    pub fn bounds(&self, indexes: Range<u64>) -> io::Result<Option<(u64, u64)>> {
-        if indexes.is_empty() {
-            return Ok(None);
-        }
-        let mut keys = self.log.range(key(indexes.start, 0)..key(indexes.end, 0)).keys();
-        let Some(first) = keys.next().transpose()? else { return Ok(None) };
-        let last = keys.next_back().transpose()?.unwrap_or_else(|| first.clone());
-        Ok(Some((parse_key(&first)?.0, parse_key(&last)?.0)))
+    pub fn bounds(&self) -> io::Result<Option<(u64, u64)>> {
+        let end = || self.chunks(0..u64::MAX).keys();
+        let Some((first, last)) = end().next().zip(end().next_back()) else { return Ok(None) };
+        Ok(Some((parse_key(&first?)?.0, parse_key(&last?)?.0)))
     }
 
     /// A mark's value.
@@ -392,44 +273,173 @@ impl Database {
         Ok(self.marks.get(mark.name())?.map(|value| Bytes::copy_from_slice(&value)))
     }
 
-    /// Bytes on disk.
-    pub fn disk_bytes(&self) -> u64 {
-        self.db.size_on_disk().unwrap_or(0)
+    /// Whether another program has emptied the file. Its length doesn't show that, because sled's
+    /// next write restores it. But sled erases a segment's header only while it opens.
+    pub fn was_emptied(&mut self) -> bool {
+        let has_header = self.has_header();
+        std::mem::replace(&mut self.had_header, has_header) && !has_header
+    }
+
+    fn has_header(&self) -> bool {
+        let mut header = [0; 20];
+        self.file.read_at(&mut header, 0).map_or(self.had_header, |_| header != [0; 20])
+    }
+
+    fn chunks(&self, indexes: Range<u64>) -> sled::Iter {
+        self.log.range(key(indexes.start, 0)..key(indexes.end, 0))
+    }
+
+    fn append(&mut self, index: u64, record: &[u8]) -> io::Result<()> {
+        let length = u32::try_from(record.len()).map_err(|_| io::Error::other("a record passes 4 GiB"))?;
+        let chunk_bytes = if kept(Rule::Chunks) { CHUNK_BYTES } else { usize::MAX };
+        let (head, rest) = record.split_at(record.len().min(chunk_bytes - LENGTH_BYTES));
+        let first = [&length.to_be_bytes(), head].concat();
+        self.budget.stored(index, first.len());
+        for (chunk, number) in std::iter::once(&first[..]).chain(rest.chunks(chunk_bytes)).zip(0..) {
+            self.change(Tree::Log, &key(index, number), Some(chunk))?;
+            self.appended += 1;
+        }
+        Ok(())
+    }
+
+    /// Removes the last chunk first, so that a crash leaves no gap.
+    fn truncate(&mut self, from: u64) -> io::Result<()> {
+        let keys: Vec<_> = self.chunks(from..u64::MAX).keys().collect::<Result<_, _>>()?;
+        keys.iter().rev().try_for_each(|key| self.change(Tree::Log, key, None))
+    }
+
+    /// Removes up to `chunks_max` chunks, and returns the first index that may be left.
+    fn remove(&mut self, indexes: Range<u64>, chunks_max: usize) -> io::Result<u64> {
+        for (removed, key) in self.chunks(indexes.clone()).keys().enumerate() {
+            let key = key?;
+            let (index, _) = parse_key(&key)?;
+            if removed == chunks_max {
+                return Ok(index);
+            }
+            self.change(Tree::Log, &key, None)?;
+        }
+        self.budget.purged(indexes.end);
+        Ok(indexes.end)
+    }
+
+    fn begin_batch(&mut self) -> io::Result<()> {
+        (self.number, self.in_batch) = (self.number + 1, true);
+        self.change(Tree::Marks, NUMBER, Some(&self.number.to_be_bytes()))
+    }
+
+    /// Sets or removes a key. Every change of the database goes through here.
+    fn change(&mut self, tree: Tree, key: &[u8], value: Option<&[u8]>) -> io::Result<()> {
+        if !self.in_batch {
+            self.begin_batch()?;
+        }
+        if !self.budget.spend(value.map_or(0, <[u8]>::len)) && kept(Rule::Bounded) {
+            self.sync()?;
+        }
+        let tree = match tree {
+            Tree::Log => &self.log,
+            Tree::Marks => &self.marks,
+        };
+        let old = value.map_or_else(|| tree.remove(key), |value| tree.insert(key, value))?;
+        self.digest = self.digest.wrapping_add(checksum(key, value)).wrapping_sub(checksum(key, old.as_deref()));
+        Ok(())
+    }
+
+    /// Rule 4.
+    fn sync(&mut self) -> io::Result<()> {
+        self.db.flush()?;
+        if kept(Rule::RealSync) {
+            // This never counts as a full disk: the kernel may have dropped the unwritten pages.
+            self.sync_file().map_err(|error| io::Error::other(format!("a sync failed: {error}")))?;
+        }
+        let written = self.position() - self.synced_to;
+        debug_assert!(written <= self.db.context.segment_size as i64 || !kept(Rule::Bounded), "rule 5: {written}");
+        self.synced_to += written;
+        Ok(())
+    }
+
+    /// The bytes that sled has written to its own log, ever.
+    fn position(&self) -> i64 {
+        self.db.context.pagecache.log.stable_offset()
+    }
+
+    fn sync_file(&self) -> io::Result<()> {
+        // The kernel reports a failure once on each handle, so sled's would get it when it closes.
+        self.file.sync_data().inspect_err(|_| self.leave_open())
+    }
+
+    /// Keeps sled from ever closing the database. It would sync then, and panic if that fails.
+    fn leave_open(&self) {
+        std::mem::forget(self.db.clone());
+    }
+
+    /// Runs `work`, and reports a full disk as such only if the earlier writes can still be synced.
+    /// Otherwise it is unknown what the disk holds, and the member must not resume.
+    fn checking_space<T>(&mut self, work: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
+        match work(self) {
+            Err(error) if is_full(&error) => match self.sync_file() {
+                Ok(()) => Err(error),
+                Err(sync) => Err(io::Error::other(format!("{error}, and a sync failed: {sync}"))),
+            },
+            result => result,
+        }
     }
 }
 
-/// The size of segments that a database was made with, which stays. sled says it in a file of
-/// lines, and would take any size where that is empty.
+impl Drop for Database {
+    /// Syncs before sled does, so that a failure is no panic. During a panic the database stays
+    /// open, because a second panic would end the process.
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.leave_open();
+        } else if let Err(error) = self.db.flush().map_err(io::Error::from).and_then(|_| self.sync_file()) {
+            tracing::warn!(%error, "the log was not closed in good order");
+        }
+    }
+}
+
+/// A key's share of the digest.
+fn checksum(key: &[u8], value: Option<&[u8]>) -> u64 {
+    let Some(value) = value.filter(|_| key != NUMBER) else { return 0 };
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(key);
+    hasher.update(value);
+    hasher.finalize().into()
+}
+
+/// Reads the segment size that a database was created with. sled itself would accept any size if
+/// `conf` were empty.
 fn segment_bytes(path: &Path) -> io::Result<usize> {
     if !path.join("db").exists() {
         return Ok(SEGMENT_BYTES);
     }
     let conf = path.join("conf");
-    let said = fs::read(&conf).unwrap_or_default();
-    let said = String::from_utf8_lossy(&said);
-    let size = said.lines().find_map(|line| line.strip_prefix("segment_size: ")?.parse().ok());
+    let text = fs::read(&conf).unwrap_or_default();
+    let text = String::from_utf8_lossy(&text);
+    let size = text.lines().find_map(|line| line.strip_prefix("segment_size: ")?.parse().ok());
     size.ok_or_else(|| Flaw::new(&conf, "it doesn't say how the log was made").into())
 }
 
-/// Rule 6, and the sizes of rule 3.
-fn config(path: &Path) -> io::Result<sled::Config> {
-    let config = sled::Config::new()
+/// Rule 6.
+fn config(path: &Path, segment_bytes: usize) -> sled::Config {
+    sled::Config::new()
         .path(path)
-        .segment_size(segment_bytes(path)?)
+        .segment_size(segment_bytes)
         .cache_capacity(CACHE_BYTES)
         .mode(sled::Mode::HighThroughput)
-        .flush_every_ms(if kept(Rule::NoFlusher) { None } else { Some(1) });
-    Ok(config)
+        .flush_every_ms(if kept(Rule::NoFlusher) { None } else { Some(1) })
 }
 
-/// Rule 1.
-fn create(path: &Path) -> io::Result<()> {
+/// Creates an empty database by rule 1. Tests call it for the segment sizes of former versions.
+///
+/// # Errors
+/// Any I/O error from the disk.
+pub fn create(path: &Path, segment_bytes: usize) -> io::Result<()> {
     let other = beside(path, ".new");
     if other.exists() {
         fs::remove_dir_all(&other)?;
     }
     {
-        let db = config(&other)?.open()?;
+        let db = config(&other, segment_bytes).open()?;
         db.open_tree("log")?;
         db.open_tree("marks")?;
         db.flush()?;
@@ -439,7 +449,7 @@ fn create(path: &Path) -> io::Result<()> {
     sync_parent(path)
 }
 
-/// Rules 1 and 2: everything that sled made and may not have synced.
+/// Rules 1 and 2: syncs everything that sled created.
 fn sync_all(path: &Path) -> io::Result<()> {
     for file in ["db", "conf", "blobs"] {
         File::open(path.join(file))?.sync_all()?;
@@ -464,7 +474,7 @@ fn remove_half_written(path: &Path) -> io::Result<()> {
 fn open_patiently(path: &Path) -> io::Result<sled::Db> {
     let begun = Instant::now();
     loop {
-        match config(path)?.open() {
+        match config(path, segment_bytes(path)?).open() {
             Err(sled::Error::Io(error)) if error.to_string().contains("could not acquire lock") => {
                 if begun.elapsed() >= LOCK_PATIENCE {
                     return Err(io::Error::new(io::ErrorKind::WouldBlock, error));

@@ -2,130 +2,135 @@ use std::{fs::File, path::Path};
 
 use bytes::Bytes;
 
-use super::{CHUNK_BYTES, Database, config, open_patiently};
+use super::{CHUNK_BYTES, Database, SLICE_CHUNKS_MIN, create, open_patiently};
 use crate::engine::{Mark, Write};
 
 fn record(index: u64, bytes: usize) -> Bytes {
     (0..bytes).map(|at| (at as u64 * 31 + index) as u8).collect::<Vec<u8>>().into()
 }
 
-fn append(engine: &Database, index: u64, bytes: usize) {
-    engine.take(1, &[Write::Append { index, record: record(index, bytes) }]).unwrap();
+fn append(database: &mut Database, index: u64, bytes: usize) {
+    database.write(&[Write::Append { index, record: record(index, bytes) }]).unwrap();
 }
 
 fn open(directory: &Path) -> Database {
-    Database::open(&directory.join("log")).unwrap()
+    let mut database = Database::open(&directory.join("log")).unwrap();
+    database.prepare().unwrap();
+    database
 }
 
 #[test]
 fn records_of_every_size_come_back() {
     let directory = tempfile::tempdir().unwrap();
     let sizes = [0, 1, CHUNK_BYTES - 5, CHUNK_BYTES - 4, CHUNK_BYTES - 3, 2 * CHUNK_BYTES - 4, 3 << 20];
-    {
-        let engine = open(directory.path());
-        for (bytes, index) in sizes.into_iter().zip(5..) {
-            append(&engine, index, bytes);
-        }
-        engine.take(1, &[Write::Mark { mark: Mark::Vote, value: Bytes::from_static(b"vote") }]).unwrap();
-        engine.make_durable().unwrap();
+    let mut database = open(directory.path());
+    for (bytes, index) in sizes.into_iter().zip(5..) {
+        append(&mut database, index, bytes);
     }
-    let engine = open(directory.path());
-    assert_eq!(engine.bounds(0..u64::MAX).unwrap(), Some((5, 11)));
+    database.write(&[Write::Mark { mark: Mark::Vote, value: Bytes::from_static(b"vote") }]).unwrap();
+    database.end_batch().unwrap();
+    drop(database);
+    let database = open(directory.path());
+    assert_eq!(database.bounds().unwrap(), Some((5, 11)));
     let expected: Vec<_> = sizes.into_iter().zip(5..).map(|(bytes, index)| (index, record(index, bytes))).collect();
-    assert_eq!(engine.read(0..100, usize::MAX).unwrap(), expected);
-    assert_eq!(engine.read(6..8, usize::MAX).unwrap(), expected[1..3]);
-    assert_eq!(engine.read(7..12, 1).unwrap(), expected[2..3], "one record at least, and no more than asked for");
-    assert_eq!(engine.mark(Mark::Vote).unwrap(), Some(Bytes::from_static(b"vote")));
-    assert_eq!(engine.mark(Mark::Purged).unwrap(), None);
+    assert_eq!(database.read(0..100, usize::MAX).unwrap(), expected);
+    assert_eq!(database.read(6..8, usize::MAX).unwrap(), expected[1..3]);
+    assert_eq!(database.read(7..7, usize::MAX).unwrap(), []);
+    assert_eq!(database.read(7..12, 1).unwrap(), expected[2..3], "one record at least, and no more than asked for");
+    assert_eq!(database.mark(Mark::Vote).unwrap(), Some(Bytes::from_static(b"vote")));
+    assert_eq!(database.mark(Mark::Purged).unwrap(), None);
 }
 
-/// Closing syncs, and sled panics where that fails: it would on a disk whose syncs fail.
+/// sled syncs when it closes, and panics if that fails.
 #[test]
 fn after_a_failed_sync_the_database_is_never_closed() {
     for fails in [false, true] {
         let directory = tempfile::tempdir().unwrap();
-        let mut engine = open(directory.path());
-        append(&engine, 0, 10);
+        let mut database = open(directory.path());
+        append(&mut database, 0, 10);
         if fails {
             // A device that can't be synced.
-            engine.file = File::open("/dev/null").unwrap();
+            database.file = File::open("/dev/null").unwrap();
         }
-        assert_eq!(engine.make_durable().is_err(), fails);
-        drop(engine);
+        assert_eq!(database.end_batch().is_err(), fails);
+        drop(database);
         // An open database holds its lock, and sled's threads release it a little after a close.
         assert_eq!(open_patiently(&directory.path().join("log")).is_err(), fails);
     }
 }
 
 #[test]
-fn truncating_and_removing() {
+fn a_purge_goes_in_slices_that_outgrow_the_last_batch() {
     let directory = tempfile::tempdir().unwrap();
-    let engine = open(directory.path());
-    for index in 0..50 {
-        append(&engine, index, 20_000);
+    let mut database = open(directory.path());
+    let slice = SLICE_CHUNKS_MIN as u64;
+    let small: Vec<_> = (0..100).map(|index| Write::Append { index, record: record(index, 10) }).collect();
+    database.write(&small).unwrap();
+    // Ten chunks.
+    append(&mut database, 100, 9 * CHUNK_BYTES);
+    assert_eq!(database.remove_some(0..101).unwrap(), slice + 10);
+    assert_eq!(database.remove_some(slice + 10..101).unwrap(), 2 * slice + 10);
+    assert_eq!(database.bounds().unwrap(), Some((2 * slice + 10, 100)));
+    database.write(&[Write::Remove { indexes: 0..90 }]).unwrap();
+    assert_eq!(database.remove_some(90..101).unwrap(), 100, "a slice may end inside a record");
+    assert_eq!(database.remove_some(100..101).unwrap(), 101);
+    assert_eq!(database.bounds().unwrap(), None);
+}
+
+#[test]
+fn an_incomplete_last_record_is_dropped_at_the_start() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut database = open(directory.path());
+    append(&mut database, 1, 100);
+    append(&mut database, 2, 100_000);
+    database.log.pop_max().unwrap();
+    drop(database);
+    assert_eq!(open(directory.path()).read(0..5, usize::MAX).unwrap(), vec![(1, record(1, 100))]);
+}
+
+#[test]
+fn a_database_keeps_the_segment_size_of_a_former_version() {
+    for segment_bytes in [512 << 10, 8 << 20] {
+        let directory = tempfile::tempdir().unwrap();
+        create(&directory.path().join("log"), segment_bytes).unwrap();
+        append(&mut open(directory.path()), 1, 100_000);
+        let database = open(directory.path());
+        assert_eq!(database.db.context.segment_size, segment_bytes);
+        assert_eq!(database.read(0..5, usize::MAX).unwrap(), vec![(1, record(1, 100_000))]);
     }
-    engine.take(1, &[Write::Truncate { from: 40 }, Write::Remove { indexes: 0..10 }]).unwrap();
-    assert_eq!(engine.bounds(0..u64::MAX).unwrap(), Some((10, 39)));
-    engine.take(1, &[Write::Truncate { from: 0 }]).unwrap();
-    assert_eq!(engine.bounds(0..u64::MAX).unwrap(), None);
-    append(&engine, 100, 1);
-    assert_eq!(engine.bounds(0..u64::MAX).unwrap(), Some((100, 100)));
 }
 
 #[test]
-fn an_incomplete_last_record_is_dropped_when_opened() {
+fn a_database_without_its_segment_size_is_refused() {
     let directory = tempfile::tempdir().unwrap();
-    {
-        let engine = open(directory.path());
-        append(&engine, 1, 100);
-        append(&engine, 2, 100_000);
-        engine.log.pop_max().unwrap();
-        engine.make_durable().unwrap();
-    }
-    let engine = open(directory.path());
-    assert_eq!(engine.bounds(0..u64::MAX).unwrap(), Some((1, 1)));
-    assert_eq!(engine.read(0..5, usize::MAX).unwrap(), vec![(1, record(1, 100))]);
-}
-
-#[test]
-fn a_database_with_the_segments_of_former_versions_is_opened() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("log");
-    config(&path).unwrap().segment_size(8 << 20).open().unwrap().open_tree("log").unwrap();
-    append(&open(directory.path()), 1, 100_000);
-    assert_eq!(open(directory.path()).read(0..5, usize::MAX).unwrap(), vec![(1, record(1, 100_000))]);
-}
-
-#[test]
-fn a_database_that_does_not_say_how_it_was_made_is_refused() {
-    let directory = tempfile::tempdir().unwrap();
-    append(&open(directory.path()), 1, 10);
+    append(&mut open(directory.path()), 1, 10);
     std::fs::write(directory.path().join("log/conf"), b"").unwrap();
     let refused = Database::open(&directory.path().join("log")).err().unwrap();
     assert_eq!(refused.kind(), std::io::ErrorKind::InvalidData, "{refused}");
 }
 
 #[test]
-fn a_half_written_snapshot_of_sled_does_no_harm() {
+fn leftovers_of_an_interrupted_open_or_creation_do_no_harm() {
     let directory = tempfile::tempdir().unwrap();
-    {
-        append(&open(directory.path()), 1, 10);
-    }
+    append(&mut open(directory.path()), 1, 10);
     std::fs::write(directory.path().join("log/snap.0000000000000000.generating"), b"half").unwrap();
-    // A creation that was cut off is begun anew.
     std::fs::create_dir(directory.path().join("other.new")).unwrap();
     std::fs::write(directory.path().join("other.new/conf"), b"half").unwrap();
-    assert_eq!(open(directory.path()).bounds(0..u64::MAX).unwrap(), Some((1, 1)));
-    assert_eq!(Database::open(&directory.path().join("other")).unwrap().bounds(0..u64::MAX).unwrap(), None);
+    assert_eq!(open(directory.path()).bounds().unwrap(), Some((1, 1)));
+    assert_eq!(Database::open(&directory.path().join("other")).unwrap().bounds().unwrap(), None);
 }
 
+/// sled skips the rest of an older segment after a damaged record, and keeps all later ones.
 #[test]
-fn a_batch_beyond_two_segments_is_synced_on_the_way() {
+fn the_digest_shows_a_change_that_the_database_has_lost() {
     let directory = tempfile::tempdir().unwrap();
-    let engine = open(directory.path());
-    let batch: Vec<_> = (0..20).map(|index| Write::Append { index, record: record(index, 2 << 20) }).collect();
-    engine.take(1, &batch).unwrap();
-    let unsynced = engine.unsynced.load(std::sync::atomic::Ordering::Relaxed);
-    assert!(unsynced <= super::UNSYNCED_BYTES_MAX, "{unsynced} bytes are not synced");
-    assert_eq!(engine.read(19..20, 1).unwrap(), vec![(19, record(19, 2 << 20))]);
+    let mut database = open(directory.path());
+    database.write(&[Write::Mark { mark: Mark::Vote, value: record(2, 9) }]).unwrap();
+    let digest = database.digest();
+    drop(database);
+    let database = open(directory.path());
+    assert_eq!(database.digest(), digest);
+    database.marks.insert(Mark::Vote.name(), &record(1, 9)[..]).unwrap();
+    drop(database);
+    assert_ne!(open(directory.path()).digest(), digest);
 }

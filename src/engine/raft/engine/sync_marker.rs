@@ -1,13 +1,11 @@
-//! A file beside the log that tells a torn end from damage.
+//! `log.synced`, a small file beside the database that tells a torn end from damage.
 //!
-//! sled takes the first broken record of its log for the end of what was written, and the tail the
-//! first broken frame: after a power cut it usually is. But durable data that rot later look the
-//! same, and everything after them would vanish unnoticed. So each batch has a number, which is
-//! written with the batch, and here afterwards. A log whose last number is below the one here has
-//! lost durable data.
+//! sled takes a broken record for the end of what was written, or skips the rest of its segment.
+//! That is right after a power cut. But durable data that rot later look the same, and would vanish
+//! unnoticed. So the marker says which batch was durable last, and what the database held then.
 //!
-//! The file is synced only when the log gets its [id](super::stamp), so from then on it holds a
-//! number. After a power cut that number may be older than the log's, but never newer.
+//! The marker holds no data of the log. It is written after the database's sync, and isn't synced
+//! itself. So after a power cut it may be older than the database, but never newer.
 
 use std::{
     fs::{self, File},
@@ -16,36 +14,46 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{
-    beside,
-    stamp::{STAMP_BYTES, read_stamp, stamp},
-};
+use super::beside;
 use crate::snapshots::files::sync_parent;
 
 /// The marker's name is the database's with this suffix.
 pub const SUFFIX: &str = ".synced";
+/// Bytes of a stamp: a number and its checksum.
+pub const STAMP_BYTES: usize = 12;
 
-/// The contents of a marker. A part that is missing or torn is `None`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The contents of a marker: three stamps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marked {
     /// The number of the last batch that is known to be durable.
-    pub number: Option<u64>,
-    /// The log's id.
+    pub number: u64,
+    /// The log's random id. Batch numbers are alike on all members, so only this tells another
+    /// member's marker from the right one.
     pub id: Option<u64>,
+    /// The database's digest after that batch. Versions with a [tail](super::tail) overwrite only
+    /// the number, which is this stamp's salt. So `None` says that such a version wrote last.
+    pub digest: Option<u64>,
 }
 
 impl Marked {
-    /// Reads the marker beside this database, without creating it.
+    /// Reads the marker beside this database; `None` if it is missing, empty or damaged.
     ///
     /// # Errors
     /// If the file exists and can't be read.
-    pub fn read(database: &Path) -> io::Result<Self> {
+    pub fn read(database: &Path) -> io::Result<Option<Self>> {
         let bytes = match fs::read(beside(database, SUFFIX)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             read => read?,
         };
-        let mut stamps = bytes.chunks(STAMP_BYTES).map(|bytes| read_stamp(bytes, &[]));
-        Ok(Self { number: stamps.next().flatten(), id: stamps.next().flatten() })
+        let (stamps, cut_off) = bytes.as_chunks();
+        let read = |place: usize, salt: &[u8]| stamps.get(place).and_then(|stamp| read_stamp(stamp, salt));
+        let number = read(0, &[]).filter(|_| cut_off.is_empty());
+        Ok(number.map(|number| Self { number, id: read(1, &[]), digest: read(2, &number.to_be_bytes()) }))
+    }
+
+    fn encode(self) -> [[u8; STAMP_BYTES]; 3] {
+        let optional = |number: Option<u64>, salt: &[u8]| number.map(|number| stamp(number, salt)).unwrap_or_default();
+        [stamp(self.number, &[]), optional(self.id, &[]), optional(self.digest, &self.number.to_be_bytes())]
     }
 }
 
@@ -53,7 +61,7 @@ impl Marked {
 pub struct SyncMarker {
     file: File,
     path: PathBuf,
-    marked: Marked,
+    marked: Option<Marked>,
 }
 
 impl SyncMarker {
@@ -61,37 +69,25 @@ impl SyncMarker {
     ///
     /// # Errors
     /// If the file can't be opened.
-    pub fn open(database: &Path, marked: Marked) -> io::Result<Self> {
+    pub fn open(database: &Path, marked: Option<Marked>) -> io::Result<Self> {
         let path = beside(database, SUFFIX);
         let file = File::options().create(true).truncate(false).write(true).open(&path)?;
         Ok(Self { file, path, marked })
     }
 
     /// The contents that the file must have.
-    pub fn marked(&self) -> Marked {
+    pub fn marked(&self) -> Option<Marked> {
         self.marked
     }
 
-    /// Records that this batch is durable.
+    /// Replaces the contents. They lie in one sector, so a power cut can't tear them.
     ///
     /// # Errors
     /// If the file can't be written.
-    pub fn note(&mut self, number: u64) -> io::Result<()> {
-        if self.marked.number != Some(number) {
-            self.file.write_all_at(&stamp(number, &[]), 0)?;
-            self.marked.number = Some(number);
-        }
-        Ok(())
-    }
-
-    /// Records the log's id.
-    ///
-    /// # Errors
-    /// If the file can't be written.
-    pub fn note_id(&mut self, id: u64) -> io::Result<()> {
-        if self.marked.id != Some(id) {
-            self.file.write_all_at(&stamp(id, &[]), STAMP_BYTES as u64)?;
-            self.marked.id = Some(id);
+    pub fn note(&mut self, marked: Marked) -> io::Result<()> {
+        if self.marked != Some(marked) {
+            self.file.write_all_at(marked.encode().as_flattened(), 0)?;
+            self.marked = Some(marked);
         }
         Ok(())
     }
@@ -104,4 +100,21 @@ impl SyncMarker {
         self.file.sync_all()?;
         sync_parent(&self.path)
     }
+}
+
+/// Encodes a number with a checksum. The salt keeps older bytes at the same place from counting.
+fn stamp(number: u64, salt: &[u8]) -> [u8; STAMP_BYTES] {
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(salt);
+    hasher.update(&number.to_be_bytes());
+    let mut bytes = [0; STAMP_BYTES];
+    bytes[..8].copy_from_slice(&number.to_be_bytes());
+    bytes[8..].copy_from_slice(&hasher.finalize().to_be_bytes());
+    bytes
+}
+
+/// Decodes a stamp; `None` if the bytes aren't one with this salt.
+pub fn read_stamp(bytes: &[u8; STAMP_BYTES], salt: &[u8]) -> Option<u64> {
+    let number = u64::from_be_bytes(*bytes.first_chunk()?);
+    (stamp(number, salt) == *bytes).then_some(number)
 }

@@ -1,4 +1,4 @@
-//! The newest entries of the log, in memory: what replication and applying read nearly always.
+//! Caches the newest entries of the log, which serve nearly all reads for replication and applying.
 
 use std::{collections::VecDeque, ops::Range, time::Duration};
 
@@ -10,8 +10,8 @@ use crate::types::{LogEntry, Payload};
 /// the disk.
 const CACHE_BYTES_MAX: usize = 4 << 20;
 
-/// Entries that are older by one to two of these go, too: with few writes those of a minute would
-/// fit, which nobody reads again.
+/// Durable entries are also evicted after one to two times this age. With few writes the cache
+/// would otherwise keep minutes of entries that are never read again.
 const AGE: Duration = Duration::from_millis(500);
 
 /// Consecutive entries up to the end of the log.
@@ -23,7 +23,7 @@ pub struct Cache {
     durable: u64,
     /// When the log's end was noted last, and the index that it had.
     noted: Option<(Instant, u64)>,
-    /// What it was the time before: entries below this index are old.
+    /// The end that was noted before that. Entries below it are old.
     old: u64,
 }
 
@@ -43,7 +43,7 @@ impl Cache {
         self.entries.push_back(entry);
     }
 
-    /// Everything up to this index is on the disk: some of it may go from here.
+    /// Records that entries up to this index are durable, and evicts old ones.
     pub fn durable(&mut self, index: u64) {
         self.durable = self.durable.max(index.saturating_add(1));
         while let Some(first) = self.first()
@@ -118,7 +118,7 @@ mod tests {
     use crate::types::{LeaderId, LogId};
 
     #[tokio::test(start_paused = true)]
-    async fn old_entries_go_once_they_are_durable() {
+    async fn old_entries_are_evicted_once_they_are_durable() {
         let mut cache = Cache::default();
         let entry = |index| {
             let log_id = LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index };

@@ -1,9 +1,9 @@
 //! openraft's log storage, on any [`LogEngine`].
 //!
-//! The way of an entry: [`RaftLogStorage::append`] puts it into the cache, from where it can be
-//! read at once, and queues it for the [`worker`], which calls back when it is durable and not
-//! before. Reads come from the cache, or from the disk where a follower lags far behind. Marks
-//! (vote, committed, purged) are kept in memory too, and are read from the disk at the start only.
+//! [`RaftLogStorage::append`] puts an entry into the cache, where it can be read at once, and
+//! queues it for the [`worker`], which calls back once it is durable. Reads come from the cache, or
+//! from the disk if a follower lags far behind. The marks (vote, committed, purged) are kept in
+//! memory too, and are read from the disk only at the start.
 
 use std::{
     fmt::Debug,
@@ -33,7 +33,7 @@ use record::missing;
 use ringfence_replica::blocking;
 use scan::Scan;
 use sizes::Sizes;
-use worker::{Job, Storage, Worker};
+use worker::{Job, Progress, Storage, Worker};
 
 use super::{
     codec,
@@ -99,6 +99,20 @@ impl Index {
     }
 }
 
+impl Progress for Mutex<Index> {
+    fn durable(&self, last: u64) {
+        self.lock().cache.durable(last);
+    }
+
+    #[cfg(not(madsim))]
+    fn take_committed(&self) -> Option<Bytes> {
+        let mut index = self.lock();
+        // While a snapshot is installed, the mark may be ahead of everything on the disk.
+        let (committed, end) = index.committed.zip(index.last.or(index.purged))?;
+        (committed <= end && committed.index <= end.index).then(|| index.take_committed()).flatten()
+    }
+}
+
 impl LogStore {
     /// Opens the log that `scan` describes.
     ///
@@ -117,12 +131,7 @@ impl LogStore {
         let Scan { purged, committed, vote, last, sizes } = scan;
         let index = Index { purged, first, last, vote, committed, sizes, ..Index::default() };
         let index = Arc::new(Mutex::new(index));
-        let durable = {
-            let index = index.clone();
-            Arc::new(move |last| index.lock().cache.durable(last))
-        };
-        let storage =
-            Storage::start(Worker::new(engine.clone(), failure, stall.clone(), growth.clone(), first, durable))?;
+        let storage = Storage::start(Worker::new(engine.clone(), failure, stall.clone(), first, index.clone()))?;
         let floor = AtomicU64::new(u64::MAX);
         Ok(Self { shared: Arc::new(Shared { engine, storage, index, floor, growth, free_space, stall }) })
     }
@@ -132,13 +141,13 @@ impl LogStore {
         self.shared.index.lock().purged.map(|id| id.index)
     }
 
-    /// Nothing was ever appended, or covered by a snapshot that was installed.
+    /// Whether no entry was ever appended, and no snapshot installed.
     pub fn is_empty(&self) -> bool {
         let index = self.shared.index.lock();
         index.purged.is_none() && index.last.is_none()
     }
 
-    /// Begins without the vote that is on the disk, which the next one replaces.
+    /// Ignores the stored vote. The next vote replaces it on the disk.
     pub fn forget_vote(&self) {
         self.shared.index.lock().vote = None;
     }
@@ -177,7 +186,7 @@ impl LogStore {
         self.shared.engine.disk_bytes()
     }
 
-    /// Syncs what is queued and lets go of the disk. Nothing can be written afterwards.
+    /// Syncs the queued writes and releases the disk. Nothing can be written afterwards.
     pub async fn close(&self) {
         let (done, synced) = tokio::sync::oneshot::channel();
         self.shared.storage.submit(match self.shared.index.lock().take_committed() {
@@ -246,7 +255,7 @@ fn begins_at(entries: &[LogEntry], index: u64) -> bool {
     entries.first().is_some_and(|first| first.log_id.index == index)
 }
 
-/// Removes what a purge that was cut short has left.
+/// Removes the records that an interrupted purge left behind.
 fn finish_purge(engine: &dyn LogEngine, first: u64) -> io::Result<()> {
     if let Some((on_disk, _)) = engine.bounds()?
         && on_disk < first
@@ -358,9 +367,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        // The mark only advances and is never unset: it just says how far a restart may apply
-        // without asking another member. So it is written with the next entries, never ahead of
-        // queued ones.
+        // The mark says how far a restart may apply without asking another member, so nobody waits
+        // for it. It is written with the next entries, or when the worker is idle.
         if let Some(committed) = committed {
             let mut index = self.shared.index.lock();
             index.committed = Some(committed);

@@ -1,4 +1,4 @@
-//! How a record and a mark stand on disk: a checksum, then protobuf.
+//! The format of records and marks on disk: a checksum, then protobuf.
 
 use std::io;
 
@@ -9,12 +9,12 @@ use crate::{codec, engine::Mark, types::LogEntry};
 /// Bytes of the checksum before the rest.
 const CHECKSUM_BYTES: usize = 4;
 
-/// An entry as a record. The checksum covers the index too: a record in another's place is damage.
+/// Encodes an entry. The checksum covers the index too, so a misplaced record counts as damage.
 pub fn seal_entry(entry: &LogEntry) -> Bytes {
     seal(&entry.log_id.index.to_be_bytes(), &codec::record_bytes(entry))
 }
 
-/// The entry in a record.
+/// Decodes an entry.
 ///
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] naming the index, if it isn't what was written.
@@ -35,12 +35,12 @@ pub fn missing(index: u64) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("tree log, index {index}: the record is missing"))
 }
 
-/// A mark's value.
+/// Encodes a mark's value.
 pub fn seal_mark(mark: Mark, value: &[u8]) -> Bytes {
     seal(mark.name().as_bytes(), value)
 }
 
-/// What a mark's value says.
+/// Decodes a mark's value.
 ///
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] naming the mark, if it isn't what was written.

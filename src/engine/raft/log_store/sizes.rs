@@ -1,5 +1,4 @@
-//! Where in the log how many bytes lie, in steps: enough to say which entries a bound on bytes
-//! leaves.
+//! Tracks the log's cumulative size in coarse steps, to find the entries that fit a limit in bytes.
 
 use std::collections::VecDeque;
 
@@ -16,7 +15,7 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    /// The next entry.
+    /// Counts the next entry.
     pub fn add(&mut self, index: u64, bytes: u64) {
         self.total += bytes;
         if self.total - self.steps.back().map_or(0, |(_, total)| *total) >= STEP_BYTES {
@@ -24,8 +23,7 @@ impl Sizes {
         }
     }
 
-    /// This entry and all after it are gone. Those that are left of the last step don't count any
-    /// more.
+    /// Forgets this entry and all after it, along with the rest of their step.
     pub fn truncate(&mut self, from: u64) {
         while self.steps.back().is_some_and(|(index, _)| *index >= from) {
             self.steps.pop_back();
@@ -33,7 +31,7 @@ impl Sizes {
         self.total = self.steps.back().map_or(0, |(_, total)| *total);
     }
 
-    /// This entry and all before it are gone.
+    /// Forgets this entry and all before it.
     pub fn purge(&mut self, upto: u64) {
         while self.steps.get(1).is_some_and(|(index, _)| *index <= upto) {
             self.steps.pop_front();

@@ -10,9 +10,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::{
-    engine::{LogEngine, Mark, Settled, Write},
+    engine::{LogEngine, Mark, Write},
     failure::Failure,
-    growth::Growth,
     stall::Stall,
     types::Flushed,
 };
@@ -20,20 +19,21 @@ use crate::{
 /// Notifies a job's waiter.
 pub type Done = tokio::sync::oneshot::Sender<io::Result<()>>;
 
-/// Records that one round removes after a purge, so that appends never wait for a long one.
-const REMOVALS_PER_ROUND: u64 = 64;
-
 /// How often the worker checks that the log's files are still in place.
 #[cfg(not(madsim))]
 const VERIFY_EVERY: std::time::Duration = std::time::Duration::from_millis(250);
+/// How long the worker waits for more entries before it stores the committed mark on its own. That
+/// takes a sync, which a busy log must not wait for.
+#[cfg(not(madsim))]
+const IDLE_AFTER: std::time::Duration = std::time::Duration::from_millis(50);
 
-/// Something to be written.
+/// A request to the worker.
 pub enum Job {
     /// Entries at the end of the log.
     Append {
-        /// How far the log before them is committed, if that is to be marked. Nobody waits for it.
+        /// A new committed mark, which covers only earlier entries.
         committed: Option<Bytes>,
-        /// With consecutive indexes.
+        /// The records, with consecutive indexes.
         records: Vec<(u64, Bytes)>,
         /// Called when they are durable.
         flushed: Flushed,
@@ -63,7 +63,7 @@ pub enum Job {
         /// Told when the mark is durable.
         done: Done,
     },
-    /// Syncs unconditionally.
+    /// Waits for all earlier jobs.
     Sync {
         /// Told when everything before is durable.
         done: Done,
@@ -91,20 +91,25 @@ impl Batch {
     }
 }
 
+/// The worker's view of the log's state in memory.
+pub trait Progress: Send + Sync {
+    /// Records that all entries up to this index are durable.
+    fn durable(&self, last: u64);
+
+    /// Takes the committed mark if it is new, and all its entries were submitted to the worker.
+    #[cfg(not(madsim))]
+    fn take_committed(&self) -> Option<Bytes>;
+}
+
 /// Writes jobs to the engine.
 pub struct Worker {
     engine: Arc<dyn LogEngine>,
     failure: Arc<Failure>,
     /// Told when a batch is begun and ended.
     stall: Stall,
-    /// Called with the last index that became durable.
-    durable: Arc<dyn Fn(u64) + Send + Sync>,
+    progress: Arc<dyn Progress>,
     /// Purged entries that are still on the disk.
     removing: Range<u64>,
-    /// The engine has more to settle.
-    unsettled: bool,
-    /// Counts the bytes that the engine has written to the tail.
-    growth: Arc<Growth>,
 }
 
 impl Worker {
@@ -113,11 +118,10 @@ impl Worker {
         engine: Arc<dyn LogEngine>,
         failure: Arc<Failure>,
         stall: Stall,
-        growth: Arc<Growth>,
         first: u64,
-        durable: Arc<dyn Fn(u64) + Send + Sync>,
+        progress: Arc<dyn Progress>,
     ) -> Self {
-        Self { engine, failure, stall, durable, removing: first..first, unsettled: false, growth }
+        Self { engine, failure, stall, progress, removing: first..first }
     }
 
     /// Runs these jobs and notifies their waiters.
@@ -135,7 +139,13 @@ impl Worker {
         }
         self.stall.ended();
         self.finish(batch, &result);
-        self.settle();
+    }
+
+    /// Returns a job that stores a new committed mark. It must follow all queued jobs.
+    #[cfg(not(madsim))]
+    fn committed_job(&self) -> Option<Job> {
+        let (value, (done, _)) = (self.progress.take_committed()?, tokio::sync::oneshot::channel());
+        Some(Job::Mark { mark: Mark::Committed, value, done })
     }
 
     /// Fails the node if the log's files were deleted or replaced.
@@ -146,7 +156,7 @@ impl Worker {
         }
     }
 
-    /// As in reality, but the sync takes simulated time, in which the power may go.
+    /// Runs these jobs. The sync takes simulated time, during which the power may be cut.
     #[cfg(madsim)]
     pub async fn run(&mut self, jobs: Vec<Job>) {
         use ringfence_probes::hooks::{Happening, happened};
@@ -175,7 +185,6 @@ impl Worker {
         }
         self.stall.ended();
         self.finish(batch, &result);
-        self.settle();
     }
 
     fn begin(&mut self, jobs: Vec<Job>) -> Batch {
@@ -190,7 +199,7 @@ impl Worker {
 
     fn finish(&mut self, batch: Batch, result: &io::Result<()>) {
         if let (Ok(()), Some(last)) = (result, batch.last) {
-            (self.durable)(last);
+            self.progress.durable(last);
         }
         for waiter in batch.waiters {
             let result = result.as_ref().copied().map_err(|error| io::Error::new(error.kind(), error.to_string()));
@@ -205,9 +214,9 @@ impl Worker {
         }
     }
 
-    /// Whether background work remains and can run. After a failure the worker writes nothing.
+    /// Whether purged entries remain to be removed. After a failure the worker writes nothing.
     pub fn has_more(&self) -> bool {
-        (self.unsettled || !self.removing.is_empty()) && self.failure.message().is_none()
+        !self.removing.is_empty() && self.failure.message().is_none()
     }
 
     fn gather(&mut self, job: Job, writes: &mut Vec<Write>, waiters: &mut Vec<Waiter>) -> Option<u64> {
@@ -265,34 +274,15 @@ impl Worker {
         result
     }
 
-    /// Runs background work that no caller waits for.
-    fn settle(&mut self) {
-        if self.failure.message().is_some() {
+    fn remove_some(&mut self) {
+        if !self.has_more() {
             return;
         }
         self.stall.begun();
-        let settled = self.engine.settle();
-        self.stall.ended();
-        match settled {
-            Ok(Settled { more, placed_bytes }) => {
-                self.unsettled = more;
-                self.growth.placed(placed_bytes);
-            }
+        match self.engine.remove_some(self.removing.clone()) {
+            Ok(next) => self.removing.start = next,
             Err(error) => self.failure.set_by_disk("the log can't be written", &error),
         }
-    }
-
-    fn remove_some(&mut self) {
-        if self.removing.is_empty() {
-            return;
-        }
-        let end = self.removing.end.min(self.removing.start.saturating_add(REMOVALS_PER_ROUND));
-        let indexes = self.removing.start..end;
-        self.removing.start = end;
-        // An error is kept in the failure, which ends the node. A real engine removes nothing
-        // before it is told to sync.
-        self.stall.begun();
-        let _ = self.write(&[Write::Remove { indexes }], cfg!(not(madsim)));
         self.stall.ended();
     }
 }
@@ -325,20 +315,28 @@ impl Storage {
         };
         let (jobs, queue) = std::sync::mpsc::channel::<Job>();
         let work = move || {
-            let mut verified = Instant::now();
+            let (mut verified, mut last_job) = (Instant::now(), Instant::now());
             loop {
                 if verified.elapsed() >= VERIFY_EVERY {
                     worker.verify();
                     verified = Instant::now();
                 }
-                let patience = if worker.has_more() { Duration::ZERO } else { VERIFY_EVERY };
-                let first = match queue.recv_timeout(patience) {
-                    Ok(job) => Some(job),
-                    Err(RecvTimeoutError::Timeout) if worker.has_more() => None,
-                    Err(RecvTimeoutError::Timeout) => continue,
+                let is_idle = || last_job.elapsed() >= IDLE_AFTER;
+                let patience = if is_idle() { VERIFY_EVERY } else { IDLE_AFTER };
+                let (first, mark) = match queue.recv_timeout(if worker.has_more() { Duration::ZERO } else { patience })
+                {
+                    Ok(job) => (Some(job), None),
+                    Err(RecvTimeoutError::Timeout) => (None, is_idle().then(|| worker.committed_job()).flatten()),
                     Err(RecvTimeoutError::Disconnected) => return,
                 };
-                worker.run(first.into_iter().chain(queue.try_iter()).collect());
+                let mut jobs: Vec<Job> = first.into_iter().chain(queue.try_iter()).collect();
+                if !jobs.is_empty() {
+                    last_job = Instant::now();
+                }
+                jobs.extend(mark);
+                if !jobs.is_empty() || worker.has_more() {
+                    worker.run(jobs);
+                }
             }
         };
         let thread = std::thread::Builder::new().name("storage".to_owned()).spawn(work)?;
@@ -354,8 +352,7 @@ impl Storage {
         }
     }
 
-    /// Does what is queued and ends the worker, which lets go of the engine. Blocks for as long as
-    /// that takes.
+    /// Runs the queued jobs and ends the worker, which releases the engine. Blocks until then.
     pub fn close(&self) {
         let Self::Thread { jobs, thread } = self;
         jobs.lock().take();
@@ -397,7 +394,7 @@ impl Storage {
         }
     }
 
-    /// Does what is queued and ends the worker, which lets go of the engine.
+    /// Runs the queued jobs and ends the worker, which releases the engine.
     pub fn close(&self) {
         let Self::Task(jobs) = self;
         jobs.lock().take();
@@ -409,12 +406,21 @@ mod tests {
     use super::*;
     use crate::MemoryDisk;
 
+    struct Ignored;
+
+    impl Progress for Ignored {
+        fn durable(&self, _last: u64) {}
+
+        fn take_committed(&self) -> Option<Bytes> {
+            None
+        }
+    }
+
     #[test]
     fn a_worker_that_has_failed_has_nothing_more_to_do() {
         let (disk, failure) = (MemoryDisk::new(), Arc::new(Failure::default()));
         let stall = Stall::default();
-        let mut worker =
-            Worker::new(Arc::new(disk.open()), failure.clone(), stall, Growth::new(1, 1, 1), 1, Arc::new(|_| {}));
+        let mut worker = Worker::new(Arc::new(disk.open()), failure.clone(), stall, 1, Arc::new(Ignored));
         let (done, mut told) = tokio::sync::oneshot::channel();
         worker.run(vec![Job::Purge { upto: 1000, value: Bytes::new(), done }]);
         assert!(told.try_recv().expect("an answer").is_ok());
@@ -422,27 +428,19 @@ mod tests {
         disk.crash();
         worker.run(Vec::new());
         assert!(failure.message().is_some());
-        // It would never wait for a job again.
+        // Otherwise the thread would spin.
         assert!(!worker.has_more());
     }
 
     #[test]
     fn a_batch_is_under_way_from_its_writes_to_the_end_of_its_sync() {
         let (disk, stall) = (MemoryDisk::new(), Stall::default());
-        let worker = Worker::new(
-            Arc::new(disk.open()),
-            Arc::default(),
-            stall.clone(),
-            Growth::new(1, 1, 1),
-            1,
-            Arc::new(|_| {}),
-        );
+        let worker = Worker::new(Arc::new(disk.open()), Arc::default(), stall.clone(), 1, Arc::new(Ignored));
         let storage = Storage::start(worker).expect("a thread");
         assert!(!stall.is_under_way());
         disk.hold_syncs(true);
         let (done, told) = tokio::sync::oneshot::channel();
         storage.submit(Job::Sync { done });
-        // Far beyond what it takes.
         let give_up = std::time::Instant::now() + std::time::Duration::from_secs(60);
         while !stall.is_under_way() {
             assert!(std::time::Instant::now() < give_up, "it never begins");

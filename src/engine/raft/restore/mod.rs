@@ -285,7 +285,7 @@ fn write(directory: &Path, founding: &Founding, state: &State) -> io::Result<()>
     if found.as_ref() != Some(&meta) {
         return Err(io::Error::other("the snapshot that was written can't be read back"));
     }
-    let engine = DiskEngine::open(&directory.join("log"), 0)?;
+    let engine = DiskEngine::open(&directory.join("log"))?;
     let format = file_format(state.read(&Stats).map_err(io::Error::other)?.level);
     let identity =
         pb::Identity { format, cluster: *cluster, node: founder.id, takes_part: true, ..pb::Identity::default() };

@@ -40,7 +40,7 @@ pub fn read_directory(source: &Path, scratch: &Path) -> Result<Found, RestoreErr
             (covered, state) = (meta.last_log_id, snapshot);
         }
         apply_log(&log, covered, &mut state)?;
-        found(report.cluster, report.node, &fs::metadata(source.join("log.tail"))?, state)
+        found(report.cluster, report.node, &fs::metadata(source.join("log.synced"))?, state)
     };
     read().map_err(|error| unreadable(source.to_owned(), error))
 }

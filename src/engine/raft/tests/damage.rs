@@ -15,12 +15,13 @@ use ringfence_consensus::Membership as _;
 use super::harness::{CLUSTER, Disks, Plan, applied, leader, propose, put, stop_all, until, value};
 use crate::{
     DataPlace, NodeSettings, StartError, check, disk,
+    log_store::scan::Scan,
     participation::{Participation, Stage},
     types::{LogId, Vote},
 };
 
 /// The parts of a data directory that hold data. A name stands for all files that begin with it.
-const PARTS: [&str; 6] = ["log/db", "log/conf", "log/snap.", "log.tail", "log.synced", "snapshots/"];
+const PARTS: [&str; 5] = ["log/db", "log/conf", "log/snap.", "log.synced", "snapshots/"];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Harm {
@@ -66,9 +67,9 @@ impl Image {
     }
 
     fn harm(&mut self, part: &str, harm: Harm, other: &Self) {
-        for (name, (length, bytes)) in self.0.extract_if(.., |name, _| name.starts_with(part)).collect::<Vec<_>>() {
-            // A tail is mostly zeros, so it keeps its length and loses half of its frames.
-            let half = (if part == "log.tail" { length } else { length / 2 }, bytes[..bytes.len() / 2].into());
+        for (name, (_, bytes)) in self.0.extract_if(.., |name, _| name.starts_with(part)).collect::<Vec<_>>() {
+            // The database ends with zeros, so halving its length might remove no data.
+            let half = ((bytes.len() / 2) as u64, bytes[..bytes.len() / 2].into());
             match harm {
                 Harm::Empty => self.0.insert(name, (0, [].into())),
                 Harm::Truncate => self.0.insert(name, half),
@@ -176,12 +177,12 @@ async fn try_every_subset(snapshot_bytes: u64, snapshot_entries: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_files_are_harmed_while_the_log_is_in_the_tail() {
+async fn any_files_are_harmed_while_the_log_is_complete() {
     try_every_subset(64 << 20, 1000).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_files_are_harmed_while_the_log_is_purged_and_in_the_database() {
+async fn any_files_are_harmed_while_the_log_is_purged() {
     try_every_subset(1 << 20, 10).await;
 }
 
@@ -211,6 +212,19 @@ async fn a_simulated_disk_gets_the_same_verdict() {
     let running = plan.start(1).await;
     assert_eq!(value(&running, "k").unwrap(), "old");
     running.stop().await;
+}
+
+/// Otherwise a restart wouldn't know that the last write was committed, and a rolled-back majority
+/// could replace it without an alarm.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_idle_member_stores_that_its_last_entry_is_committed() {
+    let plan = Plan::new(3, Disks::memory(3));
+    let nodes = plan.start_cluster().await;
+    let index = propose(&nodes, vec![put("k", "last")]).await;
+    let durable = |id| Scan::of(&plan.disks.disk(id).copy().open()).unwrap();
+    let is_marked = |scan: Scan| scan.end() >= Some(index) && scan.committed == scan.last;
+    until("the mark on every disk", || (1..=3).map(durable).all(is_marked)).await;
+    stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
