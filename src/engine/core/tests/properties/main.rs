@@ -4,6 +4,7 @@ mod access;
 mod doors;
 mod generate;
 mod large_tree;
+mod level_3;
 mod model;
 mod order;
 mod released;

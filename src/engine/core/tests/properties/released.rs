@@ -1,7 +1,7 @@
 //! A log of a closed feature level gives the same results as in its release, down to each refusal:
 //! members replay such logs, and apply them beside older members. `released.hashes` has the results
-//! of 628441e, and `released-2.hashes` those of 72fe5b4. They never change, and neither do the
-//! strategies that make the logs.
+//! of 628441e, `released-2.hashes` those of 72fe5b4, and `released-3.hashes` those of c3e6907. They
+//! never change, and neither do the strategies that make the logs.
 
 use std::fmt::Write as _;
 
@@ -17,7 +17,7 @@ use ringfence_core::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{doors, generate};
+use crate::{doors, generate, level_3};
 
 /// Logs of each kind.
 const LOGS: usize = 192;
@@ -129,6 +129,12 @@ fn logs_of_level_2() -> Vec<Vec<Entry>> {
     up_to_level(2, (0..LOGS).map(|_| any.new_tree(&mut runner).unwrap().current()).collect())
 }
 
+fn logs_of_level_3() -> Vec<Vec<Entry>> {
+    let (mut runner, any) = (TestRunner::deterministic(), level_3::entries());
+    let random = (0..LOGS).map(|_| any.new_tree(&mut runner).unwrap().current());
+    up_to_level(3, random.chain([level_3::at_the_limits()]).collect())
+}
+
 fn up_to_level(highest: u32, mut logs: Vec<Vec<Entry>>) -> Vec<Vec<Entry>> {
     let requests = logs.iter_mut().flatten().flat_map(|entry| &mut entry.requests);
     for request in requests {
@@ -236,6 +242,11 @@ fn logs_from_before_level_2_give_what_they_gave() {
 #[test]
 fn logs_of_level_2_give_what_they_gave() {
     assert_same(include_str!("released-2.hashes"), &lines(&logs_of_level_2()));
+}
+
+#[test]
+fn logs_of_level_3_give_what_they_gave() {
+    assert_same(include_str!("released-3.hashes"), &lines(&logs_of_level_3()));
 }
 
 fn assert_same(expected: &str, actual: &str) {
