@@ -35,7 +35,7 @@ pub const KNOWN: &[Cycle] = &[
     ),
     ("src/common/listen/", &["http/"]),
     ("src/common/metrics/", &["lib.rs", "requests.rs"]),
-    ("src/common/tls/", &["group.rs", "material.rs", "reasons.rs", "verifiers.rs"]),
+    ("src/common/tls/", &["group.rs", "material.rs"]),
     ("src/engine/codec/", &["access.rs", "command.rs", "lib.rs", "refusal.rs", "reply.rs", "tree.rs"]),
     (
         "src/engine/core/",

@@ -15,10 +15,11 @@ use crate::{
     HTTP,
     error::TlsError,
     group::Group,
-    material::{Material, provider},
+    material::Material,
     plain,
     renewed::Renewed,
     verifiers,
+    verifiers::provider,
     words::{self, Side, Why},
 };
 

@@ -24,9 +24,10 @@ use crate::{
     error::TlsError,
     greeted::Greeted,
     group::Group,
-    material::{Material, provider, server_name},
+    material::{Material, server_name},
     renewed::Renewed,
     verifiers,
+    verifiers::provider,
     words::{self, Side, Why},
 };
 

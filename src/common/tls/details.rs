@@ -1,38 +1,41 @@
-//! What a certificate says of itself, for messages about one that can't be used. Nothing is decided
-//! by it: that is webpki's business.
+//! Describes certificates for error messages. Only webpki decides whether one is valid.
 
-use crate::der::{dotted, element, elements, expect, tag};
+use std::time::{Duration, UNIX_EPOCH};
 
-/// See the module.
+use rustls::pki_types::UnixTime;
+use x509_parser::{
+    asn1_rs::{BitString, FromDer, Oid},
+    certificate::X509Certificate,
+    extensions::ParsedExtension,
+    public_key::RSAPublicKey,
+    x509::{AlgorithmIdentifier, AttributeTypeAndValue, X509Name},
+};
+
+use crate::subject;
+
+/// The fields of a certificate that messages mention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Details {
-    /// Of X.509: 1, 2 or 3. Only the third has extensions.
-    pub(crate) version: u8,
-    /// Whom it is for, as [`name`] writes it.
+    /// The X.509 version: 1, 2 or 3. Only version 3 has extensions.
+    pub(crate) version: u32,
+    /// The subject, as [`name`] writes it.
     pub(crate) subject: String,
-    /// The issuer.
     pub(crate) issuer: String,
-    /// With what it was signed, such as `SHA-256 with RSA`.
+    /// The signature's algorithm, such as `SHA-256 with RSA`.
     pub(crate) signature: String,
-    /// The kind of its key, such as `RSA of 2048 bits`.
+    /// The key's type, such as `RSA of 2048 bits`.
     pub(crate) key: String,
-    /// Its basic constraints say that it is a CA's.
     pub(crate) is_ca: bool,
-    /// What it is for, by its extended key usage; `None` without that extension, which allows
-    /// everything.
+    /// The extended key usage. `None` without that extension, which allows every purpose.
     pub(crate) purposes: Option<Vec<String>>,
-    /// It has a subjectAltName, the only place in which hosts are looked for.
+    /// It has a subjectAltName, the only place where verifiers look for hosts.
     pub(crate) has_names: bool,
-    /// Critical extensions that no verifier here knows.
+    /// Critical extensions that webpki doesn't support.
     pub(crate) unknown: Vec<String>,
 }
 
 /// Extensions that webpki understands.
-const KNOWN: [&str; 6] = [KEY_USAGE, ALT_NAME, BASIC_CONSTRAINTS, "2.5.29.30", "2.5.29.31", EXTENDED_KEY_USAGE];
-const KEY_USAGE: &str = "2.5.29.15";
-const ALT_NAME: &str = "2.5.29.17";
-const BASIC_CONSTRAINTS: &str = "2.5.29.19";
-const EXTENDED_KEY_USAGE: &str = "2.5.29.37";
+const SUPPORTED: [&str; 6] = ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.30", "2.5.29.31", "2.5.29.37"];
 
 /// Names of identifiers that people know from OpenSSL or their CA.
 const NAMES: &[(&str, &str)] = &[
@@ -74,108 +77,92 @@ const NAMES: &[(&str, &str)] = &[
     ("2.5.4.11", "OU"),
 ];
 
-/// The usual name of an identifier, or its numbers.
-pub(crate) fn known(identifier: &[u8]) -> String {
-    let numbers = dotted(identifier);
+/// The usual name of an identifier, or else its numbers.
+fn usual_name(identifier: &Oid<'_>) -> String {
+    let numbers = identifier.to_id_string();
     NAMES.iter().find(|(own, _)| *own == numbers).map_or(numbers, |(_, name)| (*name).to_owned())
 }
 
 impl Details {
-    /// Reads a certificate. `None` if it is none.
+    /// Parses a certificate in DER. Returns `None` if it is malformed.
     pub(crate) fn read(certificate: &[u8]) -> Option<Self> {
-        let (signed, _) = expect(tag::SEQUENCE, certificate)?;
-        let (fields, rest) = expect(tag::SEQUENCE, signed)?;
-        let (algorithm, _) = expect(tag::SEQUENCE, rest)?;
-        // Version 1 is the default, and isn't written.
-        let (version, fields) = match element(fields)? {
-            (0xa0, version, fields) => (expect(tag::INTEGER, version)?.0.first()?.checked_add(1)?, fields),
-            _ => (1, fields),
-        };
-        let (_, fields) = expect(tag::INTEGER, fields)?;
-        let (_, fields) = expect(tag::SEQUENCE, fields)?;
-        let (issuer, fields) = expect(tag::SEQUENCE, fields)?;
-        let (_validity, fields) = expect(tag::SEQUENCE, fields)?;
-        let (subject, fields) = expect(tag::SEQUENCE, fields)?;
-        let (key, fields) = expect(tag::SEQUENCE, fields)?;
+        let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+        let (key, written) = (certificate.public_key(), |name: &X509Name<'_>| joined(name.iter_attributes()));
         let mut details = Self {
-            version,
-            subject: name(subject),
-            issuer: name(issuer),
-            signature: known(expect(tag::OBJECT_IDENTIFIER, algorithm)?.0),
-            key: kind_of_key(key)?,
-            is_ca: false,
+            version: certificate.version().0.saturating_add(1),
+            subject: written(certificate.subject()),
+            issuer: written(certificate.issuer()),
+            signature: usual_name(&certificate.signature_algorithm.algorithm),
+            key: key_type(&key.algorithm, &key.subject_public_key)?,
+            is_ca: certificate.is_ca(),
             purposes: None,
             has_names: false,
             unknown: Vec::new(),
         };
-        let extensions = elements(fields).find_map(|(tag, contents)| (tag == 0xa3).then_some(contents));
-        let extensions = extensions.and_then(|extensions| expect(tag::SEQUENCE, extensions));
-        for (_, extension) in extensions.into_iter().flat_map(|(extensions, _)| elements(extensions)) {
-            details.add(extension);
+        for extension in certificate.extensions() {
+            let identifier = extension.oid.to_id_string();
+            match extension.parsed_extension() {
+                ParsedExtension::SubjectAlternativeName(_) => details.has_names = true,
+                // The parsed form has lost the order of the purposes.
+                ParsedExtension::ExtendedKeyUsage(_) => {
+                    let purposes = <Vec<Oid<'_>>>::from_der(extension.value).ok();
+                    details.purposes = purposes.map(|(_, purposes)| purposes.iter().map(usual_name).collect());
+                }
+                _ if extension.critical && !SUPPORTED.contains(&&*identifier) => details.unknown.push(identifier),
+                _ => {}
+            }
         }
         Some(details)
     }
-
-    fn add(&mut self, extension: &[u8]) -> Option<()> {
-        let (identifier, rest) = expect(tag::OBJECT_IDENTIFIER, extension)?;
-        let (is_critical, rest) = match expect(tag::BOOLEAN, rest) {
-            Some((value, rest)) => (value != [0], rest),
-            None => (false, rest),
-        };
-        let (value, _) = expect(tag::OCTET_STRING, rest)?;
-        let identifier = dotted(identifier);
-        match &*identifier {
-            ALT_NAME => self.has_names = true,
-            BASIC_CONSTRAINTS => {
-                let (constraints, _) = expect(tag::SEQUENCE, value)?;
-                self.is_ca = expect(tag::BOOLEAN, constraints).is_some_and(|(value, _)| value != [0]);
-            }
-            EXTENDED_KEY_USAGE => {
-                let (purposes, _) = expect(tag::SEQUENCE, value)?;
-                self.purposes = Some(elements(purposes).map(|(_, purpose)| known(purpose)).collect());
-            }
-            other if is_critical && !KNOWN.contains(&other) => self.unknown.push(identifier),
-            _ => {}
-        }
-        Some(())
-    }
 }
 
-/// A subject or an issuer, such as `CN=ca, O=Example`. Its author could put anything there.
-pub(crate) fn name(subject: &[u8]) -> String {
-    let pairs = elements(subject).flat_map(|(_, set)| elements(set));
-    let parts = pairs.filter_map(|(_, pair)| {
-        let (identifier, value) = expect(tag::OBJECT_IDENTIFIER, pair)?;
-        let (_, text, _) = element(value)?;
-        Some(format!("{}={}", known(identifier), String::from_utf8_lossy(text).escape_debug()))
+/// Writes a subject as webpki gives it, such as `CN=ca, O=Example`.
+pub(crate) fn name(contents: &[u8]) -> String {
+    joined(subject::parts(contents).unwrap_or_default().iter().flat_map(|part| part.iter()))
+}
+
+/// Escapes the values, because a certificate's author can put anything there.
+fn joined<'a>(attributes: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>) -> String {
+    let parts = attributes.map(|attribute| {
+        let text = String::from_utf8_lossy(attribute.as_slice());
+        format!("{}={}", usual_name(attribute.attr_type()), text.escape_debug())
     });
     let parts: Vec<String> = parts.collect();
     if parts.is_empty() { "an empty name".to_owned() } else { parts.join(", ") }
 }
 
-/// The kind of a public key, by the contents of its subjectPublicKeyInfo.
-pub(crate) fn kind_of_key(key: &[u8]) -> Option<String> {
-    let (algorithm, key) = expect(tag::SEQUENCE, key)?;
-    let (identifier, parameters) = expect(tag::OBJECT_IDENTIFIER, algorithm)?;
-    let kind = known(identifier);
+/// Names an algorithm, given the contents of its AlgorithmIdentifier.
+pub(crate) fn algorithm(contents: &[u8]) -> String {
+    usual_name(&Oid::from_der(contents).map_or_else(|_| Oid::new(contents.into()), |(_, identifier)| identifier))
+}
+
+/// Names the type of a public key, given the contents of its subjectPublicKeyInfo.
+pub(crate) fn kind_of_key(contents: &[u8]) -> Option<String> {
+    let (key, algorithm) = AlgorithmIdentifier::from_der(contents).ok()?;
+    key_type(&algorithm, &BitString::from_der(key).ok()?.1)
+}
+
+fn key_type(algorithm: &AlgorithmIdentifier<'_>, key: &BitString<'_>) -> Option<String> {
+    let kind = usual_name(&algorithm.algorithm);
     Some(match &*kind {
-        "RSA" => format!("RSA of {} bits", rsa_bits(key)?),
+        "RSA" => {
+            let modulus = RSAPublicKey::from_der(&key.data).ok()?.1.modulus;
+            let first = modulus.iter().position(|byte| *byte != 0)?;
+            format!("RSA of {} bits", (modulus.len() - first) * 8 - modulus[first].leading_zeros() as usize)
+        }
         "ECDSA" => {
-            let curve = expect(tag::OBJECT_IDENTIFIER, parameters);
-            format!("ECDSA {}", curve.map_or_else(|| "of an unnamed curve".to_owned(), |(curve, _)| known(curve)))
+            let curve = algorithm.parameters.as_ref().and_then(|curve| curve.as_oid().ok());
+            format!("ECDSA {}", curve.map_or_else(|| "of an unnamed curve".to_owned(), |curve| usual_name(&curve)))
         }
         _ => kind,
     })
 }
 
-/// The length of the modulus, which is the first number of the key.
-fn rsa_bits(key: &[u8]) -> Option<usize> {
-    let (bits, _) = expect(tag::BIT_STRING, key)?;
-    let (numbers, _) = expect(tag::SEQUENCE, bits.get(1..)?)?;
-    let (modulus, _) = expect(tag::INTEGER, numbers)?;
-    let significant = modulus.iter().position(|byte| *byte != 0)?;
-    let bytes = modulus.get(significant..)?;
-    Some(bytes.len() * 8 - bytes.first()?.leading_zeros() as usize)
+/// Formats a time in UTC.
+pub(crate) fn date(time: UnixTime) -> String {
+    let at = UNIX_EPOCH.checked_add(Duration::from_secs(time.as_secs()));
+    at.filter(|_| time.as_secs() < 253_402_300_800)
+        .map_or_else(|| "the end of time".to_owned(), |at| humantime::format_rfc3339_seconds(at).to_string())
 }
 
 #[cfg(test)]
@@ -188,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_says_who_signed_it_and_for_what() {
+    fn details_name_the_issuer_and_the_purposes() {
         let mut ca = CertificateParams::new(Vec::new()).unwrap();
         ca.distinguished_name.push(DnType::CommonName, "own \"ca\"");
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -38,7 +38,6 @@ pub const HTTP1: &[u8] = b"http/1.1";
 
 mod acceptor;
 mod connector;
-mod der;
 mod details;
 mod error;
 mod greeted;

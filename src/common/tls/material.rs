@@ -1,23 +1,19 @@
 //! From bytes to what rustls takes, with all checks that can be made without the other side.
 
-use std::{
-    sync::Arc,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::{sync::Arc, time::Duration};
 
 use rustls::{
     CertificateError, Error, InconsistentKeys, RootCertStore,
-    crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
     sign::CertifiedKey,
 };
 
 use crate::{
-    details::Details,
+    details::{Details, date},
     error::TlsError,
     group::{Contents, Group, Source},
     reasons::{self, Refused},
-    verifiers,
+    verifiers::{self, provider},
 };
 
 /// What is made of a group's files.
@@ -26,10 +22,6 @@ pub(crate) struct Material {
     pub(crate) roots: Option<Arc<RootCertStore>>,
     /// The last second in which this side's certificate and the intermediate ones are all valid.
     pub(crate) expires: Option<UnixTime>,
-}
-
-pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
 }
 
 /// Makes it, if all of it can be used now.
@@ -209,11 +201,4 @@ fn own_fault(error: &CertificateError, source: &Source, refused: &Refused) -> St
 pub(crate) fn server_name(host: &str) -> Option<ServerName<'static>> {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     ServerName::try_from(bare.to_owned()).ok()
-}
-
-/// A time for people, in UTC.
-pub(crate) fn date(time: UnixTime) -> String {
-    let at = UNIX_EPOCH.checked_add(Duration::from_secs(time.as_secs()));
-    at.filter(|_| time.as_secs() < 253_402_300_800)
-        .map_or_else(|| "the end of time".to_owned(), |at| humantime::format_rfc3339_seconds(at).to_string())
 }

@@ -7,11 +7,7 @@ use rustls::{
     pki_types::{CertificateDer, TrustAnchor},
 };
 
-use crate::{
-    der::{expect, tag},
-    details::{Details, kind_of_key, known, name},
-    material::date,
-};
+use crate::details::{Details, algorithm, date, kind_of_key, name};
 
 /// The signatures that verifiers accept here.
 const SIGNATURES: &str =
@@ -179,11 +175,6 @@ pub(crate) fn shortcomings(own: &CertificateDer<'_>, serves: bool) -> Option<Str
         found.push(format!("it has critical extensions that few know ({})", own.unknown.join(", ")));
     }
     (!found.is_empty()).then(|| found.join("; "))
-}
-
-/// An algorithm by its identifier, which parameters may follow.
-fn algorithm(identifier: &[u8]) -> String {
-    expect(tag::OBJECT_IDENTIFIER, identifier).map_or_else(|| known(identifier), |(own, _)| known(own))
 }
 
 /// The names of a certificate as the verifier lists them: `DnsName("a")`, `IpAddress(127.0.0.1)`.

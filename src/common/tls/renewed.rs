@@ -14,9 +14,10 @@ use parking_lot::Mutex;
 use rustls::pki_types::UnixTime;
 
 use crate::{
+    details::date,
     error::TlsError,
     group::{Contents, Group},
-    material::{self, Material, date},
+    material::{self, Material},
     reasons,
 };
 

@@ -2,16 +2,14 @@
 
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
+use x509_parser::{
+    asn1_rs::{FromDer, Tag, ToDer},
+    oid_registry::OID_X509_COMMON_NAME,
+    x509::{AttributeTypeAndValue, RelativeDistinguishedName},
+};
 
-use crate::der::{dotted, element, elements, expect, tag::OBJECT_IDENTIFIER};
-
-/// The identifier of a common name: 2.5.4.3.
-const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
-/// UTF8String, PrintableString, IA5String, TeletexString: what ASCII is the same in.
-const STRINGS: [u8; 4] = [0x0c, 0x13, 0x16, 0x14];
-
-/// BMPString, which is UTF-16.
-const WIDE_STRING: u8 = 0x1e;
+/// The string types that encode ASCII as UTF-8 does.
+const STRINGS: [Tag; 4] = [Tag::Utf8String, Tag::PrintableString, Tag::Ia5String, Tag::TeletexString];
 /// The attributes that RFC 2253 writes by name.
 const KEYWORDS: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
@@ -38,26 +36,35 @@ pub fn name(certificate: &CertificateDer<'_>) -> Option<String> {
 /// The whole subject in the form of RFC 2253, as Java writes it: `CN=kafka,O=prod`.
 pub fn whole(certificate: &CertificateDer<'_>) -> Option<String> {
     let certificate = EndEntityCert::try_from(certificate).ok()?;
-    let part = |set| Some(elements(set).map(|(_, pair)| attribute(pair)).collect::<Option<Vec<_>>>()?.join("+"));
-    let mut parts = elements(certificate.subject()).map(|(_, set)| part(set)).collect::<Option<Vec<_>>>()?;
-    parts.reverse();
-    Some(parts.join(","))
+    let part =
+        |part: &RelativeDistinguishedName<'_>| Some(part.iter().map(attribute).collect::<Option<Vec<_>>>()?.join("+"));
+    Some(parts(certificate.subject())?.iter().rev().map(part).collect::<Option<Vec<_>>>()?.join(","))
 }
 
-fn attribute(pair: &[u8]) -> Option<String> {
-    let (identifier, value) = expect(OBJECT_IDENTIFIER, pair)?;
-    let (identifier, (kind, contents, _)) = (dotted(identifier), element(value)?);
+/// Parses a subject as webpki gives it: without the header of its sequence.
+pub(crate) fn parts(mut contents: &[u8]) -> Option<Vec<RelativeDistinguishedName<'_>>> {
+    let mut parts = Vec::new();
+    while !contents.is_empty() {
+        let (rest, part) = RelativeDistinguishedName::from_der(contents).ok()?;
+        contents = rest;
+        parts.push(part);
+    }
+    Some(parts)
+}
+
+fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let (identifier, value) = (attribute.attr_type().to_id_string(), attribute.attr_value());
     let keyword = KEYWORDS.iter().find(|(known, _)| *known == identifier).map(|(_, keyword)| *keyword);
-    let text = match (kind, contents.as_chunks()) {
-        (WIDE_STRING, (pairs, [])) => {
+    let text = match (value.tag(), value.data.as_chunks()) {
+        (Tag::BmpString, (pairs, [])) => {
             String::from_utf16(&pairs.iter().copied().map(u16::from_be_bytes).collect::<Vec<_>>()).ok()
         }
-        _ => String::from_utf8(contents.to_vec()).ok().filter(|_| STRINGS.contains(&kind)),
+        (tag, _) => String::from_utf8(value.data.to_vec()).ok().filter(|_| STRINGS.contains(&tag)),
     };
     Some(match (keyword, text) {
         (Some(keyword), Some(text)) => format!("{keyword}={}", escaped(&text)),
         _ => {
-            let digits: Vec<_> = value.iter().map(|byte| format!("{byte:02x}")).collect();
+            let digits: Vec<_> = value.to_der_vec().ok()?.iter().map(|byte| format!("{byte:02x}")).collect();
             format!("{}=#{}", keyword.unwrap_or(&identifier), digits.concat())
         }
     })
@@ -80,20 +87,12 @@ fn is_spiffe_id(uri: &str) -> bool {
     uri.get(..SCHEME.len()).is_some_and(|scheme| scheme.eq_ignore_ascii_case(SCHEME))
 }
 
-/// A subject is a sequence of sets of pairs, of an identifier and a value.
-fn common_name(mut subject: &[u8]) -> Option<String> {
-    while let Some((_, mut set, rest)) = element(subject) {
-        subject = rest;
-        while let Some((_, pair, rest)) = element(set) {
-            set = rest;
-            let (kind, identifier, value) = element(pair)?;
-            let (string, text, _) = element(value)?;
-            if (kind, identifier) == (OBJECT_IDENTIFIER, COMMON_NAME) && STRINGS.contains(&string) {
-                return String::from_utf8(text.to_vec()).ok();
-            }
-        }
-    }
-    None
+fn common_name(subject: &[u8]) -> Option<String> {
+    let parts = parts(subject)?;
+    let name = parts.iter().flat_map(|part| part.iter()).find(|attribute| {
+        *attribute.attr_type() == OID_X509_COMMON_NAME && STRINGS.contains(&attribute.attr_value().tag())
+    })?;
+    String::from_utf8(name.as_slice().to_vec()).ok()
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use rustls::{
         WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
+    crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::{
         VerifierBuilderError, WebPkiClientVerifier,
@@ -16,7 +17,11 @@ use rustls::{
     },
 };
 
-use crate::{material::provider, reasons::Refused};
+use crate::reasons::Refused;
+
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
 
 thread_local! {
     /// Set by a verifier, and taken by the task whose handshake it has ended. Both happen in one
