@@ -1,18 +1,15 @@
-//! How values are distributed, in buckets that are fixed.
+//! Histograms with fixed buckets, which can be `static`.
 
-use std::{
-    sync::atomic::{AtomicU64, Ordering},
-    time::Duration,
-};
+use std::{sync::OnceLock, time::Duration};
 
-const LIMITS_MAX: usize = 16;
+use prometheus::{HistogramOpts, core::Metric as _, proto::Metric};
 
-/// The upper ends of a histogram's buckets.
+/// The upper bounds of a histogram's buckets.
 #[derive(Debug)]
 pub struct Bounds {
-    /// In order.
+    /// In ascending order, in the recorded unit.
     pub limits: &'static [u64],
-    /// How many of what is counted make one of what is told.
+    /// Recorded units per exported unit, such as nanoseconds per second.
     pub per_unit: u64,
 }
 
@@ -21,7 +18,7 @@ const MILLI: u64 = 1000 * MICRO;
 const SECOND: u64 = 1000 * MILLI;
 
 impl Bounds {
-    /// What a machine does: nanoseconds, told in seconds.
+    /// For latencies: recorded in nanoseconds, exported in seconds.
     pub const LATENCY: Self = Self {
         limits: &[
             100 * MICRO,
@@ -43,7 +40,7 @@ impl Bounds {
         ],
         per_unit: SECOND,
     };
-    /// What programs wait for, and do with a lock.
+    /// For the time that programs wait for a lock, or hold it.
     pub const LOCK: Self = Self {
         limits: &[
             10 * MILLI,
@@ -57,17 +54,15 @@ impl Bounds {
         ],
         per_unit: SECOND,
     };
-    /// Requests of an entry.
+    /// For the number of requests in an entry.
     pub const REQUESTS: Self = Self { limits: &[1, 2, 4, 8, 16, 32, 64, 128], per_unit: 1 };
 }
 
-/// See the module.
+/// Counts values in buckets.
 #[derive(Debug)]
 pub struct Histogram {
     bounds: &'static Bounds,
-    /// One more than there are limits, for what is above all of them.
-    buckets: [AtomicU64; LIMITS_MAX + 1],
-    sum: AtomicU64,
+    counts: OnceLock<prometheus::Histogram>,
 }
 
 impl Default for Histogram {
@@ -77,42 +72,48 @@ impl Default for Histogram {
 }
 
 impl Histogram {
-    /// An empty one.
+    /// Creates an empty histogram.
     pub const fn new(bounds: &'static Bounds) -> Self {
-        assert!(bounds.limits.len() <= LIMITS_MAX);
-        Self { bounds, buckets: [const { AtomicU64::new(0) }; LIMITS_MAX + 1], sum: AtomicU64::new(0) }
+        Self { bounds, counts: OnceLock::new() }
     }
 
-    /// Counts a value.
+    /// Records a value.
     pub fn add(&self, value: u64) {
-        let bucket = self.bounds.limits.partition_point(|limit| *limit < value);
-        if let Some(bucket) = self.buckets.get(bucket) {
-            bucket.fetch_add(1, Ordering::Relaxed);
-        }
-        self.sum.fetch_add(value, Ordering::Relaxed);
+        self.counts().observe(self.exported(value));
     }
 
-    /// Counts something that took so long.
+    /// Records a duration.
     pub fn took(&self, time: Duration) {
         self.add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// The upper end of each bucket with how many values are no greater, in what is told.
-    pub fn cumulated(&self) -> impl Iterator<Item = (f64, u64)> {
-        let ends = self.bounds.limits.iter().map(|limit| self.told(*limit)).chain([f64::INFINITY]);
-        ends.zip(&self.buckets).scan(0, |below, (end, bucket)| {
-            *below += bucket.load(Ordering::Relaxed);
-            Some((end, *below))
+    /// Returns each bucket's upper bound in the exported unit, with the count of values up to it.
+    pub fn cumulated(&self) -> impl Iterator<Item = (f64, u64)> + use<> {
+        let metric = self.metric();
+        let histogram = metric.get_histogram();
+        let buckets = histogram.get_bucket().iter().map(|bucket| (bucket.upper_bound(), bucket.cumulative_count()));
+        buckets.chain([(f64::INFINITY, histogram.get_sample_count())]).collect::<Vec<_>>().into_iter()
+    }
+
+    /// Returns the sum of all values, in the exported unit.
+    pub fn sum(&self) -> f64 {
+        self.counts().get_sample_sum()
+    }
+
+    pub(crate) fn metric(&self) -> Metric {
+        self.counts().metric()
+    }
+
+    fn counts(&self) -> &prometheus::Histogram {
+        self.counts.get_or_init(|| {
+            let buckets = self.bounds.limits.iter().map(|limit| self.exported(*limit)).collect();
+            // The family has the exported name and help text.
+            let options = HistogramOpts::new("unnamed", "unnamed").buckets(buckets);
+            prometheus::Histogram::with_opts(options).expect("the limits ascend")
         })
     }
 
-    /// All values together, in what is told.
-    pub fn sum(&self) -> f64 {
-        self.told(self.sum.load(Ordering::Relaxed))
-    }
-
-    #[expect(clippy::cast_precision_loss, reason = "nobody reads so many digits")]
-    fn told(&self, value: u64) -> f64 {
+    fn exported(&self, value: u64) -> f64 {
         value as f64 / self.bounds.per_unit as f64
     }
 }
@@ -134,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_told_in_seconds() {
+    fn times_are_exported_in_seconds() {
         let histogram = Histogram::default();
         histogram.took(Duration::from_millis(300));
         assert!((histogram.sum() - 0.3).abs() < 1e-9);

@@ -1,81 +1,88 @@
-//! Prometheus' text format, version 0.0.4.
+//! Collects the metrics of one scrape, and encodes them in Prometheus' text format.
 
-use std::fmt::{Display, Write};
+use num_traits::AsPrimitive;
+use prometheus::{
+    TextEncoder,
+    proto::{Counter, Gauge, LabelPair, Metric, MetricFamily, MetricType},
+};
 
 use crate::Histogram;
-
-/// The names of Ringfence's own metrics begin with this.
-const PREFIX: &str = "ringfence_";
 
 /// Collects families of metrics, each followed by its samples.
 #[derive(Debug)]
 pub struct Text {
     prefix: &'static str,
-    text: String,
-    /// Head of the newest family, which is written with its first sample: a family without samples
-    /// is left out.
-    head: String,
+    families: Vec<MetricFamily>,
 }
 
 impl Default for Text {
     fn default() -> Self {
-        Self { prefix: PREFIX, text: String::new(), head: String::new() }
+        Self { prefix: "ringfence_", families: Vec::new() }
     }
 }
 
 impl Text {
-    /// A text for metrics that other programs have, too, and that keep their names here.
+    /// Adds no prefix to names, for metrics that other programs export too.
     pub fn of_full_names() -> Self {
         Self { prefix: "", ..Self::default() }
     }
 
-    /// Begins a family.
+    /// Begins a family. `kind` is `counter`, `gauge` or `histogram`.
     pub fn family(&mut self, name: &str, kind: &str, help: &str) {
-        let prefix = self.prefix;
-        self.head = format!("# HELP {prefix}{name} {help}\n# TYPE {prefix}{name} {kind}\n");
+        let mut family = MetricFamily::default();
+        family.set_name(format!("{}{name}", self.prefix));
+        family.set_help(help.to_owned());
+        family.set_field_type(match kind {
+            "counter" => MetricType::COUNTER,
+            "histogram" => MetricType::HISTOGRAM,
+            _ => MetricType::GAUGE,
+        });
+        self.families.push(family);
     }
 
-    /// Writes a family with a single sample that has no labels.
-    pub fn single(&mut self, name: &str, kind: &str, help: &str, value: impl Display) {
+    /// Adds a family with a single sample that has no labels.
+    pub fn single(&mut self, name: &str, kind: &str, help: &str, value: impl AsPrimitive<f64>) {
         self.family(name, kind, help);
         self.sample(name, &[], value);
     }
 
-    /// A value, with its labels.
-    pub fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
-        self.line(name, "", labels, None, value);
+    /// Adds a sample to the family of that name.
+    pub fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl AsPrimitive<f64>) {
+        // The encoder reads the one that fits the family's type.
+        let (mut counter, mut gauge) = (Counter::default(), Gauge::default());
+        counter.set_value(value.as_());
+        gauge.set_value(value.as_());
+        let mut metric = Metric::from_gauge(gauge);
+        metric.set_counter(counter);
+        self.add(name, labels, metric);
     }
 
-    /// All samples of a histogram.
+    /// Adds a histogram to the family of that name.
     pub fn histogram(&mut self, name: &str, labels: &[(&str, &str)], histogram: &Histogram) {
-        let mut all = 0;
-        for (end, count) in histogram.cumulated() {
-            let end = if end.is_finite() { end.to_string() } else { "+Inf".to_owned() };
-            self.line(name, "_bucket", labels, Some(&end), count);
-            all = count;
-        }
-        self.line(name, "_sum", labels, None, histogram.sum());
-        self.line(name, "_count", labels, None, all);
+        self.add(name, labels, histogram.metric());
     }
 
-    /// The whole.
-    pub fn finish(self) -> String {
-        self.text
+    /// Encodes the families that have samples.
+    pub fn finish(mut self) -> String {
+        self.families.retain(|family| !family.get_metric().is_empty());
+        // Only a family without a name or without samples fails.
+        TextEncoder::new().encode_to_string(&self.families).unwrap_or_default()
     }
 
-    // Writing to a string can't fail.
-    fn line(&mut self, name: &str, end: &str, labels: &[(&str, &str)], le: Option<&str>, value: impl Display) {
-        self.text.push_str(&std::mem::take(&mut self.head));
-        let _ = write!(self.text, "{}{name}{end}", self.prefix);
-        let labels = labels.iter().copied().chain(le.map(|le| ("le", le)));
-        let mut before = '{';
-        for (label, value) in labels {
-            let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-            let _ = write!(self.text, "{before}{label}=\"{value}\"");
-            before = ',';
+    fn add(&mut self, name: &str, labels: &[(&str, &str)], mut metric: Metric) {
+        let pair = |(name, value): &(&str, &str)| {
+            let mut pair = LabelPair::default();
+            pair.set_name((*name).to_owned());
+            pair.set_value((*value).to_owned());
+            pair
+        };
+        metric.set_label(labels.iter().map(pair).collect());
+        let prefix = self.prefix;
+        let family = self.families.iter_mut().rfind(|family| family.name().strip_prefix(prefix) == Some(name));
+        debug_assert!(family.is_some(), "{name} has no family");
+        if let Some(family) = family {
+            family.mut_metric().push(metric);
         }
-        let close = if before == ',' { "}" } else { "" };
-        let _ = writeln!(self.text, "{close} {value}");
     }
 }
 
@@ -85,7 +92,7 @@ mod tests {
     use crate::Bounds;
 
     #[test]
-    fn a_family_is_told_with_its_samples_and_not_without() {
+    fn a_family_without_samples_is_left_out() {
         let mut text = Text::default();
         text.family("empty", "counter", "Nothing.");
         text.family("found_total", "counter", "Found.");
@@ -111,12 +118,10 @@ mod tests {
         let histogram = Histogram::new(&Bounds::REQUESTS);
         histogram.add(3);
         let mut text = Text::default();
+        text.family("sizes", "histogram", "Sizes.");
         text.histogram("sizes", &[("kind", "data")], &histogram);
         let text = text.finish();
         let end = "ringfence_sizes_bucket{kind=\"data\",le=\"+Inf\"} 1\nringfence_sizes_sum{kind=\"data\"} 3\nringfence_sizes_count{kind=\"data\"} 1\n";
-        assert!(
-            text.starts_with("ringfence_sizes_bucket{kind=\"data\",le=\"1\"} 0\n") && text.ends_with(end),
-            "{text}"
-        );
+        assert!(text.contains("\nringfence_sizes_bucket{kind=\"data\",le=\"1\"} 0\n") && text.ends_with(end), "{text}");
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn text(gateway: &Gateway) -> String {
     text.family(name, "counter", "Finished requests.");
     for (route, metrics) in &routes {
         for ((status, error), count) in metrics.requests.lock().iter() {
-            text.sample(name, &[("route", route), ("status", &status.to_string()), ("error", error)], count);
+            text.sample(name, &[("route", route), ("status", &status.to_string()), ("error", error)], *count);
         }
     }
     let name = "gateway_request_duration_seconds";
@@ -42,7 +42,7 @@ pub(super) fn text(gateway: &Gateway) -> String {
     }
     let name = "gateway_upstream_instances";
     text.family(name, "gauge", "Instances that get calls.");
-    upstreams.iter().for_each(|(upstream, (count, _))| text.sample(name, &[("upstream", upstream)], count));
+    upstreams.iter().for_each(|(upstream, (count, _))| text.sample(name, &[("upstream", upstream)], *count));
     let name = "gateway_upstream_breaker_open";
     text.family(name, "gauge", "1 while the breaker stops this gateway's calls.");
     upstreams.iter().for_each(|(upstream, (_, open))| text.sample(name, &[("upstream", upstream)], u8::from(*open)));
