@@ -150,6 +150,11 @@ fn is_quarantined(member: &MemberStatus) -> bool {
     member.alarms.iter().any(|alarm| alarm.kind == "quarantined")
 }
 
+/// A member that differs answers no fresh read, so it never reports that it has caught up.
+fn differs(member: &MemberStatus) -> bool {
+    is_quarantined(member) || member.alarms.iter().any(|alarm| alarm.kind == "differs")
+}
+
 /// How many members answer.
 pub fn reachable(status: &ClusterStatus) -> String {
     let reachable = status.members.iter().filter(|member| member.reachable).count();
@@ -218,7 +223,7 @@ fn trouble_lines(member: &MemberStatus, status: &ClusterStatus) -> String {
     });
     let absence = match &member.waits_for {
         _ if member.removed => Some("it was removed from the cluster: stop it".to_owned()),
-        _ if !member.reachable || member.caught_up || is_quarantined(member) => None,
+        _ if !member.reachable || member.caught_up || differs(member) => None,
         Some(_) if status.rescue.is_some() => Some("its disk is empty".to_owned()),
         Some(why) => Some(format!("recovering: {why}")),
         None => Some("it has started, and has yet to catch up".to_owned()),
@@ -304,7 +309,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_quarantined_member_is_not_said_to_recover() {
+    fn a_differing_member_is_not_said_to_recover() {
         let (mut status, mut member, mut alarm) = (ClusterStatus::default(), MemberStatus::default(), Alarm::default());
         (alarm.kind, alarm.message) = ("quarantined".to_owned(), "move its directory".to_owned());
         (member.member.id, member.reachable, member.alarms) = (3, true, vec![alarm]);
@@ -316,6 +321,9 @@ mod tests {
             "{lines}"
         );
         assert!(!lines.contains("recovering") && !lines.contains("learner"), "{lines}");
+        (status.members[0].alarms[0].kind, status.members[0].waits_for) = ("differs".to_owned(), None);
+        let lines = status_lines(&status);
+        assert!(lines.contains("ALARM differs") && !lines.contains("catch up"), "{lines}");
     }
 
     #[test]
