@@ -16,7 +16,7 @@ use ringfence_proto::peer;
 mod samples;
 
 use super::golden::{CLUSTER, goes_through, golden, membership, place};
-use super::level_3_samples;
+use super::{level_3_samples, level_4_samples};
 use crate::{
     codec,
     log_store::record,
@@ -95,6 +95,19 @@ fn level_3() {
     check_peer_messages(3, &requests, &results);
 }
 
+#[test]
+fn level_4() {
+    let (mut state, requests) = (state(), level_4_samples::requests());
+    assert!(requests[1..].iter().all(|request| request.level() == 4));
+    state.apply(&Entry { clock_ms: 3, wall_ms: 4, requests: level_3_samples::requests() });
+    let results = state.apply(&Entry { clock_ms: 5, wall_ms: 6, requests: requests.clone() }).replies;
+    assert_eq!(state.read(&ringfence_core::tree::NodeCount), Ok(8), "{results:?}");
+    assert_ne!(state.instance(), 0);
+    check_log(4, &requests);
+    check_snapshot_and_backup(4, &state);
+    check_peer_messages(4, &requests, &results);
+}
+
 fn check_log(level: u32, requests: &[Request]) {
     let entry = Entry { clock_ms: 5, wall_ms: 6, requests: requests.to_vec() };
     let entry = LogEntry { log_id: place(0), payload: Payload::Normal(Proposal::new(&entry).unwrap()) };
@@ -124,7 +137,7 @@ fn check_snapshot_and_backup(level: u32, state: &State) {
         frames.write(&gathered.raw).unwrap();
     }
     frames.end().unwrap();
-    assert_eq!(backup::read(&frames.out()[..]).unwrap().0.format, if level < 3 { 1 } else { 2 });
+    assert_eq!(backup::read(&frames.out()[..]).unwrap().0.format, level.max(2) - 1);
     let then = golden(&format!("level-{level}.backup"), &[std::mem::take(frames.out()).into()]);
     let (_, read) = backup::read(&then[0][..]).unwrap();
     assert_eq!(read.read(&Stats), state.read(&Stats));

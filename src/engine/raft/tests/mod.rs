@@ -12,6 +12,7 @@ mod harness;
 mod instances;
 mod keeping;
 mod level_3_samples;
+mod level_4_samples;
 mod overtaken;
 mod purging;
 mod reaching;
