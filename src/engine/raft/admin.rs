@@ -23,15 +23,16 @@ use super::{
     types::{Addresses, LogId, TypeConfig},
 };
 
-/// Entries that a learner may lack and still be promoted: it catches up within a heartbeat or two.
+/// The number of entries that a learner may lack and still be promoted: it catches up within a
+/// heartbeat or two.
 const PROMOTION_LAG_MAX: u64 = 1000;
 /// How long a newly added learner may take to receive its first entries.
 const FIRST_ENTRIES_TIMEOUT: Duration = Duration::from_secs(2);
-/// The polling interval while waiting for those entries.
+/// The polling interval while waiting for a new learner's first entries.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// The leader finishes a voter change that is half done at two checks this far apart.
+/// The leader finishes a voter change that it finds half done at two checks this far apart.
 const UNFINISHED_AFTER: Duration = Duration::from_secs(1);
-/// Node ids are positive in signed 64-bit formats too.
+/// The highest node id. Ids must stay positive in signed 64-bit formats.
 const NODE_ID_MAX: u64 = i64::MAX as u64;
 
 type Change = ChangeMembers<u64, Addresses>;
@@ -40,22 +41,22 @@ pub type Instant = <Runtime as AsyncRuntime>::Instant;
 
 /// How far a member is behind.
 pub struct Lag {
-    /// Entries that it lacks.
+    /// The number of entries that the member lacks.
     pub entries: u64,
-    /// It has acknowledged some of the log since this node leads.
+    /// The member has acknowledged entries since this node became leader.
     heard_of: bool,
 }
 
-/// Changes the members.
+/// Changes the cluster's membership and transfers leadership.
 #[derive(Clone)]
 pub struct Administrator {
-    /// This member's raft.
+    /// This member's Raft instance.
     pub raft: Raft,
-    /// The connections to the others.
+    /// The connections to the other members.
     pub pool: Pool,
     /// The longest that a change waits for a quorum.
     pub timeout: Duration,
-    /// A member that doesn't answer for so long is out of touch.
+    /// A member that doesn't answer within this time counts as unreachable.
     pub patience: Duration,
     /// The stop signal, after which no more changes are made.
     pub stopping: Stopping,
@@ -126,7 +127,7 @@ impl Administrator {
         check_addresses(&member, &self.members())?;
         expect_itself(&self.pool, &member).await?;
         let addresses = Addresses { client: member.client_address, peer: member.peer_address, promote: false };
-        // Another one that was added meanwhile could have the same address.
+        // Require an unchanged configuration: a member added meanwhile could have the same address.
         self.change_of(configuration, ChangeMembers::AddNodes(BTreeMap::from([(member.id, addresses)]))).await
     }
 
@@ -142,7 +143,7 @@ impl Administrator {
         }
         #[cfg(madsim)]
         if ringfence_probes::on(ringfence_probes::Bug::VoterSwappedInOneStep) {
-            // The new one takes another's place; see `one_step`.
+            // The planted bug replaces another voter with the new one; see `one_step`.
             let mut voters = self.voters();
             let other = voters.iter().copied().find(|voter| voter != self.raft.node_id());
             voters.retain(|voter| Some(*voter) != other);
@@ -152,8 +153,8 @@ impl Administrator {
         self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id]))).await
     }
 
-    /// A learner that doesn't answer may not exist, or not any more: with its vote, a quorum could
-    /// be out of reach for good.
+    /// Checks that a learner answers and has caught up. Promoting a dead or nonexistent learner
+    /// could put a quorum permanently out of reach.
     async fn expect_follows(&self, id: u64) -> Result<(), AdminError> {
         let silent = self.ask(&BTreeSet::from([id]), 1).await.is_empty();
         if !silent {
@@ -174,7 +175,7 @@ impl Administrator {
         }
     }
 
-    /// As a leader: how far a member is behind.
+    /// On the leader, returns a member's replication lag.
     pub fn lag(&self, id: u64) -> Lag {
         let next = |last: Option<u64>| last.map_or(0, |last| last + 1);
         let last = self.raft.data_metrics().borrow_watched().last_log;
@@ -183,7 +184,7 @@ impl Administrator {
         Lag { entries, heard_of: matched.is_some() }
     }
 
-    /// As a leader: index of the last entry that a member is known to have.
+    /// On the leader, returns a member's match index: the last entry that it is known to have.
     pub fn matched(&self, id: u64) -> Option<u64> {
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow_watched();
@@ -206,8 +207,8 @@ impl Administrator {
             self.expect_majority(id, &left).await?;
         }
         if id == *self.raft.node_id() {
-            // Under another leader, the cluster removes this node like any follower, and lacks a
-            // leader only during the transfer.
+            // Transfer leadership first. The new leader removes this node like any follower, so the
+            // cluster lacks a leader only during the transfer.
             let successor = self.successor(&left, self.patience).await;
             self.expect_leader()?;
             match successor {
@@ -216,7 +217,7 @@ impl Administrator {
                 Err(_) => {}
             }
         }
-        // Another change in between would have left other voters than those that were asked.
+        // Require an unchanged configuration, or the majority check above would be out of date.
         self.change_of(configuration, ChangeMembers::RemoveVoters(BTreeSet::from([id]))).await
     }
 
@@ -249,7 +250,7 @@ impl Administrator {
         let asked = Instant::now();
         let answer = || &self.acknowledged(|sent| sent >= asked) & these;
         let mut metrics = self.raft.metrics();
-        // The next heartbeat may be a while off. Only a stopped raft refuses.
+        // Don't wait for the next regular heartbeat. This fails only if raft has stopped.
         let _ = self.raft.trigger().heartbeat().await;
         let waiting = async {
             loop {
@@ -292,7 +293,7 @@ impl Administrator {
             let unfinished = self.unfinished();
             if unfinished.is_some() && unfinished == before {
                 tracing::info!(?unfinished, "finishing a change of voters that was left behind");
-                // An empty change keeps the target voters.
+                // Adding no voters completes the unfinished change, and keeps its target voters.
                 match self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await {
                     Ok(()) => {
                         #[cfg(madsim)]

@@ -1,5 +1,5 @@
-//! Raft's own words as protobuf, and back: places in the log, votes, members, records of the log.
-//! The state's are in [`ringfence_codec`].
+//! Converts Raft's types to and from protobuf: log ids, votes, memberships and log entries.
+//! [`ringfence_codec`] converts the state machine's types.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,25 +13,25 @@ pub use ringfence_codec::{
     DecodeError, decode, entry_from, entry_to, request_from, request_to, result_from, result_to,
 };
 
-/// A place in the log as a message.
+/// Encodes a log id.
 pub fn log_id_to(id: &LogId) -> pb::LogId {
     pb::LogId { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
 }
 
-/// A place in the log from a message.
+/// Decodes a log id.
 pub fn log_id_from(message: &pb::LogId) -> LogId {
     LogId { leader_id: LeaderId { term: message.term, node_id: message.node }, index: message.index }
 }
 
-/// A vote as a message.
+/// Encodes a vote.
 pub fn vote_to(vote: &Vote) -> pb::Vote {
     pb::Vote { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
 }
 
-/// A vote from a message.
+/// Decodes a vote.
 ///
 /// # Errors
-/// If it isn't there.
+/// If the message is missing.
 pub fn vote_from(message: Option<&pb::Vote>) -> Result<Vote, DecodeError> {
     let message = message.ok_or(DecodeError::Missing("vote"))?;
     Ok(if message.committed {
@@ -76,7 +76,7 @@ pub fn membership_from(message: pb::Membership) -> Result<Membership, DecodeErro
     Membership::new(configs, members).map_err(|_| DecodeError::Missing("a voter among the members"))
 }
 
-/// A membership and its place, as a message.
+/// Encodes a membership with its log id.
 pub fn stored_membership_to(membership: &StoredMembership) -> pb::StoredMembership {
     pb::StoredMembership {
         log_id: membership.log_id().as_ref().map(log_id_to),
@@ -84,16 +84,16 @@ pub fn stored_membership_to(membership: &StoredMembership) -> pb::StoredMembersh
     }
 }
 
-/// A membership and its place, from a message.
+/// Decodes a membership with its log id.
 ///
 /// # Errors
-/// If it isn't one.
+/// If the membership is missing or invalid.
 pub fn stored_membership_from(message: pb::StoredMembership) -> Result<StoredMembership, DecodeError> {
     let membership = membership_from(message.membership.ok_or(DecodeError::Missing("membership"))?)?;
     Ok(StoredMembership::new(message.log_id.as_ref().map(log_id_from), membership))
 }
 
-/// An entry of the log as a message.
+/// Encodes a log entry.
 pub fn record_to(entry: &LogEntry) -> pb::LogRecord {
     let payload = match &entry.payload {
         EntryPayload::Blank => pb::log_record::Payload::Blank(pb::Blank {}),
@@ -103,21 +103,21 @@ pub fn record_to(entry: &LogEntry) -> pb::LogRecord {
     pb::LogRecord { log_id: Some(log_id_to(&entry.log_id)), payload: Some(payload) }
 }
 
-/// An entry of the log as it stands on disk.
+/// Serializes a log entry for the disk.
 pub fn record_bytes(entry: &LogEntry) -> Vec<u8> {
     record_to(entry).encode_to_vec()
 }
 
-/// An entry of the log from a message.
+/// Decodes a log entry.
 ///
 /// # Errors
-/// If it isn't one.
+/// If the log id or the payload is missing or invalid.
 pub fn record_from(message: pb::LogRecord) -> Result<LogEntry, DecodeError> {
     let log_id = log_id_from(&message.log_id.ok_or(DecodeError::Missing("log id"))?);
     let payload = match message.payload.ok_or(DecodeError::Missing("payload"))? {
         pb::log_record::Payload::Blank(_) => EntryPayload::Blank,
-        // A copy: the message may be one of many in a buffer, and the log's cache keeps this for
-        // long.
+        // Copy the bytes. They may share a buffer with many messages, which the log's cache would
+        // keep alive for a long time.
         pb::log_record::Payload::Entry(bytes) => {
             EntryPayload::Normal(Proposal::from_bytes(Bytes::copy_from_slice(&bytes))?)
         }

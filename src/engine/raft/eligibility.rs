@@ -35,12 +35,11 @@ struct Inner {
     heard: LeaderContact,
     /// Held while updating raft, so that the last update reflects the current state.
     telling: Mutex<()>,
-    /// The term in which the node began to give up leadership; once per term is enough.
+    /// The term in which this node began to give up leadership. It does so once per term.
     given_up: Mutex<Option<u64>>,
 }
 
 impl Eligibility {
-    /// Creates a node's eligibility from its parts.
     pub fn new(
         administrator: Administrator,
         free_space: FreeSpace,
@@ -63,12 +62,12 @@ impl Eligibility {
         !self.inner.free_space.is_full() && !self.inner.stall.is_aside() && !self.inner.quorum.is_silent()
     }
 
-    /// This node leads, and no majority follows.
+    /// Whether this node is the leader but has lost contact with a majority.
     pub fn is_cut_off(&self) -> bool {
         self.inner.quorum.is_lost()
     }
 
-    /// This node may be elected.
+    /// Whether this node may stand for election.
     pub fn may_stand(&self) -> bool {
         !self.inner.free_space.is_full() && !self.inner.stall.is_unsteady()
     }
@@ -79,7 +78,7 @@ impl Eligibility {
         if self.inner.stall.is_stalled() { self.inner.heard.last() } else { None }
     }
 
-    /// Updates raft after a reason for ineligibility appears or ends.
+    /// Enables or disables raft's elections. Call it whenever eligibility changes.
     pub fn review(&self) {
         let _telling = self.inner.telling.lock();
         self.raft().runtime_config().elect(self.may_stand());
@@ -117,9 +116,9 @@ impl Eligibility {
         }
     }
 
-    /// Gives leadership away, if this node leads and hasn't done so in this term. Any eligible
-    /// voter takes over. If there is none, this node keeps it, to lead again once it may, or to be
-    /// asked again. Returns at once.
+    /// Starts a leadership transfer to any eligible voter, at most once per term, and returns at
+    /// once. If no voter is eligible, this node stays leader: it may recover, or a later call may
+    /// try again.
     pub fn give_up_leading(&self) {
         let term = {
             let metrics = self.raft().server_metrics();
@@ -150,7 +149,7 @@ impl SpaceObserver for Eligibility {
 
     async fn freed(&self) {
         self.review();
-        // The full disk may have postponed a snapshot. Only a stopped raft refuses.
+        // The full disk may have postponed a snapshot. The trigger fails only if raft has stopped.
         let _ = self.raft().trigger().snapshot().await;
     }
 }
@@ -164,7 +163,7 @@ impl StallObserver for Eligibility {
     }
 
     fn stalled(&self) {
-        // Only leaders heard from now on count.
+        // Forget the last leader: only messages that arrive after the stall count.
         self.inner.heard.forget();
         self.review();
     }

@@ -1,10 +1,10 @@
-//! Why a node does not start, or founds no cluster.
+//! Errors of starting a node and of bootstrapping a cluster.
 
 use std::path::PathBuf;
 
 use super::failure::is_full;
 
-/// Says what a refused disk may have cost, and what the operator does next.
+/// The advice in errors about a damaged disk: the possible loss, and the operator's next step.
 pub const REMEDY: &str = "This member may have lost writes that it acknowledged, so it doesn't start. Move its data \
     directory away, and start it with an empty one: the others send it everything, and nothing is lost if a majority kept \
     its disks. Otherwise run `ringfenced restore` with a backup, or with the data directory of a member that survived";
@@ -12,19 +12,19 @@ pub const REMEDY: &str = "This member may have lost writes that it acknowledged,
 /// Why a node doesn't start. The message says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The settings contradict themselves.
+    /// The settings are inconsistent.
     #[error("the settings of the node are not usable: {0}")]
     Settings(String),
-    /// The files of the peer port's TLS can't be used.
+    /// The peer port's TLS files can't be used.
     #[cfg(not(madsim))]
     #[error("the peer port can't have TLS: {0}")]
     Tls(#[from] ringfence_tls::TlsError),
     /// The data directory can't be created, read or written.
     #[error("{path}: {error}; check that the directory exists and that this user may write to it", path = .path.display())]
     Io {
-        /// What was to be opened.
+        /// The path that the node tried to open.
         path: PathBuf,
-        /// What the system answered.
+        /// The operating system's error.
         error: std::io::Error,
     },
     /// Another process has the data directory open.
@@ -33,7 +33,7 @@ pub enum StartError {
         /// The directory.
         path: PathBuf,
     },
-    /// The data are another cluster's.
+    /// The data directory belongs to another cluster.
     #[error(
         "{path} holds the data of another cluster (id {found:016x}, and this node is configured for {expected:016x}); name \
          this cluster's data directory, or correct the cluster's name in the configuration", path = .path.display()
@@ -41,12 +41,12 @@ pub enum StartError {
     OtherCluster {
         /// The directory.
         path: PathBuf,
-        /// The cluster in the data.
+        /// The cluster id in the data directory.
         found: u64,
-        /// The cluster in the settings.
+        /// The cluster id in the settings.
         expected: u64,
     },
-    /// The data are another node's.
+    /// The data directory belongs to another node.
     #[error(
         "{path} holds the data of node {found}, and this node is configured as {expected}; name this node's data \
          directory, or correct the node's id in the configuration", path = .path.display()
@@ -54,9 +54,9 @@ pub enum StartError {
     OtherNode {
         /// The directory.
         path: PathBuf,
-        /// The node in the data.
+        /// The node id in the data directory.
         found: u64,
-        /// The node in the settings.
+        /// The node id in the settings.
         expected: u64,
     },
     /// The data were written by a newer version.
@@ -66,21 +66,21 @@ pub enum StartError {
         path: PathBuf,
         /// The data's format.
         found: u32,
-        /// The newest that is known.
+        /// The newest format that this version reads.
         newest: u32,
     },
-    /// A restore was cut off.
+    /// A restore was interrupted.
     #[error("a restore into {path} was cut off; empty the directory, and restore the backup again", path = .path.display())]
     HalfRestored {
         /// The directory.
         path: PathBuf,
     },
-    /// Something on the disk can't be right.
+    /// The data on disk is corrupt or inconsistent.
     #[error("{place}: {what}. {REMEDY}")]
     Damaged {
-        /// Which tree and index, or which file.
+        /// The location of the damage: a tree and index, or a file.
         place: String,
-        /// What is wrong.
+        /// A description of the damage.
         what: String,
     },
     /// The peer port can't be opened.
@@ -88,7 +88,7 @@ pub enum StartError {
     Listen {
         /// The address.
         address: std::net::SocketAddr,
-        /// What the system answered.
+        /// The operating system's error.
         error: std::io::Error,
     },
     /// Raft refuses to start.
@@ -97,22 +97,22 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// The disk has no room for a start.
+    /// Whether the start failed because the disk is full.
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Io { error, .. } if is_full(error))
     }
 }
 
-/// Why a new cluster isn't made.
+/// Why bootstrapping a new cluster failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BootstrapError {
-    /// The list is empty, has an id twice, or lacks this node.
+    /// The list of initial members is empty, repeats an id, or lacks this node.
     #[error("the list of initial members is not usable: {0}")]
     Members(String),
     /// The node is stopping or has failed.
     #[error("the node has stopped")]
     Stopped,
-    /// It can't be said whether it was done. Bootstrap again.
+    /// The outcome is unknown. Bootstrap again.
     #[error("bootstrapping did not complete: {0}")]
     Unknown(String),
 }

@@ -1,20 +1,20 @@
-//! The end of a node: set once, never taken back.
+//! Records the fatal error that stops a node. It is set once and never cleared.
 
 use std::{io, sync::OnceLock};
 
 use tokio::sync::Notify;
 
-/// Why a node can't go on.
+/// A node's fatal error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ending {
-    /// In words.
+    /// The message for the operator.
     pub message: String,
-    /// The disk had no room left. Everything acknowledged is on it, and the node can be started
-    /// again once there is room.
+    /// The disk is full. It holds all acknowledged data, and the node can restart once space is
+    /// free.
     pub full: bool,
 }
 
-/// Why the node can't go on, once it can't.
+/// Holds the node's first fatal error, and wakes the tasks that wait for it.
 #[derive(Debug, Default)]
 pub struct Failure {
     ending: OnceLock<Ending>,
@@ -22,17 +22,17 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// The first message stays.
+    /// Records a fatal error. Only the first one is kept.
     pub fn set(&self, message: String) {
         self.end(Ending { message, full: false });
     }
 
-    /// As [`Failure::set`], where there was no room on the disk.
+    /// Like [`Failure::set`], for a full disk.
     pub fn set_full(&self, message: String) {
         self.end(Ending { message, full: true });
     }
 
-    /// As [`Failure::set`], for what the disk said.
+    /// Like [`Failure::set`], for an I/O error. `what` describes the operation that failed.
     pub fn set_by_disk(&self, what: &str, error: &io::Error) {
         self.end(Ending { message: format!("{what}: {error}"), full: is_full(error) });
     }
@@ -46,12 +46,12 @@ impl Failure {
         }
     }
 
-    /// Why, if it is so.
+    /// Returns the error's message, if the node has failed.
     pub fn message(&self) -> Option<String> {
         self.ending.get().map(|ending| ending.message.clone())
     }
 
-    /// Waits for it. Cancel safe.
+    /// Waits until the node fails. Cancel safe.
     pub async fn wait(&self) -> Ending {
         loop {
             let notified = self.notify.notified();
@@ -63,7 +63,7 @@ impl Failure {
     }
 }
 
-/// The disk has no room, or this user may not have more of it.
+/// Whether the error means a full disk or an exceeded quota.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

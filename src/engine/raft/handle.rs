@@ -1,4 +1,5 @@
-//! The handle of a running raft. It names the state machine, which itself needs [`crate::types`].
+//! The handle of a running raft. It has its own module because it refers to the state machine,
+//! which imports [`crate::types`].
 
 use crate::{state_machine::StateMachine, types::TypeConfig};
 

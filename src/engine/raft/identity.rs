@@ -1,5 +1,5 @@
-//! The data directory's identity, which founding, a new feature level, the instance id and a
-//! quarantine change.
+//! The data directory's identity record. It changes when the member founds a cluster, enters a new
+//! feature level, learns the instance id or is quarantined.
 
 use std::{
     io,
@@ -14,7 +14,7 @@ use tokio::sync::Mutex;
 
 use super::log_store::LogStore;
 
-/// The instance id in the identity, readable without waiting. Clones are the same id.
+/// The stored instance id, readable without locking. Clones share the value.
 #[derive(Clone, Default)]
 pub struct InstanceId(Arc<AtomicU64>);
 
@@ -25,7 +25,7 @@ impl InstanceId {
     }
 }
 
-/// The identity on disk. Clones are the same identity.
+/// The identity record on disk. Clones share their state.
 #[derive(Clone)]
 pub struct StoredIdentity {
     /// Locked during a write, so that no change undoes another.

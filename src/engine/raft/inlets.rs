@@ -1,4 +1,4 @@
-//! What is read from disks and from members, as functions that take any bytes; see
+//! Fuzz targets: feed arbitrary bytes to the decoders for disk data and peer messages. See
 //! [`ringfence_codec::inlets`].
 
 use bytes::Bytes;
@@ -8,7 +8,8 @@ use ringfence_proto::{peer, storage as pb};
 
 use crate::{codec, log_store::record, network::convert, snapshots::format};
 
-/// Records of the log, as they stand there and as they are under their checksums.
+/// Decodes the bytes as a checksummed log record, and as bare records. Every valid record must
+/// survive a round trip.
 pub fn log_records(bytes: &[u8]) {
     let _ = record::open_entry(0, &Bytes::copy_from_slice(bytes));
     for message in messages::<pb::LogRecord>(bytes) {
@@ -19,7 +20,7 @@ pub fn log_records(bytes: &[u8]) {
     }
 }
 
-/// What members say to each other: the first byte says which kind it is.
+/// Decodes the bytes as a peer message. The first byte selects the message type.
 pub fn peer_messages(bytes: &[u8]) {
     fn read<M: Message + Default>(bytes: &[u8]) -> Option<M> {
         M::decode(bytes).ok()
@@ -43,7 +44,7 @@ pub fn peer_messages(bytes: &[u8]) {
     }
 }
 
-/// Snapshot files: the bytes as a file, and as the records of one, whose frames are right.
+/// Decodes the bytes as a snapshot file, and as the records inside a correctly framed one.
 pub fn snapshots(bytes: &[u8]) {
     let _ = format::read_any(&mut &bytes[..]);
     let header = pb::SnapshotHeader {

@@ -13,10 +13,10 @@ use ringfence_consensus::{AdminError, Member};
 
 use super::network::{forward::Forwarder, pool::Pool};
 
-/// How long the new member may take to say who it is.
+/// How long the new member may take to identify itself.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Asks at the new member's peer address who is there.
+/// Checks that no other server answers at the new member's peer address.
 ///
 /// # Errors
 /// [`AdminError::InvalidAddress`] if a different server definitely answers. Silence isn't an error.

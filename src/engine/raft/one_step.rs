@@ -1,6 +1,5 @@
-//! The log's entry as the simulation has it: openraft's own, but for one mistake that can be
-//! switched on. A change of the voters then takes effect in one step, without a time in which both
-//! the old and the new ones must agree.
+//! The simulation's log entry type. It behaves like openraft's, except for one planted bug that can
+//! be switched on: voter changes skip the joint configuration and take effect in one step.
 
 use std::fmt;
 
@@ -12,9 +11,9 @@ use super::types::{LeaderId, LogId, Membership, Payload};
 /// An entry of the log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
-    /// Its place.
+    /// The entry's log id.
     pub log_id: LogId,
-    /// What it holds.
+    /// The entry's content.
     pub payload: Payload,
 }
 
@@ -49,7 +48,7 @@ impl RaftEntry for Entry {
     }
 }
 
-/// The last of its configurations alone.
+/// Returns the target configuration of a joint membership.
 fn goal(joint: &Membership) -> Membership {
     let last: Vec<_> = joint.get_joint_config().last().cloned().into_iter().collect();
     let members =

@@ -1,4 +1,4 @@
-//! Reads the log on a simulated disk from outside, for who checks it.
+//! Lets the simulation's checkers read the log on a simulated disk.
 
 use bytes::Bytes;
 use ringfence_proto::storage as pb;
@@ -9,22 +9,21 @@ use super::{
     log_store::record::{open_entry, open_mark},
 };
 
-/// The records that are durable now, by index, and the index up to which the durable mark says that
-/// they are committed (0: none).
+/// Returns the durable records by index, and the durable commit index (0 if there is none).
 pub fn durable(disk: &MemoryDisk) -> (Vec<(u64, Bytes)>, u64) {
     let (records, committed) = disk.durable(Mark::Committed);
     let committed = committed.and_then(|value| open_mark::<pb::LogId>(Mark::Committed, &value).ok());
     (records, committed.map_or(0, |id| id.index))
 }
 
-/// The term of the vote that is durable now, and for whom it is; `None` if there is none.
+/// Returns the term and the candidate of the durable vote, if there is one.
 pub fn durable_vote(disk: &MemoryDisk) -> Option<(u64, u64)> {
     let (_, vote) = disk.durable(Mark::Vote);
     let vote = vote.and_then(|value| open_mark::<pb::Vote>(Mark::Vote, &value).ok())?;
     Some((vote.term, vote.node))
 }
 
-/// In which term a record was proposed, and by whom; `None` if it is damaged.
+/// Returns the term and the leader that proposed a record; `None` if the record is damaged.
 pub fn leadership(index: u64, record: &Bytes) -> Option<(u64, u64)> {
     let leader = open_entry(index, record).ok()?.log_id.leader_id;
     Some((leader.term, leader.node_id))

@@ -1,18 +1,17 @@
-//! Readmits members whose disks are empty. On the leader only.
+//! Readmits members whose disks are empty. Runs only on the leader.
 //!
-//! Such a member has forgotten for whom it voted and what it acknowledged, and refuses everything
-//! of raft ([`crate::participation`]). It can take part again when nobody who relied on that can do
-//! harm any more:
+//! Such a member has forgotten its votes and acknowledgements, so it refuses all raft messages
+//! ([`crate::participation`]). It may take part again once no node that relied on them can do harm:
 //!
-//! 1. The leader proposes an entry: the barrier. The member acknowledges nothing, so a majority
-//!    without it commits that.
-//! 2. The leader sends a snapshot that covers the barrier, with its vote. When the member has both
-//!    on its disk, it takes part.
+//! 1. The leader proposes an entry, the barrier. The member acknowledges nothing, so a majority of
+//!    the other members commits it.
+//! 2. The leader sends its vote and a snapshot that covers the barrier. The member takes part once
+//!    both are on its disk.
 //!
-//! So whatever it had acknowledged is in the snapshot, since it was in the leader's log before the
-//! barrier. And a candidate that still holds a forgotten vote of a later term needs another one of
-//! a member that has the barrier, and is refused there, since its own log lacks that.
-//! docs/decisions/lost-disks.md has the whole proof.
+//! The snapshot holds every entry that the member had acknowledged, because those precede the
+//! barrier in the leader's log. A candidate may still hold one of the member's forgotten votes, for
+//! a later term. But it also needs the vote of a member that has the barrier, and that member
+//! refuses because the candidate's log lacks it. docs/decisions/lost-disks.md has the whole proof.
 //!
 //! The proof needs only a barrier that this leader proposed after the member's start. So after a
 //! failure the leader keeps its barrier and snapshot, and tries again after a growing pause.
@@ -38,8 +37,8 @@ type Snapshot = SnapshotOf<TypeConfig, Box<SnapshotFile>>;
 
 /// How often the leader looks for members that don't acknowledge anything.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// How long a snapshot is waited for until it is asked for again: one that was under way may have
-/// begun before the barrier.
+/// How long to wait for a snapshot before requesting one again. A snapshot that was already in
+/// progress may not cover the barrier.
 const SNAPSHOT_PATIENCE: Duration = Duration::from_millis(500);
 /// The longest pause between two attempts for one start of a member. Each may send the whole state.
 const PAUSE_MAX: Duration = Duration::from_secs(8);
@@ -47,22 +46,23 @@ const PAUSE_MAX: Duration = Duration::from_secs(8);
 /// The failed attempts to readmit a member.
 #[derive(Clone, Copy)]
 struct Attempts {
-    /// The leader's vote and the member's start. Attempts under others don't count.
+    /// The leader's vote and the number of the member's start. If either changes, attempts begin
+    /// afresh.
     of: (Vote, u64),
     barrier: Option<LogId>,
     pause: Duration,
     not_before: Instant,
 }
 
-/// Readmits members.
+/// The leader's task that readmits members with empty disks.
 pub struct Readmission {
-    /// Knows the members, and the longest to wait for them.
+    /// Provides the membership and the timeouts.
     pub administrator: Administrator,
-    /// The ways to them.
+    /// Sends the snapshots.
     pub network: Network,
-    /// A member that hasn't acknowledged anything for so long is asked why.
+    /// The leader asks for the stage of a member that has acknowledged nothing for this long.
     pub silence: Duration,
-    /// Ends it.
+    /// The stop signal.
     pub stopping: Stopping,
 }
 
@@ -91,7 +91,7 @@ impl Readmission {
         }
     }
 
-    /// The vote by which this member leads, if it does.
+    /// Returns this member's vote if it is the leader.
     fn leading_vote(&self) -> Option<Vote> {
         let metrics = self.administrator.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -135,7 +135,7 @@ impl Readmission {
         }
     }
 
-    /// Returns the index up to which the member has everything.
+    /// Makes one attempt to readmit the member. Returns the last index of the snapshot that it got.
     async fn readmit(&self, id: u64, addresses: &Addresses, attempts: &mut Attempts) -> Result<u64, String> {
         let (vote, start) = attempts.of;
         #[cfg(madsim)]
@@ -156,14 +156,14 @@ impl Readmission {
                 (barrier, self.snapshot_with(barrier).await?)
             }
         };
-        // A later leader's entries would be behind a snapshot that comes with this vote.
+        // Don't send a snapshot with a later leader's entries under this leader's vote.
         let last = snapshot.meta.last_log_id.filter(|last| last.leader_id <= barrier.leader_id);
         let last = last.ok_or("another member leads by now")?;
         self.network.readmit(id, addresses, vote, snapshot, start).await?;
         Ok(last.index)
     }
 
-    /// Waits until an entry that was proposed now is committed.
+    /// Proposes an empty entry, and waits until it is committed.
     async fn barrier(&self, vote: Vote) -> Result<LogId, String> {
         let entry = Proposal::new(&Entry::default()).map_err(|error| error.to_string())?;
         let proposed = Runtime::timeout(self.administrator.timeout, self.administrator.raft.client_write(entry)).await;
@@ -173,13 +173,13 @@ impl Readmission {
         of_vote.then_some(barrier).ok_or_else(|| "this member leads in another term by now".to_owned())
     }
 
-    /// The newest snapshot, if it covers this entry.
+    /// Returns the newest snapshot, if it includes the entry `barrier`.
     async fn newest_with(&self, barrier: LogId) -> Result<Option<Snapshot>, String> {
         let newest = self.administrator.raft.get_snapshot().await.map_err(|error| error.to_string())?;
         Ok(newest.filter(|newest| newest.meta.last_log_id >= Some(barrier)))
     }
 
-    /// A snapshot that covers this entry. Has one written if there is none.
+    /// Returns a snapshot that covers the barrier, and triggers one if there is none.
     async fn snapshot_with(&self, barrier: LogId) -> Result<Snapshot, String> {
         let raft = &self.administrator.raft;
         loop {

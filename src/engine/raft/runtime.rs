@@ -1,10 +1,10 @@
-//! openraft's runtime, once for tokio and madsim.
+//! openraft's async runtime, for both tokio and madsim.
 //!
-//! Everything that openraft does in time goes through here: tasks, sleeps, randomness, channels.
-//! Under `--cfg madsim` the name `tokio` means madsim's stand-in, so the same lines run on the
-//! simulated clock. Three things can't be tokio's there: the time-out (madsim's has no name and
-//! lacks `timeout_at`), the watch channel ([`super::watch`]), and blocking work, which runs inline
-//! since a simulation has no other thread.
+//! openraft gets its tasks, timers, randomness and channels from here. Under `--cfg madsim` the
+//! name `tokio` means madsim's replacement, so the same code runs on the simulated clock. Three
+//! parts can't come from tokio there: timeouts (madsim's type can't be named, and `timeout_at` is
+//! missing), the watch channel ([`super::watch`]), and blocking work, which runs inline because a
+//! simulation has only one thread.
 
 use std::{
     convert::Infallible,
@@ -23,7 +23,7 @@ use ringfence_replica::blocking;
 
 use super::watch;
 
-/// openraft on tokio, or on madsim.
+/// openraft's async runtime: tokio, or madsim in simulation.
 pub struct Runtime {
     #[cfg(not(madsim))]
     tokio: tokio::runtime::Runtime,
@@ -35,12 +35,12 @@ impl fmt::Debug for Runtime {
     }
 }
 
-/// A time-out that isn't met.
+/// The error of an expired timeout.
 #[derive(Debug, thiserror::Error)]
 #[error("timed out")]
 pub struct Elapsed;
 
-/// A future with an end. The future is polled before the clock is looked at.
+/// A future with a deadline. A ready future wins over an expired deadline.
 pub struct Timeout<F> {
     future: Pin<Box<F>>,
     sleep: Pin<Box<tokio::time::Sleep>>,
@@ -124,8 +124,7 @@ impl AsyncRuntime for Runtime {
         self.tokio.block_on(future)
     }
 
-    /// In a simulation everything runs inside of madsim's runtime already; this is for futures that
-    /// wait for nothing.
+    /// Only for futures that never wait: a simulation already runs inside madsim's runtime.
     #[cfg(madsim)]
     fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
         futures::executor::block_on(future)
@@ -140,7 +139,7 @@ impl AsyncRuntime for Runtime {
     }
 }
 
-/// Random numbers: of the thread's generator, or of the simulation's seed.
+/// Random numbers from the thread's generator, or from the simulation's seed.
 #[derive(Clone, Copy, Debug)]
 pub struct Random;
 
@@ -158,7 +157,7 @@ impl rand::TryRng for Random {
     }
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        // The upper half: as random as the lower one.
+        // Take the upper 32 bits, which are as random as the lower ones.
         self.try_next_u64().map(|n| (n >> 32) as u32)
     }
 
@@ -278,7 +277,7 @@ mod tests {
     use super::Runtime;
 
     #[test]
-    fn conforms() {
+    fn the_runtime_passes_openrafts_test_suite() {
         openraft_rt::testing::Suite::<Runtime>::test_all();
     }
 }

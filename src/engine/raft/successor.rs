@@ -1,6 +1,5 @@
-//! Finds a member that can lead instead of this one. Others are asked before it lets go of
-//! leadership: once it has, it can't go on, and where the one that was meant can't lead, nobody
-//! does until an election time-out is over.
+//! Finds a member that can take over leadership. The leader asks first, because it can't undo a
+//! transfer: if the target can't lead, the cluster has no leader until an election timeout.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -15,11 +14,11 @@ use super::{
 };
 
 impl Administrator {
-    /// The first of these voters that says that it can lead, and has all of the log that there is
-    /// now. Cancel safe.
+    /// Returns the first of these voters that reports a healthy disk and has the leader's current
+    /// log. Cancel safe.
     ///
     /// # Errors
-    /// Why none of them can, within this time.
+    /// Each voter's reason, if none qualifies within `patience`.
     pub async fn successor(&self, among: &BTreeSet<u64>, patience: Duration) -> Result<u64, Vec<Ineligible>> {
         let last = self.raft.data_metrics().borrow_watched().last_log.map(|last| last.index);
         let asked = among.iter().filter(|id| *id != self.raft.node_id());
@@ -53,7 +52,7 @@ impl Administrator {
         let mut metrics = self.raft.data_metrics();
         let caught_up = async {
             loop {
-                // What is there counts as seen before it is looked at: a change in between wakes
+                // Mark the metrics as seen before reading them, so that a change in between ends
                 // the wait.
                 drop(metrics.borrow_and_update());
                 if self.matched(id) >= last || self.expect_leader().is_err() || metrics.changed().await.is_err() {

@@ -1,4 +1,4 @@
-//! openraft's types with ours filled in: the one place where its generics are spelled out.
+//! Aliases for openraft's types. This is the only place that spells out their generics.
 
 use std::{fmt, sync::Arc};
 
@@ -25,7 +25,7 @@ type StoredEntry = openraft::Entry<LeaderId, Payload>;
 #[cfg(madsim)]
 type StoredEntry = super::one_step::Entry;
 
-/// An entry's place in the log.
+/// An entry's leader, term and index.
 pub type LogId = alias::LogIdOf<TypeConfig>;
 /// A leader and its term.
 pub type LeaderId = alias::CommittedLeaderIdOf<TypeConfig>;
@@ -37,14 +37,14 @@ pub type LogEntry = alias::EntryOf<TypeConfig>;
 pub type Payload = alias::EntryPayloadOf<TypeConfig>;
 /// The cluster's members.
 pub type Membership = openraft::Membership<u64, Addresses>;
-/// A membership and where in the log it stands.
+/// A membership with the log id of its entry.
 pub type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 /// The metadata of a snapshot.
 pub type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 /// The callback for entries that have become durable.
 pub type Flushed = openraft::storage::IOFlushed<TypeConfig>;
 
-/// Where a member is reached.
+/// A member's addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Addresses {
     /// `host:port` for clients.
@@ -58,9 +58,9 @@ pub struct Addresses {
 /// An entry that raft replicates, with its bytes. It is encoded once for the log and all members.
 #[derive(Clone)]
 pub struct Proposal {
-    /// Decoded from the bytes.
+    /// The entry, decoded from `bytes`.
     pub entry: Arc<Entry>,
-    /// As in the log.
+    /// The encoding, as stored in the log.
     pub bytes: Bytes,
 }
 
@@ -104,8 +104,9 @@ impl PartialEq for Proposal {
 /// The result of applying an entry.
 #[derive(Clone, Debug, Default)]
 pub struct Applied {
-    /// One for each request.
+    /// One reply for each request in the entry.
     pub replies: Vec<Result<Reply, Refusal>>,
-    /// See [`ringfence_core::Outcome::unblocked_callers`].
+    /// The number of waiting callers that the entry unblocks. See
+    /// [`ringfence_core::Outcome::unblocked_callers`].
     pub unblocked: usize,
 }

@@ -1,8 +1,8 @@
-//! Names a configuration that could found a second cluster.
+//! Raises an alarm about a configuration that could found a second cluster.
 //!
-//! An empty founder can't tell its first start from a lost disk, so it asks the other founders.
-//! That protects the cluster only if every majority of today's voters includes a member that it
-//! asks, or itself.
+//! A founder with an empty disk can't tell its first start from a lost disk, so it asks the other
+//! founders. That protects the cluster only if every majority of the current voters includes this
+//! member or one that it asks.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -19,15 +19,15 @@ use super::{
 /// Checks this member's configuration against the cluster's members. Clones share their state.
 #[derive(Clone)]
 pub struct FoundingCheck {
-    /// This member's raft.
+    /// This member's Raft instance.
     pub raft: Raft,
     /// Knows which members have run.
     pub comparison: Comparison,
-    /// Takes the result.
+    /// Receives the alarm.
     pub alarms: Alarms,
-    /// The ids in the key `members`; empty if this member joins.
+    /// The ids in the setting `members`; empty if this member joins.
     pub founders: Arc<Mutex<BTreeSet<u64>>>,
-    /// The ids in the key `found_without`.
+    /// The ids in the setting `found_without`.
     pub without: BTreeSet<u64>,
 }
 
@@ -39,7 +39,8 @@ impl FoundingCheck {
             let metrics = self.raft.server_metrics();
             let metrics = metrics.borrow_watched();
             let mut sets = metrics.membership_config.membership().get_joint_config().clone();
-            // Learners are about to become voters, and the operator should hear of it before.
+            // Include learners: they are about to become voters, and the operator should be warned
+            // before.
             sets.push(metrics.membership_config.nodes().map(|(id, _)| *id).collect());
             sets
         };

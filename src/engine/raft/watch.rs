@@ -1,7 +1,7 @@
 //! A watch channel that wakes its receivers in the order in which they began to wait.
 //!
-//! tokio's picks among several lists of waiters with a random source that no seed controls; with
-//! it, two runs of one simulated seed differ.
+//! tokio's watch channel picks among several waiter lists with randomness that no seed controls.
+//! With it, two simulation runs of the same seed would differ.
 
 use std::{
     collections::BTreeMap,
@@ -22,14 +22,14 @@ use openraft_rt::{
 };
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
-/// The channel, under openraft's trait.
+/// Implements openraft's watch channel trait.
 #[derive(Debug)]
 pub struct Watching;
 
-/// Sends.
+/// The sending half of the channel.
 pub struct Sender<T>(Arc<Shared<T>>);
 
-/// Sees the newest value.
+/// The receiving half, which sees only the newest value.
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
     seen: u64,
@@ -77,7 +77,7 @@ impl Watch for Watching {
     }
 }
 
-/// The newest value. It can't change while this lives.
+/// A read guard for the newest value. It blocks senders until it is dropped.
 pub struct Borrowed<'a, T>(RwLockReadGuard<'a, T>);
 
 impl<T> Deref for Borrowed<'_, T> {
@@ -178,7 +178,7 @@ impl<T: Send + Sync> WatchReceiver<Watching, T> for Receiver<T> {
     }
 }
 
-/// Waits for a version that was not seen.
+/// A future that waits for a version that the receiver hasn't seen.
 struct Changed<'a, T> {
     receiver: &'a mut Receiver<T>,
     ticket: Option<u64>,
@@ -189,7 +189,7 @@ impl<T> Future for Changed<'_, T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let shared = self.receiver.shared.clone();
-        // Looked at under the lock of the waiters: a sender that changes the value after this look
+        // Check the version under the waiters' lock, so that a sender that changes it afterwards
         // finds the waker.
         let mut waiting = shared.waiting.lock();
         let version = shared.version.load(Ordering::Acquire);

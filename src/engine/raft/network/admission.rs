@@ -25,9 +25,9 @@ pub struct Admission {
     pub node: u64,
     /// This member's instance id.
     pub instance: InstanceId,
-    /// Learns that a cluster exists.
+    /// Is notified when a sender proves that the cluster already exists.
     pub participation: Participation,
-    /// Reports other instances.
+    /// Receives the alarm about a sender from another instance.
     pub alarms: Alarms,
 }
 
@@ -63,7 +63,7 @@ impl Admission {
                 sender.to
             )));
         }
-        // Only a cluster that has had a leader has an id.
+        // Only a cluster that has had a leader has an instance id.
         if sender.instance != 0 && self.instance.get() == 0 {
             self.participation.note_contact(sender.node);
         }

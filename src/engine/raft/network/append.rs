@@ -1,5 +1,5 @@
-//! The leader's end of the log's stream: requests go out without waiting for answers, and each
-//! answer that is owed has a deadline.
+//! The leader's end of the replication stream. Requests are pipelined, and each outstanding
+//! response has a deadline.
 //!
 //! This module sets the deadlines because a stream has none: writes to a dead connection stall
 //! instead of failing.
@@ -26,9 +26,9 @@ use tonic::{Request, Status, transport::Channel};
 use super::{commit_notice::with_commit_notices, convert};
 use crate::{log_store::PURGED_UNDER, runtime::Runtime, types::TypeConfig};
 
-/// The transport of the stream to a member.
+/// The transport that carries the replication stream to a member.
 pub enum Way {
-    /// A connection of its own.
+    /// A dedicated link connection.
     #[cfg(not(madsim))]
     Link(Box<dyn ringfence_link::Wire>),
     /// A gRPC call.
@@ -88,7 +88,7 @@ where
     }))
 }
 
-/// The requests, until one needs entries that are purged: see [`PURGED_UNDER`].
+/// Passes requests on, and ends when one needs purged entries; see [`PURGED_UNDER`].
 struct Possible<S> {
     requests: S,
     purged: Arc<AtomicBool>,
@@ -107,9 +107,9 @@ impl<S: Stream + Unpin> Stream for Possible<S> {
 /// Forwards messages until the sender of `given_up` is dropped, then ends and drops their source at
 /// once.
 ///
-/// A transport may keep the requests of a call whose answers nobody reads any more. While openraft
-/// waits for what to send next it holds a lock that the next stream to the same member needs, so
-/// that member would never hear of an entry again (openraft issue 1828).
+/// A transport may keep a call's request stream alive after the caller has stopped reading
+/// responses. While openraft waits for the next request, it holds a lock that the next stream to
+/// the same member needs. That member would never get another entry (openraft issue 1828).
 pub fn until<T: Send + 'static>(
     given_up: oneshot::Receiver<()>,
     messages: impl Stream<Item = T> + Send + Unpin + 'static,
@@ -161,11 +161,11 @@ impl Owed {
 struct Answers {
     answers: BoxStream<'static, Result<pb::AppendResponse, Status>>,
     owed: Owed,
-    /// The requests ended since what they needed is purged.
+    /// Set if the request stream ended because it needed purged entries.
     purged: Arc<AtomicBool>,
     reply_timeout: Duration,
     look: Pin<Box<Sleep>>,
-    /// Dropped with the answers, which ends the requests.
+    /// Dropping this sender together with the responses ends the request stream.
     _asking: oneshot::Sender<()>,
 }
 

@@ -1,4 +1,4 @@
-//! How openraft reaches a member.
+//! Implements openraft's network traits, through which it sends messages to other members.
 
 use std::{
     future::Future,
@@ -43,10 +43,10 @@ use crate::{
     types::{Addresses, TypeConfig, Vote},
 };
 
-/// The first pause before a request is repeated on a stream that opens and then fails. The gate
-/// paces streams that don't open.
+/// The first backoff after a stream that opened and then failed. The gate paces streams that fail
+/// to open.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// Longest such pause.
+/// The longest backoff.
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
 
 /// How long a snapshot's transfer may make no progress. It must exceed the time that the receiver
@@ -59,13 +59,13 @@ const REVERSION_ALARM_LASTS: Duration = Duration::from_secs(3600);
 /// Creates the links to other members.
 #[derive(Clone)]
 pub struct Network {
-    /// The connections.
+    /// The connections to the other members.
     pub pool: Pool,
-    /// Where snapshots that are sent are read.
+    /// The source of the snapshots to send.
     pub snapshots: Snapshots,
     /// Whether this member may ask for votes.
     pub standing: Participation,
-    /// The longest that an answer on the log's stream may be owed.
+    /// The timeout for each response on the replication stream.
     pub reply_timeout: Duration,
     /// Reports followers that have lost entries.
     pub alarms: Alarms,
@@ -87,10 +87,11 @@ impl Network {
         Link { network: self.clone(), target, address: node.peer.clone(), lane, acknowledged: AtomicU64::new(0) }
     }
 
-    /// Sends a snapshot that readmits a member, whose disk was empty at its start with this number.
+    /// Sends a snapshot that readmits a member with an empty disk. `start` identifies the member's
+    /// current run.
     ///
     /// # Errors
-    /// Why the member hasn't taken it.
+    /// The reason why the member didn't accept the snapshot.
     pub async fn readmit(
         &self,
         target: u64,
@@ -142,12 +143,12 @@ impl Link {
         if self.network.standing.stage() != Stage::Quarantined {
             return Ok(());
         }
-        // openraft would try again at once.
+        // Pause, or openraft would retry at once.
         Runtime::sleep(BACKOFF_MAX).await;
         Err(Status::unavailable("this member is quarantined"))
     }
 
-    /// Notices if the member rejects an entry that it has acknowledged on the log's stream.
+    /// Raises an alarm if the member rejects an entry that it has already acknowledged.
     fn note_answer(&self, answer: &StreamAppendResult<TypeConfig>) {
         match answer {
             Ok(Some(last)) => drop(self.acknowledged.fetch_max(last.index + 1, Ordering::Relaxed)),
@@ -167,10 +168,10 @@ impl Link {
         self.network.alarms.raise_for(REVERSION_ALARM_LASTS, self.target, alarm(AlarmKind::LogReverted, message));
     }
 
-    /// Waits for this link's turn to try, if the member was not reached at the last try.
+    /// If the last attempt to reach the member failed, waits until the gate allows the next one.
     ///
     /// # Errors
-    /// Another link took the turn first.
+    /// Another link made that attempt first.
     async fn turn(&self) -> Result<(), RPCError<TypeConfig>> {
         let gate = self.network.pool.gate();
         let Err(left) = gate.enter(&self.address, Instant::now()) else { return Ok(()) };
@@ -231,7 +232,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.expect_not_quarantined().await.map_err(|status| rpc_error(&status))?;
-        // A heartbeat doesn't wait for its turn: the next one comes soon.
+        // If the rate limiter refuses a heartbeat, fail instead of waiting: the next heartbeat
+        // comes soon.
         let entered = self.network.pool.gate().enter(&self.address, Instant::now());
         entered.map_err(|_| rpc_error(&not_now()))?;
         let request = convert::append_request_to(&rpc, self.sender());
@@ -239,7 +241,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let mut client = client.map_err(|status| rpc_error(&status))?;
         let answer = self.told(within(option.soft_ttl(), ask!("append", self.target, client.append(request))).await)?;
         let answer = convert::append_response_from(&answer).map_err(|error| network_error(&error))?;
-        // A heartbeat names the last entry that the member has acknowledged.
+        // A heartbeat names an entry that the member has acknowledged, so a conflict means that the
+        // member lost it.
         if answer == AppendEntriesResponse::Conflict {
             self.report_reversion();
         }
@@ -318,7 +321,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             openraft_rt::Select2::Second(sent) => sent,
         };
         let sent = sent.unwrap_or_else(|_| Err(Status::deadline_exceeded("the snapshot wasn't received in time")));
-        // The consensus tries again and says nothing.
+        // Log the failure here, because openraft retries silently.
         sent.map(SnapshotResponse::new).map_err(|status| {
             tracing::warn!(member = self.target, why = reason(&status), "a snapshot couldn't be handed over");
             streaming_error(&status)
@@ -348,7 +351,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
     }
 }
 
-/// Sends a file behind this header, which lacks its length.
+/// Sends the header, with the file's length filled in, and then the snapshot file.
 async fn send_snapshot(
     mut client: pb::peer_client::PeerClient<Channel>,
     header: pb::SnapshotStart,
@@ -392,7 +395,7 @@ async fn while_it_moves<T>(
     }
 }
 
-/// A file that is read.
+/// The snapshot file that is being sent.
 struct Input(Box<dyn Read + Send>);
 
 async fn read_chunk(mut input: Input) -> Option<(Input, Bytes)> {

@@ -1,12 +1,14 @@
-//! Commit notices tell a member the commit index, together with entries where possible.
+//! Commit notices tell a follower the commit index. Where possible, they ride along with entries.
 //!
-//! A client that writes again after each answer produces the next entry before the notice is
-//! needed. An immediate notice would cost each member as many wake-ups as the entry, just while the
-//! answer is on its way. When writes are rare, a delay gains nothing and holds up the member's
-//! watchers and lock waiters. openraft doesn't count answers; it only checks how far they reach.
-//! Linearizable reads on a follower aren't delayed: the heartbeat that confirms the leader also
-//! carries the commit index. Neither are the writes of attached sessions, which a follower answers
-//! only once it has applied them.
+//! A client that writes in a loop produces the next entry before the notice is needed. An immediate
+//! notice would cost each member as many wake-ups as the entry itself, just while the response is
+//! on its way to the client. When writes are rare, a delay gains nothing and holds up the
+//! follower's watchers and lock waiters.
+//!
+//! Skipping a request is safe: openraft doesn't count responses, it only checks the index that they
+//! acknowledge. Linearizable reads on a follower aren't delayed, because the heartbeat that
+//! confirms the leader also carries the commit index. Neither are the writes of attached sessions,
+//! which a follower answers only once it has applied them.
 
 use std::time::Duration;
 
@@ -19,9 +21,9 @@ use crate::types::TypeConfig;
 
 /// How long a notice waits for further entries.
 const PATIENCE: Duration = Duration::from_millis(1);
-/// The delay after entries with many requests, whose callers take longer to write again. So the
-/// members apply while the next entries are on their way to the disk, and not while the processors
-/// are busy with the callers.
+/// The delay after entries with many requests, whose callers take longer to write again. Followers
+/// then apply while the next entries are being written to disk, instead of competing with the
+/// callers for CPU.
 const PATIENCE_FOR_MANY: Duration = Duration::from_millis(5);
 /// Entries that arrive this soon after the delay could still have carried the notice: timers fire
 /// up to a millisecond late.
@@ -35,7 +37,7 @@ pub fn with_commit_notices<S>(
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
-    // The first request may ask how far the member is, and doesn't wait.
+    // Don't delay the first request: it may be a probe for the member's match index.
     let alone = Some(Instant::now());
     let news = CommitNotices { requests: requests.fuse(), patience: PATIENCE, alarm: None, alone, awaited: None };
     Box::pin(futures::stream::unfold(news, |mut news| async move { Some((news.next().await?, news)) }))
@@ -87,7 +89,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> CommitNotices<S
 
     fn set_patience(&mut self, patience: Duration) {
         if patience != self.patience {
-            // The old timer may fire too late.
+            // Drop the timer, which was set for the old delay and may fire too late.
             self.alarm = None;
             self.patience = patience;
         }
@@ -102,7 +104,7 @@ fn last_attached_write(request: &AppendEntriesRequest<TypeConfig>) -> Option<u64
     last.map(|entry| entry.log_id.index)
 }
 
-/// How long a notice waits after these entries.
+/// Returns the delay for a notice that follows these entries.
 fn patience_after(request: &AppendEntriesRequest<TypeConfig>) -> Duration {
     let many = request.entries.iter().any(|entry| match &entry.payload {
         EntryPayload::Normal(proposal) => proposal.entry.requests.len() >= MANY,
@@ -137,7 +139,7 @@ mod tests {
         }
     }
 
-    /// An entry with this many requests.
+    /// Builds an append request with one entry that holds `requests` requests.
     fn of_many(committed: u64, index: u64, requests: usize) -> AppendEntriesRequest<TypeConfig> {
         let requests = vec![Request::from(Command::Compact { revision: 0 }); requests];
         let payload = Payload::Normal(Proposal::new(&Entry { clock_ms: 0, wall_ms: 0, requests }).unwrap());
@@ -160,7 +162,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn news_goes_along_with_entries_or_by_itself_a_moment_later() {
+    async fn a_notice_rides_with_entries_or_is_sent_alone_after_a_delay() {
         let (openraft, requests) = openraft();
         let mut sent = with_commit_notices(requests);
         let send = |committed, entries: &[u64]| openraft.unbounded_send(request(committed, entries)).unwrap();
@@ -213,7 +215,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn news_waits_longer_for_many_who_may_write_again_and_then_no_longer_than_for_few() {
+    async fn a_notice_waits_longer_only_after_a_large_batch() {
         let (openraft, requests) = openraft();
         let mut sent = with_commit_notices(requests);
         let send = |request| openraft.unbounded_send(request).unwrap();

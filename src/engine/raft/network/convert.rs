@@ -1,4 +1,4 @@
-//! Messages between members and openraft's types.
+//! Converts between peer messages and openraft's types.
 
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult, TransferLeaderError,
@@ -12,7 +12,7 @@ use crate::{
     types::{LogEntry, TypeConfig},
 };
 
-/// Entries for a follower.
+/// Encodes an `AppendEntries` request.
 pub fn append_request_to(request: &AppendEntriesRequest<TypeConfig>, sender: Option<pb::Sender>) -> pb::AppendRequest {
     pb::AppendRequest {
         sender,
@@ -23,10 +23,11 @@ pub fn append_request_to(request: &AppendEntriesRequest<TypeConfig>, sender: Opt
     }
 }
 
-/// Entries from a leader.
+/// Decodes an `AppendEntries` request.
 ///
 /// # Errors
-/// If the message isn't that, or the entries don't follow on the previous one without a hole.
+/// If the message is invalid, or the entries' indexes don't follow the previous entry's without a
+/// gap.
 pub fn append_request_from(message: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, DecodeError> {
     let previous = message.previous.as_ref().map(log_id_from);
     let entries = message.records.into_iter().map(record_from).collect::<Result<Vec<LogEntry>, _>>()?;
@@ -42,7 +43,7 @@ pub fn append_request_from(message: pb::AppendRequest) -> Result<AppendEntriesRe
     })
 }
 
-/// The answer to one request.
+/// Encodes an `AppendEntries` response.
 pub fn append_response_to(response: &AppendEntriesResponse<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Result as Message;
     let result = match response {
@@ -56,10 +57,10 @@ pub fn append_response_to(response: &AppendEntriesResponse<TypeConfig>) -> pb::A
     pb::AppendResponse { result: Some(result) }
 }
 
-/// The answer to one request.
+/// Decodes an `AppendEntries` response.
 ///
 /// # Errors
-/// If the message isn't that.
+/// If the message has no result.
 pub fn append_response_from(message: &pb::AppendResponse) -> Result<AppendEntriesResponse<TypeConfig>, DecodeError> {
     use pb::append_response::Result as Message;
     Ok(match message.result.as_ref().ok_or(DecodeError::Missing("answer to entries"))? {
@@ -70,7 +71,7 @@ pub fn append_response_from(message: &pb::AppendResponse) -> Result<AppendEntrie
     })
 }
 
-/// The answer to one request of a stream.
+/// Encodes a response on the replication stream.
 pub fn stream_response_to(response: &StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Result as Message;
     let result = match response {
@@ -81,10 +82,10 @@ pub fn stream_response_to(response: &StreamAppendResult<TypeConfig>) -> pb::Appe
     pb::AppendResponse { result: Some(result) }
 }
 
-/// The answer to one request of a stream.
+/// Decodes a response on the replication stream.
 ///
 /// # Errors
-/// If the message isn't that.
+/// If the message has no result, or reports success without a log id.
 pub fn stream_response_from(message: &pb::AppendResponse) -> Result<StreamAppendResult<TypeConfig>, DecodeError> {
     use pb::append_response::Result as Message;
     Ok(match message.result.as_ref().ok_or(DecodeError::Missing("answer to entries"))? {
@@ -95,7 +96,7 @@ pub fn stream_response_from(message: &pb::AppendResponse) -> Result<StreamAppend
     })
 }
 
-/// A vote that was asked for.
+/// Encodes a vote response.
 pub fn vote_response_to(response: &VoteResponse<TypeConfig>) -> pb::VoteResponse {
     pb::VoteResponse {
         vote: Some(vote_to(&response.vote)),
@@ -104,16 +105,16 @@ pub fn vote_response_to(response: &VoteResponse<TypeConfig>) -> pb::VoteResponse
     }
 }
 
-/// A vote that was asked for.
+/// Decodes a vote response.
 ///
 /// # Errors
-/// If the message isn't that.
+/// If the message has no vote.
 pub fn vote_response_from(message: &pb::VoteResponse) -> Result<VoteResponse<TypeConfig>, DecodeError> {
     let vote = vote_from(message.vote.as_ref())?;
     Ok(VoteResponse::new(vote, message.last.as_ref().map(log_id_from), message.granted))
 }
 
-/// Whether a member stands for election as asked.
+/// Encodes the response to a leadership transfer.
 pub fn transfer_response_to(response: TransferLeaderResponse<TypeConfig>) -> pb::TransferLeaderResponse {
     use pb::transfer_leader_response::Result as Message;
     let result = match response {
@@ -129,10 +130,10 @@ pub fn transfer_response_to(response: TransferLeaderResponse<TypeConfig>) -> pb:
     pb::TransferLeaderResponse { result: Some(result) }
 }
 
-/// Whether a member stands for election as asked.
+/// Decodes the response to a leadership transfer.
 ///
 /// # Errors
-/// If the message isn't that.
+/// If the message is incomplete.
 pub fn transfer_response_from(
     message: pb::TransferLeaderResponse,
 ) -> Result<TransferLeaderResponse<TypeConfig>, DecodeError> {
@@ -150,7 +151,7 @@ pub fn transfer_response_from(
     })
 }
 
-/// A change of the members.
+/// Encodes a request for a membership change or leadership transfer.
 pub fn admin_to(sender: Option<pb::Sender>, admin: Admin) -> pb::AdminRequest {
     use pb::admin_request::Admin as Message;
     let force_remove = matches!(admin, Admin::Remove { force: true, .. });
@@ -167,10 +168,10 @@ pub fn admin_to(sender: Option<pb::Sender>, admin: Admin) -> pb::AdminRequest {
     pb::AdminRequest { sender, admin: Some(admin), force_remove }
 }
 
-/// A change of the members.
+/// Decodes a request for a membership change or leadership transfer.
 ///
 /// # Errors
-/// If the message isn't one.
+/// If the message names no known operation.
 pub fn admin_from(message: pb::AdminRequest) -> Result<Admin, DecodeError> {
     use pb::admin_request::Admin as Message;
     Ok(match message.admin.ok_or(DecodeError::Missing("change of the members"))? {
@@ -186,7 +187,7 @@ pub fn admin_from(message: pb::AdminRequest) -> Result<Admin, DecodeError> {
     })
 }
 
-/// How a change of the members ended.
+/// Encodes the result of an admin request.
 pub fn admin_response_to(result: Result<AdminDone, AdminError>) -> pb::AdminResponse {
     use pb::admin_response::Result as Message;
     let leader = result.as_ref().ok().and_then(|done| done.leader).unwrap_or(0);
@@ -239,10 +240,10 @@ fn ineligible_from(one: pb::Ineligible) -> Ineligible {
     Ineligible { id: one.id, why }
 }
 
-/// How a change of the members ended.
+/// Decodes the result of an admin request.
 ///
 /// # Errors
-/// As it ended; [`AdminError::Unknown`] if the message doesn't say.
+/// The error in the message, or [`AdminError::Unknown`] if it has no known result.
 pub fn admin_response_from(message: pb::AdminResponse) -> Result<AdminDone, AdminError> {
     use pb::admin_response::Result as Message;
     if !message.cannot_lead.is_empty() {
@@ -312,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_of_the_members_and_its_refusal_go_through() {
+    fn admin_requests_and_refusals_survive_a_round_trip() {
         for force in [false, true] {
             for admin in [Admin::Remove { id: 3, force }, Admin::Promote { id: 3, force }] {
                 assert_eq!(admin_from(admin_to(None, admin.clone())).ok(), Some(admin));

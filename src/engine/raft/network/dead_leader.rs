@@ -1,11 +1,13 @@
 //! Detects a dead leader by its closed connection, without waiting for the election timeout.
 //!
-//! When the log's stream from the leader breaks off, this node probes the leader's peer port. If
-//! the port is closed, the process is gone, and the voters stand for election at once, one after
-//! the other by their ids, so that votes don't split. They stand as in a leadership transfer, since
-//! the others' leases (which protect a live leader from members that can't hear it) would delay the
-//! election otherwise. No read relies on leases, so none can go wrong by this; a leader that was
-//! alive after all learns of the newer term and steps down.
+//! When the leader's replication stream breaks, this node probes the leader's peer port. If the
+//! port is closed, the process is gone. The voters then stand for election at once, staggered by id
+//! so that votes don't split.
+//!
+//! They stand as in a leadership transfer. Otherwise the election would have to wait for the
+//! voters' leader leases, which protect a live leader from members that can't hear it. This is safe
+//! because no read relies on those leases. A leader that was alive after all sees the newer term
+//! and steps down.
 
 use std::{
     sync::{
@@ -35,7 +37,7 @@ const STAGGER: Duration = Duration::from_millis(50);
 const KNOCKS: u32 = 8;
 const KNOCK_PAUSE: Duration = Duration::from_millis(25);
 
-/// Watches over the leader. Clones are the same detector.
+/// Starts an early election when the leader's process dies. Clones share their state.
 #[derive(Clone)]
 pub struct DeadLeaderDetector {
     raft: Raft,
@@ -43,7 +45,7 @@ pub struct DeadLeaderDetector {
     node: u64,
     eligibility: Eligibility,
     stopping: Stopping,
-    /// One check at a time is enough.
+    /// Set while a check runs. One at a time is enough.
     looking: Arc<AtomicBool>,
 }
 
@@ -51,12 +53,11 @@ pub struct DeadLeaderDetector {
 struct Suspect {
     vote: Vote,
     address: String,
-    /// How many voters stand before this one.
+    /// The number of voters that stand for election before this node.
     rank: u32,
 }
 
 impl DeadLeaderDetector {
-    /// Creates the detector of a node.
     pub fn new(raft: Raft, pool: Pool, node: u64, eligibility: Eligibility, stopping: Stopping) -> Self {
         Self { raft, pool, node, eligibility, stopping, looking: Arc::default() }
     }
@@ -91,11 +92,11 @@ impl DeadLeaderDetector {
         }
         tracing::info!(leader, "the leader's port is closed; standing for election");
         let request = TransferLeaderRequest::<TypeConfig>::new(suspect.vote, self.node, None);
-        // If it can't stand now, the election time-out is still there.
+        // If this node can't stand now, the election timeout is the fallback.
         let _ = self.raft.handle_transfer_leader(request).await;
     }
 
-    /// `None` if this node doesn't follow that leader any more, or can't stand.
+    /// Returns `None` if this node no longer follows `leader`, or can't stand for election.
     fn suspect(&self, leader: u64) -> Option<Suspect> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();

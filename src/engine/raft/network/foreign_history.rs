@@ -16,7 +16,7 @@ use crate::types::{LogId, TypeConfig};
 /// # Errors
 /// If the request's entries contradict the committed ones.
 pub fn check(request: &mut AppendEntriesRequest<TypeConfig>, committed: Option<LogId>) -> Result<(), Status> {
-    // Raft tells a deposed leader of the higher vote.
+    // Let a deposed leader's request through: raft answers it with the higher vote.
     let Some(committed) = committed.filter(|committed| committed.leader_id <= request.vote.leader_id) else {
         return Ok(());
     };
@@ -43,7 +43,7 @@ mod tests {
         codec::log_id_from(&storage::LogId { term, node: 1, index })
     }
 
-    /// A request whose first id is the previous one, and whose last id is committed.
+    /// Builds a request. The first id becomes `prev_log_id`, and the last one the commit index.
     fn request(ids: &[LogId]) -> AppendEntriesRequest<TypeConfig> {
         let entries = ids[1..].iter().map(|id| LogEntry { log_id: *id, payload: Payload::Blank }).collect();
         let (prev_log_id, leader_commit) = (Some(ids[0]), ids.last().copied());

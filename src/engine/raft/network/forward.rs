@@ -1,4 +1,4 @@
-//! What the rest of this server asks of another member.
+//! The server's calls to another member: forwarded writes, read indexes, admin requests and status.
 
 use std::{future::Future, time::Duration};
 
@@ -15,15 +15,15 @@ use super::{
 };
 use crate::{codec, participation::Stage, runtime::Runtime};
 
-/// One member, and how it is reached.
+/// A client for calls to one member.
 pub struct Forwarder<'a> {
-    /// The connections.
+    /// The connections to the other members.
     pub pool: &'a Pool,
-    /// The member.
+    /// The member's id.
     pub to: u64,
-    /// Its peer address.
+    /// The member's peer address.
     pub address: &'a str,
-    /// The longest to wait.
+    /// The timeout for each call.
     pub deadline: Duration,
 }
 
@@ -49,7 +49,7 @@ impl Forwarder<'_> {
     }
 
     fn failure(&self, status: &Status) -> ForwardError {
-        // The service refuses before it does anything with these codes.
+        // The peer service returns these codes only before it has done anything.
         let refused = matches!(status.code(), Code::FailedPrecondition | Code::InvalidArgument | Code::Unimplemented);
         if refused || surely_not_sent(status) {
             return self.unreachable(status);
@@ -142,7 +142,8 @@ impl Forwarder<'_> {
         self.within(client.exchange(request)).await
     }
 
-    /// Whether the member takes part, and the number of its start. `None` if it doesn't answer.
+    /// Asks for the member's stage and the number of its current start. `None` if it doesn't
+    /// answer.
     pub async fn standing(&self) -> Option<(Stage, u64)> {
         let answer = self.ask_status().await.ok()?;
         Some((Stage::of_message(&answer), answer.start))
@@ -152,11 +153,12 @@ impl Forwarder<'_> {
         let request = pb::StatusRequest { sender: self.sender() };
         let mut client = self.client()?;
         let answer = self.within(ask!("forward", self.to, client.status(request))).await;
-        // Nothing is done by it, known or not.
+        // A status request changes nothing, so an unknown outcome counts as unreachable.
         answer.map_err(|error| ForwardError::Unreachable(error.reason()))
     }
 
-    /// Asks who is there. Says why it isn't the one that is meant, if somebody answers.
+    /// Probes the address. If a server other than the intended member answers, returns the
+    /// evidence.
     pub async fn stranger(&self) -> Option<String> {
         let request = pb::StatusRequest { sender: self.sender() };
         let mut client = self.client().ok()?;
@@ -166,7 +168,7 @@ impl Forwarder<'_> {
     }
 }
 
-/// Somebody answered, and can't be the member that was meant.
+/// Whether the error comes from a server that can't be the intended member.
 fn is_stranger(status: &Status) -> bool {
     matches!(status.code(), Code::FailedPrecondition | Code::Unimplemented) || keeps_out(status)
 }

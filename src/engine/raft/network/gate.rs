@@ -1,12 +1,11 @@
-//! How often a member that can't be reached is tried.
+//! Limits the rate of attempts to contact an unreachable member.
 //!
-//! openraft waits between two tries only before a request on a stream, and a stream to a closed
-//! port never gets so far: opening it fails at once, and is tried again at once. Heartbeats, and
-//! the rounds that confirm reads, come on top. So the rate is bounded here, for all of them
-//! together: after a failure one try a pause is let through, whoever makes it, and whatever reaches
-//! the member opens the way to all.
+//! openraft backs off only before a request on an open stream. A stream to a closed port fails to
+//! open, and openraft retries at once. Heartbeats and read confirmations add more attempts. The
+//! gate limits them all together: after a failure it allows one attempt per pause, from any caller.
+//! The first success lifts the limit.
 //!
-//! Votes and transfers don't ask: there are few of them, and each is in a hurry.
+//! Votes and leadership transfers bypass the gate, because they are rare and urgent.
 
 use std::{
     collections::HashMap,
@@ -16,25 +15,25 @@ use std::{
 use parking_lot::Mutex;
 use tonic::{Code, Status};
 
-/// See the module. Members are told apart by their addresses.
+/// The rate limiter for attempts to reach members, which it identifies by address.
 #[derive(Debug)]
 pub struct Gate {
     pause: Duration,
-    /// When the next try may be made, of those that were not reached at the last.
+    /// The earliest time of the next attempt, for each address whose last attempt failed.
     closed: Mutex<HashMap<String, Instant>>,
 }
 
 impl Gate {
-    /// With this pause between two tries.
+    /// Creates a gate that keeps attempts `pause` apart.
     pub fn new(pause: Duration) -> Self {
         Self { pause, closed: Mutex::default() }
     }
 
-    /// Lets a try through that is made now, or says how long to wait. An admitted caller reports
-    /// the result with [`Self::reached`] or [`Self::failed`].
+    /// Asks for permission to make an attempt now. An admitted caller reports the result with
+    /// [`Self::reached`] or [`Self::failed`].
     ///
     /// # Errors
-    /// The time to wait. Somebody else may be let through first then.
+    /// The time to wait. Another caller may be admitted first after that time.
     pub fn enter(&self, address: &str, now: Instant) -> Result<(), Duration> {
         let mut closed = self.closed.lock();
         let Some(until) = closed.get_mut(address) else { return Ok(()) };
@@ -42,19 +41,18 @@ impl Gate {
         if !left.is_zero() {
             return Err(left);
         }
-        // The others wait for what comes of this one.
+        // Make other callers wait for this attempt's result.
         *until = now + self.pause;
         Ok(())
     }
 
-    /// The member answered.
+    /// Records that the member answered, which lifts the limit.
     pub fn reached(&self, address: &str) {
         self.closed.lock().remove(address);
     }
 
-    /// A try failed. Only what no connection was made for, or what a connection broke off under,
-    /// counts: a member that is slow costs no connections, and its heartbeats must not become
-    /// rarer.
+    /// Records a failed attempt. Only failed or broken connections count: a slow member costs no
+    /// new connections, and must keep getting heartbeats at the usual rate.
     pub fn failed(&self, address: &str, status: &Status, now: Instant) {
         if matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled) {
             self.closed.lock().insert(address.to_owned(), now + self.pause);
@@ -74,11 +72,11 @@ mod tests {
     }
 
     #[test]
-    fn all_together_try_once_a_pause() {
+    fn all_callers_share_one_attempt_per_pause() {
         let gate = Gate::new(PAUSE);
         let began = Instant::now();
         let mut tries = 0;
-        // Three that would try every millisecond, for ten seconds.
+        // Three callers try every millisecond for ten seconds.
         for ms in 0..10_000 {
             let now = began + Duration::from_millis(ms);
             for _ in 0..3 {
@@ -92,20 +90,20 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_for_its_turn_gets_it() {
+    fn a_caller_is_admitted_after_the_pause() {
         let gate = Gate::new(PAUSE);
         let now = Instant::now();
         gate.failed(ADDRESS, &refused(), now);
         let left = gate.enter(ADDRESS, now).unwrap_err();
         assert_eq!(left, PAUSE);
         assert_eq!(gate.enter(ADDRESS, now + left), Ok(()));
-        // While that one tries, nobody else does.
+        // During this attempt, other callers must wait.
         assert_eq!(gate.enter(ADDRESS, now + left), Err(PAUSE));
         assert_eq!(gate.enter("other:1", now), Ok(()));
     }
 
     #[test]
-    fn an_answer_opens_the_way_at_once() {
+    fn a_success_lifts_the_limit_at_once() {
         let gate = Gate::new(PAUSE);
         let now = Instant::now();
         gate.failed(ADDRESS, &refused(), now);
@@ -116,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_member_and_one_that_refuses_are_not_kept_waiting() {
+    fn timeouts_and_refusals_cause_no_pause() {
         let gate = Gate::new(PAUSE);
         let now = Instant::now();
         for code in [Code::DeadlineExceeded, Code::FailedPrecondition, Code::InvalidArgument] {

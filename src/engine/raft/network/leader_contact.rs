@@ -1,8 +1,8 @@
-//! Which leader this member hears, and whether the member is cut off.
+//! Tracks which leader this member hears from, and whether the member is cut off.
 //!
-//! Raft follows the leader of its vote, which it also finds on its disk. So a member that starts
-//! alone, or whose leader is long dead, still names that leader. The rest of the server is told of
-//! a leader only while its messages arrive. [`super::leader_watch`] keeps this record current.
+//! Raft takes its leader from its vote, which it may have read from disk. So a member that starts
+//! alone, or whose leader died long ago, still names that leader. The rest of the server sees a
+//! leader only while its messages arrive. [`super::leader_watch`] keeps this record current.
 
 use std::{
     collections::BTreeMap,
@@ -13,10 +13,10 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Why a member that doesn't lead can't serve, although no election explains it.
+/// Why a follower can't serve requests, other than an election in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
-    /// No leader's messages arrive.
+    /// This member receives no messages from any leader.
     Unheard,
     /// This leader's messages arrive, but calls to it fail.
     Unreachable(u64),
@@ -78,7 +78,7 @@ impl LeaderContact {
         self.inner.changed.notified()
     }
 
-    /// Whether this leader's messages arrive.
+    /// Whether this member currently receives messages from this leader.
     pub fn hears(&self, leader: u64) -> bool {
         self.inner.state.lock().recent.contains_key(&leader)
     }
@@ -94,8 +94,8 @@ impl LeaderContact {
         }
     }
 
-    /// Drops the leaders that have been silent for `patience`. Returns the time until the next one
-    /// can be.
+    /// Forgets leaders that have been silent for `patience`. Returns the time until the next one
+    /// may expire.
     pub fn expire(&self, patience: Duration) -> Duration {
         let mut state = self.inner.state.lock();
         let before = state.recent.len();

@@ -1,4 +1,4 @@
-//! Tells a member that is cut off from one that merely waits for an election.
+//! Distinguishes a member that is cut off from one that merely waits for an election.
 //!
 //! During an election, requests should wait: they succeed a moment later. On a member that is cut
 //! off they should fail at once, so that clients move before their leases end. A silent leader
@@ -34,11 +34,12 @@ use crate::{handle::Raft, quorum::has_majorities, runtime::Runtime};
 
 /// The pause between two checks while this member has a leader.
 const CHECK_EVERY: Duration = Duration::from_millis(125);
-/// The bounds of one round of questions, which otherwise takes the longest election timeout.
+/// The bounds for one round of status requests. Within them, a round takes the longest election
+/// timeout.
 const ROUND_MIN: Duration = Duration::from_millis(500);
 const ROUND_MAX: Duration = Duration::from_secs(1);
-/// Rounds in a row that must show the member to be cut off. One alone may fall into a pause of this
-/// process, or end just before the others notice the leader's silence.
+/// The number of consecutive rounds that must find the member cut off. A single round may coincide
+/// with a pause of this process, or end just before the others notice the leader's silence.
 const ROUNDS_CUT_OFF: u32 = 2;
 /// After this many election timeouts without a leader, requests stop waiting for one.
 const ELECTION_TIMEOUTS_MAX: u32 = 10;
@@ -47,11 +48,11 @@ const START_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Keeps a [`LeaderContact`] current.
 pub struct LeaderWatch {
-    /// This member's raft.
+    /// This member's Raft instance.
     pub raft: Raft,
-    /// The connections to the others.
+    /// The connections to the other members.
     pub pool: Pool,
-    /// The record to keep.
+    /// The record that this task updates.
     pub heard: LeaderContact,
     /// The members that don't answer.
     pub peers: Peers,
@@ -64,11 +65,12 @@ struct Configuration {
     own: u64,
     index: u64,
     is_member: bool,
-    /// Two sets during a change of voters, and none while the disk is empty.
+    /// The voters. There are two sets during a membership change (joint consensus), and none while
+    /// the disk is empty.
     voters: Vec<BTreeSet<u64>>,
 }
 
-/// What the other voters' answers show.
+/// The conclusion from the other voters' answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Finding {
     Election,
@@ -92,7 +94,7 @@ impl LeaderWatch {
         }
     }
 
-    /// Never returns.
+    /// Keeps checking whether this member is cut off. Never returns.
     async fn judge(&self) {
         let mut patient_until = Instant::now() + START_PATIENCE;
         loop {
@@ -107,7 +109,7 @@ impl LeaderWatch {
         }
     }
 
-    /// This member if it leads, or else raft's leader if it is heard.
+    /// Returns raft's leader if it is this member, or if its messages arrive.
     fn leader(&self) -> Option<u64> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -235,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_answers_tell_an_election_from_isolation_and_removal() {
+    fn answers_distinguish_an_election_from_isolation_and_removal() {
         let own = Configuration { own: 1, index: 10, is_member: true, voters: vec![BTreeSet::from([1, 2, 3])] };
         let says = |leader, committed_index, ids: &[u64]| {
             [(2, MemberStatus { leader, committed_index, member_ids: ids.to_vec(), ..MemberStatus::default() })]

@@ -9,7 +9,7 @@ use tonic::transport::Server;
 use super::{MESSAGE_BYTES_MAX, service::PeerService};
 use crate::StartError;
 
-/// How long the port's connections may take to end.
+/// How long the port's connections may take to close at shutdown.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The open port, before it is served.
@@ -38,7 +38,7 @@ impl Listener {
         Self { incoming: self.incoming.with_tls(acceptor.also(ringfence_link::PROTOCOL)) }
     }
 
-    /// Opens the port when it is served.
+    /// Only stores the address: the simulation binds the port when serving starts.
     ///
     /// # Errors
     /// None.
@@ -48,7 +48,7 @@ impl Listener {
         Ok(Self { address })
     }
 
-    /// Serves the port until the signal.
+    /// Serves the port until the stop signal.
     pub fn serve(self, service: PeerService, stopping: Stopping) -> Serving {
         let service = Arc::new(service);
         #[cfg(not(madsim))]
@@ -74,7 +74,7 @@ impl Listener {
     }
 }
 
-/// The served port.
+/// The task that serves the peer port.
 pub struct Serving {
     task: Option<tokio::task::JoinHandle<()>>,
 }

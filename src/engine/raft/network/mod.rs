@@ -7,7 +7,7 @@
 //! and [`listen`] opens the port. `link` carries frequent messages in our own frames.
 //! [`dead_leader`] detects a dead leader, and [`leader_contact`] records when a leader last spoke.
 
-/// Calls a member. In simulation the world decides what becomes of the message.
+/// Calls a member. The simulation may drop, delay or duplicate the message.
 macro_rules! ask {
     ($kind:literal, $to:expr, $client:ident.$method:ident($request:ident)) => {{
         #[cfg(not(madsim))]
@@ -45,9 +45,9 @@ pub mod pool;
 pub mod service;
 pub mod trouble;
 
-/// Bytes of a message between members. The largest is a batch of entries:
-/// [`super::log_store::REPLICATE_BYTES_MAX`], passed by at most one entry of requests of 2.1 MiB
-/// each that the proposer batches, and protobuf around them.
+/// Maximum size of a peer message, in bytes. The largest message is a batch of entries. It may
+/// exceed [`super::log_store::REPLICATE_BYTES_MAX`] by one entry, in which the proposer batches
+/// requests of up to 2.1 MiB each, plus protobuf overhead.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
-/// Bytes of a snapshot in one message; fewer in simulation, where snapshots are small.
+/// The size of a snapshot chunk. It is smaller in simulation, where snapshots are small.
 pub const SNAPSHOT_CHUNK_BYTES: usize = if cfg!(madsim) { 1 << 11 } else { 1 << 20 };

@@ -1,4 +1,4 @@
-//! What this member knows of the others beyond raft's configuration.
+//! Facts about other members that raft's configuration lacks: the founders, and reachability.
 
 use std::{
     collections::BTreeMap,
@@ -27,12 +27,12 @@ struct Inner {
 }
 
 impl Peers {
-    /// Keeps the members that the settings list. A member with an empty disk knows no others.
+    /// Stores the initial members from the settings. A member with an empty disk knows no others.
     pub fn set_founders(&self, founders: Vec<Member>) {
         let _ = self.inner.founders.set(founders);
     }
 
-    /// The members that the settings list.
+    /// The initial members from the settings.
     pub fn founders(&self) -> &[Member] {
         self.inner.founders.get().map_or(&[], Vec::as_slice)
     }

@@ -1,4 +1,4 @@
-//! Connections to members, made when they are first used and kept.
+//! Connections to other members, opened on first use and then kept.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -17,36 +17,35 @@ use super::link;
 use super::{MESSAGE_BYTES_MAX, append::Way, gate::Gate, trouble::Troubles};
 use crate::{identity::InstanceId, runtime::Runtime};
 
-/// How long a connection may take to be made.
+/// The timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// The same with TLS, which takes two more round trips, and signatures.
+/// The timeout for opening a TLS connection, which needs two more round trips and signatures.
 #[cfg(not(madsim))]
 const TLS_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a knock at a port may take; a closed one on a machine that lives answers at once.
+/// The timeout for probing a port. A live machine refuses a closed port at once.
 const KNOCK_TIMEOUT: Duration = Duration::from_millis(200);
-/// How often a connection is checked while it is used.
+/// The keepalive interval of a connection in use.
 #[cfg(not(madsim))]
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 
-/// Makes the calls that are made all the time.
+/// The client for frequent calls.
 #[cfg(not(madsim))]
 pub use link::asks::Asking;
-/// Makes the calls that are made all the time. There are no links in simulation, where messages
-/// cost nothing.
+/// The client for frequent calls. The simulation has no links, because its messages cost nothing.
 #[cfg(madsim)]
 pub type Asking = PeerClient<Channel>;
 
-/// What a connection carries. Each member is reached over several, so that a snapshot doesn't hold
-/// up the log, nor the log a heartbeat.
+/// The kind of traffic on a connection. Each lane has its own connection, so that snapshots don't
+/// delay replication, and replication doesn't delay heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lane {
-    /// Heartbeats, votes, transfers.
+    /// Carries heartbeats, vote requests and leadership transfers.
     Urgent,
-    /// The log.
+    /// Carries log replication.
     Log,
-    /// Snapshots.
+    /// Carries snapshots.
     Bulk,
-    /// Requests of the rest of the server.
+    /// Forwarded requests and status calls.
     Forward,
 }
 
@@ -68,7 +67,8 @@ struct Inner {
 }
 
 impl Pool {
-    /// For a node of a cluster. A member that can't be reached is tried once a pause.
+    /// Creates a node's pool. `pause` is the time between attempts to contact an unreachable
+    /// member.
     pub fn new(cluster: u64, node: u64, pause: Duration) -> Self {
         let inner = Inner {
             cluster,
@@ -82,7 +82,7 @@ impl Pool {
         Self { inner: Arc::new(inner), instance: InstanceId::default() }
     }
 
-    /// A pool as [`Pool::new`] makes it, that connects with TLS alone.
+    /// Like [`Pool::new`], but all connections use TLS.
     #[cfg(not(madsim))]
     pub fn with_tls(cluster: u64, node: u64, pause: Duration, connector: ringfence_tls::Connector) -> Self {
         let (reached, gate, troubles) = (Mutex::default(), Gate::new(pause), Troubles::default());
@@ -101,7 +101,7 @@ impl Pool {
         &self.inner.gate
     }
 
-    /// Whom the log tells of, since they can't be reached.
+    /// Decides when to log that a member is unreachable.
     pub fn troubles(&self) -> &Troubles {
         &self.inner.troubles
     }
@@ -111,10 +111,9 @@ impl Pool {
         Sender { cluster: self.inner.cluster, node: self.inner.node, to, readmits: true, instance: self.instance.get() }
     }
 
-    /// The port at this address is surely closed: the machine answers that nobody listens.
+    /// Whether the port is certainly closed: its machine refuses the connection.
     pub async fn is_closed(&self, address: &str) -> bool {
-        // Whether anybody listens is known before TLS begins; who only wants to know that leaves
-        // then.
+        // A TCP connection shows whether the port is open, so skip the TLS handshake.
         #[cfg(not(madsim))]
         if self.inner.tls.is_some() {
             let knocked = Runtime::timeout(KNOCK_TIMEOUT, tokio::net::TcpStream::connect(address)).await;
@@ -131,10 +130,10 @@ impl Pool {
         }
     }
 
-    /// A client on the connection to this address. The connection is made with the first request.
+    /// Returns a gRPC client for this address. It connects at the first request.
     ///
     /// # Errors
-    /// If the address can't be one.
+    /// If the address is invalid.
     pub fn client(&self, address: &str, lane: Lane) -> Result<PeerClient<Channel>, Status> {
         let asking = self.asking(address, lane)?;
         #[cfg(not(madsim))]
@@ -142,11 +141,11 @@ impl Pool {
         Ok(asking)
     }
 
-    /// Makes the calls that go over a link, if the member has any. It is made with the first
+    /// Returns a client that uses a link if the member supports links. It connects at the first
     /// request.
     ///
     /// # Errors
-    /// If the address can't be one.
+    /// If the address is invalid.
     pub fn asking(&self, address: &str, lane: Lane) -> Result<Asking, Status> {
         let mut reached = self.inner.reached.lock();
         let key = (address.to_owned(), lane);
@@ -162,10 +161,11 @@ impl Pool {
         Ok(asking)
     }
 
-    /// The way that the log's stream takes to this address: a link, if the member there has any.
+    /// Opens the transport for a replication stream: a link if the member supports links, or else
+    /// gRPC.
     ///
     /// # Errors
-    /// If the member isn't reached in time, or the address can't be one.
+    /// If the member isn't reached in time, or the address is invalid.
     #[cfg_attr(madsim, expect(clippy::unused_async, reason = "as on real sockets"))]
     pub async fn way_for_the_log(&self, address: &str) -> Result<Way, Status> {
         #[cfg(not(madsim))]
@@ -212,7 +212,7 @@ impl Pool {
     }
 }
 
-/// The request never left this node: the other's port is closed.
+/// Whether the request certainly never left this node, because the other member's port is closed.
 pub fn surely_not_sent(status: &Status) -> bool {
     std::error::Error::source(status).is_some_and(is_refused)
 }

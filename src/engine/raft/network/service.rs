@@ -1,4 +1,4 @@
-//! The peer service: what this member answers to others.
+//! The peer service, which answers requests from other members.
 
 use std::{io, pin::Pin, sync::Arc};
 
@@ -31,35 +31,35 @@ use crate::{
 
 type Snapshot = SnapshotOf<TypeConfig, Box<SnapshotFile>>;
 
-/// Answers members.
+/// Handles requests from other members.
 pub struct PeerService {
     /// Checks each request's sender.
     pub admission: Admission,
     /// Answers questions about the state's hash.
     pub comparison: Comparison,
-    /// Whether this member takes part. If not, it refuses all raft messages.
+    /// Whether this member takes part in Raft. If not, it refuses all Raft messages.
     pub standing: Participation,
-    /// This member's raft.
+    /// This member's Raft instance.
     pub raft: Raft,
-    /// Takes received snapshots.
+    /// Stores received snapshots.
     pub snapshots: Snapshots,
     /// While the disk is full, the member refuses requests that need space.
     pub free_space: FreeSpace,
     /// Whether this member may be elected.
     pub eligibility: Eligibility,
-    /// Changes members.
+    /// Handles membership changes and leadership transfers.
     pub administrator: Administrator,
-    /// The rest of the server.
+    /// Handles forwarded requests.
     pub forwards: Arc<dyn Forwards>,
-    /// Watches over the leader.
+    /// Is notified when the leader's stream breaks.
     pub dead_leader: DeadLeaderDetector,
-    /// Remembers when the leader spoke.
+    /// Records each message from a leader.
     pub heard: LeaderContact,
-    /// Ends the streams.
+    /// The stop signal, which ends the streams.
     pub stopping: Stopping,
 }
 
-/// Answers to the requests on a stream of the log.
+/// The responses on a replication stream.
 pub type AppendAnswers = Pin<Box<dyn Stream<Item = Result<pb::AppendResponse, Status>> + Send>>;
 
 impl PeerService {
@@ -75,13 +75,13 @@ impl PeerService {
         self.raft.append_entries(request).await.map_err(unavailable)
     }
 
-    /// Hands a snapshot to raft, unless the log has its last entry: a heartbeat asks for that, and
-    /// says that it is committed.
+    /// Passes a snapshot to raft, unless the log already has the snapshot's last entry. A heartbeat
+    /// checks for that entry, and marks it as committed.
     ///
-    /// openraft 0.10.0-alpha.37 would take a log that goes beyond the snapshot for one that ends
-    /// with it, and apply nothing more until another entry comes. Appends that arrive after the
-    /// heartbeat do no harm: they also say that the entry is committed, since the leader knew that
-    /// before it wrote the snapshot, and openraft leaves such a snapshot alone.
+    /// openraft 0.10.0-alpha.37 would treat a log that extends beyond the snapshot as ending with
+    /// it, and apply nothing until another entry arrives. Appends that arrive after the heartbeat
+    /// do no harm. They also mark the entry as committed, since the leader knew that before it
+    /// wrote the snapshot, and openraft then ignores the snapshot.
     async fn install(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
         let last = snapshot.meta.last_log_id;
         let heartbeat = AppendEntriesRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };

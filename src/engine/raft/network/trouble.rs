@@ -1,5 +1,4 @@
-//! What keeps this node from a member: in words that say where to look, and in the log where it
-//! lasts.
+//! Explains why a member is unreachable, and logs the reason if the failure persists.
 
 use std::{
     collections::HashMap,
@@ -11,13 +10,13 @@ use std::{
 use parking_lot::Mutex;
 use tonic::{Code, Status};
 
-/// A member that is restarted, or starts a little later than the others, is no trouble.
+/// Shorter failures aren't logged: the member may be restarting, or starting later than the others.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The same is told no more often.
+/// The minimum time between two log messages with the same reason.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// Why a call to a member failed. Transports tend to leave their status bare, and to say at the end
-/// of a chain of sources what happened.
+/// Explains why a call to a member failed. Transports often leave the status message empty, and put
+/// the cause at the end of the error's source chain.
 pub fn reason(status: &Status) -> String {
     if let Some(why) = of_tls(status) {
         return why;
@@ -27,7 +26,7 @@ pub fn reason(status: &Status) -> String {
     }
     let cause = sources(status).last().map(ToString::to_string).unwrap_or_default();
     match (status.code(), status.message()) {
-        // So HTTP/2 calls an answer in the words of something older.
+        // This is how HTTP/2 reports a response in an older protocol.
         _ if cause.contains("frame with invalid size") => {
             "what answers there speaks no gRPC, and is no member's peer port".to_owned()
         }
@@ -45,8 +44,8 @@ fn sources(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
     std::iter::successors(status.source(), |error| (*error).source())
 }
 
-/// Somebody is there, and has TLS where this node has none, or the other way round, or another's
-/// certificate.
+/// Whether a server answered, but TLS doesn't match: only one side uses it, or the certificate
+/// isn't trusted.
 #[cfg(not(madsim))]
 pub fn keeps_out(status: &Status) -> bool {
     use ringfence_tls::{ConnectFailure, TLS_ALONE};
@@ -67,7 +66,7 @@ fn of_tls(status: &Status) -> Option<String> {
     match sources(status).find_map(|error| error.downcast_ref::<ConnectFailure>()) {
         Some(ConnectFailure::Untrusted(why) | ConnectFailure::Broken(why)) => Some(why.clone()),
         Some(ConnectFailure::Unreachable(error)) => Some(of_system(error)),
-        // What a member itself answers has no source.
+        // A status that the member itself returned has no source.
         None => sources(status).any(|error| error.to_string().contains(TLS_ALONE)).then(|| {
             format!("{TLS_ALONE}, and this node has none for members: set peer_tls_cert, peer_tls_key and peer_tls_ca, or name the right port")
         }),
@@ -92,22 +91,22 @@ fn of_system(error: &io::Error) -> String {
     }
 }
 
-/// Members that can't be reached, as the log tells of them.
+/// Tracks unreachable members, to limit log messages about them.
 #[derive(Debug, Default)]
 pub struct Troubles {
-    /// By address.
+    /// The current failures, by address.
     open: Mutex<HashMap<String, Trouble>>,
 }
 
 #[derive(Debug)]
 struct Trouble {
     since: Instant,
-    /// What was told last, and when.
+    /// The last logged reason, and its time.
     told: Option<(String, Instant)>,
 }
 
 impl Troubles {
-    /// A call failed. Says why, if that is to be told now.
+    /// Records a failed call. Returns the reason if it should be logged now.
     pub fn failed(&self, address: &str, status: &Status, now: Instant) -> Option<String> {
         let mut open = self.open.lock();
         let trouble = open.entry(address.to_owned()).or_insert(Trouble { since: now, told: None });
@@ -123,7 +122,7 @@ impl Troubles {
         Some(why)
     }
 
-    /// A call was answered. True if the log was told of trouble.
+    /// Records a successful call. Returns true if it ends a failure that was logged.
     pub fn over(&self, address: &str) -> bool {
         self.open.lock().remove(address).is_some_and(|trouble| trouble.told.is_some())
     }
@@ -157,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_is_told_of_what_lasts_and_that_it_is_over() {
+    fn only_lasting_failures_and_their_end_are_logged() {
         let (troubles, began) = (Troubles::default(), Instant::now());
         let fails = |after, error: io::ErrorKind| troubles.failed("a:1", &status(error.into()), began + after);
         assert_eq!(fails(Duration::ZERO, io::ErrorKind::ConnectionRefused), None);

@@ -1,4 +1,4 @@
-//! Mistakes with snapshots that the simulation can switch on, to prove that its checkers find them.
+//! Planted snapshot bugs. The simulation switches them on to prove that its checkers find them.
 
 use std::{io, time::Duration};
 
@@ -13,12 +13,12 @@ use crate::{
     types::{Payload, SnapshotMeta},
 };
 
-/// How long each of these mistakes takes.
+/// How long each bug leaves the node in its inconsistent state.
 const MEANWHILE: Duration = Duration::from_millis(50);
 
 impl StateMachine {
-    /// Before a snapshot is put in place: tells where it comes, and whether this is a restart. By
-    /// mistake the numbers are put in place first, and the state after a while.
+    /// Runs before a snapshot is installed. Records a coverage mark, and returns whether this is a
+    /// restart. The planted bug publishes the index and revision some time before the state.
     pub(super) async fn install_by_mistake(&self, meta: &SnapshotMeta, state: &State) -> bool {
         let restarted = self.last_applied.is_none();
         hit(if restarted { marks::STARTED_WITH_SNAPSHOT } else { marks::SNAPSHOT_INSTALLED });
@@ -30,7 +30,7 @@ impl StateMachine {
         restarted
     }
 
-    /// By mistake the snapshot's last entry counts as not applied.
+    /// Planted bug: applies the snapshot's last entry a second time.
     pub(super) async fn apply_again_by_mistake(&mut self, meta: &SnapshotMeta) -> Result<(), io::Error> {
         let Some(last) = meta.last_log_id.filter(|_| on(Bug::AppliedTwiceAfterRestart)) else { return Ok(()) };
         for entry in self.log.try_get_log_entries(last.index..=last.index).await? {
@@ -43,7 +43,7 @@ impl StateMachine {
 }
 
 impl Builder {
-    /// By mistake the log goes as soon as a snapshot is begun.
+    /// Planted bug: purges the log before the snapshot is written.
     pub(super) async fn purge_first_by_mistake(&mut self) -> Result<(), io::Error> {
         hit(marks::SNAPSHOT_BUILT);
         if let Some(last) = self.meta.last_log_id.filter(|_| on(Bug::PurgeBeforeSnapshot)) {

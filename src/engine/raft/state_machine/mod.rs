@@ -1,8 +1,8 @@
-//! openraft's state machine: passes what is committed to the [`Replica`], and makes and takes
+//! openraft's state machine: passes committed entries to the [`Replica`], and builds and installs
 //! snapshots.
 //!
-//! The state lives in memory. At the start openraft installs the newest snapshot and applies the
-//! log after it, up to what is known to be committed.
+//! The state lives in memory. At startup, openraft installs the newest snapshot and replays the log
+//! up to the last known commit index.
 
 use std::{io, sync::Arc};
 
@@ -63,7 +63,7 @@ impl StateMachine {
         }
     }
 
-    /// The hashes of the states that this machine has had.
+    /// Returns the state hashes recorded at checkpoints.
     pub fn checkpoints(&self) -> Checkpoints {
         self.checkpoints.clone()
     }
@@ -97,7 +97,7 @@ impl StateMachine {
     }
 }
 
-/// Tells the simulation who votes.
+/// Reports the current voters to the simulation.
 #[cfg(madsim)]
 fn note_voters(membership: &super::types::Membership, proposed_here: bool) {
     let groups: Vec<Vec<u64>> =
@@ -159,8 +159,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    /// Postpones a snapshot that might not fit on disk: a snapshot that fails ends the node. A
-    /// state takes less space in a file than in memory.
+    /// Postpones a snapshot that might not fit on disk: a failed snapshot stops the node. A state
+    /// takes less space in a file than in memory.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         self.growth.snapshot_tried();
         let bytes = self.replica.read(&Stats).map_or(0, |stats| stats.bytes);
@@ -212,7 +212,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Writes a snapshot of the state as it was when this was made, while applying goes on.
+/// Writes a snapshot from a copy of the state, while the state machine keeps applying entries.
 pub struct Builder {
     snapshots: Snapshots,
     log: LogStore,

@@ -1,5 +1,4 @@
-//! Three nodes: they elect, write, lose a leader, come back from their disks, and send each other
-//! snapshots.
+//! Tests small clusters: elections, writes, leader loss, restarts and snapshot transfers.
 
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ async fn writes_survive_the_loss_of_the_leader_and_restarts() {
     let index = propose(&nodes, vec![put("last", "before")]).await;
     same_everywhere(&nodes, index).await;
 
-    // The leader goes; the others go on.
+    // Stop the leader. The others keep accepting writes.
     let at = leader(&nodes).await;
     let gone = nodes.remove(at);
     let id = gone.node.status().id;
@@ -30,11 +29,11 @@ async fn writes_survive_the_loss_of_the_leader_and_restarts() {
     let index = propose(&nodes, vec![put("last", "after")]).await;
     same_everywhere(&nodes, index).await;
 
-    // It comes back from its disk and catches up.
+    // The old leader restarts from its disk and catches up.
     nodes.push(plan.start(id).await);
     same_everywhere(&nodes, index).await;
 
-    // All go and come back.
+    // Restart all nodes.
     stop_all(nodes.drain(..)).await;
     for id in 1..=3 {
         nodes.push(plan.start(id).await);
@@ -99,7 +98,7 @@ async fn a_lagging_follower_gets_a_snapshot() {
     nodes.push(back);
     same_everywhere(&nodes, index).await;
 
-    // What was installed is there after a restart too.
+    // The installed snapshot survives a restart.
     let back = nodes.pop().unwrap();
     back.stop().await;
     nodes.push(plan.start(id).await);
@@ -109,7 +108,7 @@ async fn a_lagging_follower_gets_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_come_and_go_and_lead() {
+async fn members_are_added_promoted_made_leader_and_removed() {
     let plan = Plan::new(4, Disks::memory(4));
     let mut nodes = Vec::new();
     for id in 1..=3 {
@@ -147,7 +146,7 @@ async fn members_come_and_go_and_lead() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_without_a_quorum_is_none_and_keeps_nobody_waiting() {
+async fn a_leader_without_a_quorum_stops_acting_as_leader_and_fails_writes_early() {
     let plan = Plan::new(3, Disks::memory(3));
     let mut nodes = plan.start_cluster().await;
     propose(&nodes, vec![put("a", "1")]).await;
@@ -156,15 +155,15 @@ async fn a_leader_without_a_quorum_is_none_and_keeps_nobody_waiting() {
     let id = leads.status().id;
     until("a majority answers the leader", || leads.status().leader == Some(id)).await;
 
-    // One that answers is enough, and none isn't.
+    // One live follower makes a quorum; the leader alone doesn't.
     nodes.pop().unwrap().node.die().await;
     let entry = |key| ringfence_core::Entry { requests: vec![put(key, "2")], ..ringfence_core::Entry::default() };
     leads.propose(entry("b")).await.unwrap();
     until("a majority still answers the leader", || leads.status().leader == Some(id)).await;
     let left = nodes.pop().unwrap().node;
     left.die().await;
-    // Nobody takes it, and who waits learns that it isn't known what becomes of it, long before the
-    // time for a quorum is over.
+    // No follower receives this entry. The caller gets an unknown outcome long before the quorum
+    // timeout.
     assert_eq!(leads.propose(entry("c")).await, Err(ProposeError::Unknown));
     let seen = leads.leadership();
     assert!(seen.cut_off && !seen.is_me && seen.leader.is_none(), "{seen:?}");
@@ -174,7 +173,7 @@ async fn a_leader_without_a_quorum_is_none_and_keeps_nobody_waiting() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_starts_alone_says_that_it_knows_no_leader() {
+async fn a_follower_that_starts_alone_reports_no_leader() {
     let plan = Plan::new(3, Disks::memory(3));
     let nodes = plan.start_cluster().await;
     propose(&nodes, vec![put("a", "1")]).await;
@@ -184,31 +183,31 @@ async fn a_follower_that_starts_alone_says_that_it_knows_no_leader() {
     for running in nodes {
         running.node.die().await;
     }
-    // Its vote, which names the leader, is on its disk; and nobody is there whom it could follow.
+    // The vote on the follower's disk still names the leader, which is dead.
     let again = plan.start(follows).await;
     assert_eq!(again.node.status().leader, None);
     again.node.die().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_is_alone_is_a_quorum() {
+async fn a_single_member_is_its_own_quorum() {
     let plan = Plan::new(1, Disks::memory(1));
     let nodes = plan.start_cluster().await;
     leader(&nodes).await;
-    // Nobody else is heard, and long enough for that to be noticed.
+    // Wait long enough for a leader to notice that no follower answers.
     tokio::time::sleep(Duration::from_millis(plan.settings(1).election_timeout_ms_max + 100)).await;
     assert_eq!(nodes[0].node.status().leader, Some(1));
     nodes[0].node.die().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transfer_to_anyone_says_who_leads() {
+async fn a_transfer_without_a_target_returns_the_new_leader() {
     let plan = Plan::new(3, Disks::memory(3));
     let nodes = plan.start_cluster().await;
     propose(&nodes, vec![put("a", "1")]).await;
     let at = leader(&nodes).await;
     let leads = nodes[at].node.status().id;
-    // Asked through a follower, which may hear of the new leader later than it gets the answer.
+    // Ask through a follower, which may get the response before it hears from the new leader.
     let follower = &nodes[(at + 1) % 3];
     until("the follower knows the leader", || follower.node.leadership().leader == Some(leads)).await;
     let done = follower.node.forward_admin(leads, Admin::TransferLeader { id: 0 }, PATIENCE).await.unwrap();
@@ -238,7 +237,7 @@ async fn a_failed_sync_ends_the_node_and_power_cuts_lose_nothing_acknowledged() 
     plan.disks.disk(id).fail_syncs(false);
     propose(&nodes, vec![put("b", "2")]).await;
 
-    // The power goes for all of them.
+    // Cut the power of all nodes.
     for id in 1..=3 {
         plan.disks.disk(id).crash();
     }
@@ -280,13 +279,13 @@ async fn leadership_is_watched_and_handed_over() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_leader_is_noticed_by_its_closed_connection() {
     let mut plan = Plan::new(3, Disks::memory(3));
-    // Far beyond the patience of the test: only the closed connection can bring an election.
+    // Far longer than the test waits, so only the closed connection can cause an election.
     plan.election_timeout_ms = 10 * PATIENCE.as_millis() as u64;
     let mut nodes = plan.start_cluster().await;
-    // The first election is the test's doing.
+    // Trigger the first election by hand.
     let mut turns = nodes.iter().cycle();
     while !nodes.iter().any(|running| running.node.leadership().is_me) {
-        // Each in its turn: whose log is behind can't win.
+        // Try each node in turn, because one whose log is behind can't win.
         turns.next().unwrap().node.stand().await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -309,7 +308,7 @@ async fn a_dead_leader_is_noticed_by_its_closed_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_stays_short_by_its_bytes() {
+async fn the_log_is_purged_when_it_reaches_the_byte_limit() {
     let mut plan = Plan::new(1, Disks::sled());
     plan.snapshot_bytes = 1 << 20;
     let nodes = plan.start_cluster().await;

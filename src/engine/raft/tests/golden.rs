@@ -1,7 +1,7 @@
-//! What stands on disk, and what members say to each other, is read by every later version: the
-//! files in `tests/data/golden` hold both as the first version wrote them. A file that is missing
-//! is made by a test run with `RINGFENCE_GOLDEN=write`; one that is there is never changed, since
-//! versions that wrote it are in use.
+//! Checks that every later version reads the disk formats and peer messages of the first. The files
+//! in `tests/data/golden` hold both, as the first version wrote them. A test run with
+//! `RINGFENCE_GOLDEN=write` creates missing files. Never change an existing file: the versions that
+//! wrote it are in use.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,7 +29,7 @@ use crate::{
 
 pub const CLUSTER: u64 = 7;
 
-/// The parts of a golden file: each with its length before it.
+/// Reads a golden file's length-prefixed parts.
 pub fn golden(name: &str, written_now: &[Bytes]) -> Vec<Bytes> {
     let path = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/data/golden")).join(name);
     if !path.exists() && std::env::var("RINGFENCE_GOLDEN").is_ok_and(|wish| wish == "write") {
@@ -66,15 +66,15 @@ fn requests() -> Vec<Request> {
     samples::commands().into_iter().map(Request::from).chain(numbered).collect()
 }
 
-/// One entry of each kind, and in the last one command of each kind.
+/// Returns one entry of each kind. The last one holds one command of each kind.
 fn entries() -> Vec<LogEntry> {
     let entry = Entry { clock_ms: 5, wall_ms: 6, requests: requests() };
     let payloads = [Payload::Blank, Payload::Membership(membership()), Payload::Normal(Proposal::new(&entry).unwrap())];
     (0..).zip(payloads).map(|(index, payload)| LogEntry { log_id: place(index), payload }).collect()
 }
 
-/// With one of everything that a state holds: sessions, keys with a history, numbered requests,
-/// owners and waiters of each mode.
+/// Builds a state with every kind of content: sessions, keys with history, numbered requests, and
+/// owners and waiters in each mode.
 fn state() -> State {
     let session = SessionId(5);
     let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 10_000, format!("owner {id}")));
@@ -111,7 +111,7 @@ fn state() -> State {
 }
 
 #[test]
-fn records_of_the_log() {
+fn log_records_match_the_golden_file() {
     let now: Vec<Bytes> = entries().iter().map(record::seal_entry).collect();
     let then = golden("format-1.log", &now);
     let read: Vec<LogEntry> = (0..).zip(&then).map(|(index, part)| record::open_entry(index, part).unwrap()).collect();
@@ -120,7 +120,7 @@ fn records_of_the_log() {
 }
 
 #[test]
-fn marks() {
+fn marks_match_the_golden_file() {
     let vote = pb::Vote { term: 3, node: 2, committed: true };
     let id = codec::log_id_to(&place(9));
     let identity = pb::Identity { format: 1, cluster: CLUSTER, node: 2, ..pb::Identity::default() };
@@ -139,7 +139,7 @@ fn marks() {
 }
 
 #[test]
-fn snapshots() {
+fn the_golden_snapshot_is_readable() {
     let meta = SnapshotMeta {
         last_log_id: Some(place(9)),
         last_membership: StoredMembership::new(Some(place(8)), membership()),
@@ -150,8 +150,7 @@ fn snapshots() {
     let (read_meta, read) = format::read(&mut &then[0][..], CLUSTER).unwrap();
     assert_eq!(read_meta, meta);
     assert_eq!(read.verify_invariants(), Ok(()));
-    // Also: what these requests do today is what they did then, or members of two versions would
-    // part.
+    // These requests must still have the same effect, or members of two versions would diverge.
     assert_eq!(read.read(&Stats), state().read(&Stats));
 }
 
@@ -190,8 +189,7 @@ fn peer_messages() -> Vec<Bytes> {
     ]
 }
 
-/// A message goes through this version as it came, and a field that only a newer one knows is no
-/// hindrance.
+/// Checks that a message survives a round trip unchanged, and that unknown fields are ignored.
 pub fn goes_through<M: Message + Default + PartialEq + std::fmt::Debug>(what: &'static str, part: &Bytes) {
     let read: M = codec::decode(what, part).unwrap();
     assert_eq!(&read.encode_to_vec(), part, "{what}");
@@ -201,7 +199,7 @@ pub fn goes_through<M: Message + Default + PartialEq + std::fmt::Debug>(what: &'
 }
 
 #[test]
-fn messages_between_members() {
+fn peer_messages_match_the_golden_file() {
     let then = golden("format-1.peer", &peer_messages());
     assert_eq!(then, peer_messages(), "what is sent now, an older version must read");
     goes_through::<peer::AppendRequest>("append", &then[0]);
@@ -214,7 +212,7 @@ fn messages_between_members() {
 }
 
 #[test]
-fn a_newer_snapshot_is_refused_by_its_number() {
+fn a_snapshot_of_a_newer_format_is_refused() {
     let header = pb::SnapshotHeader { format: format::FORMAT + 1, ..pb::SnapshotHeader::default() };
     let mut frames = ringfence_proto::frames::FrameWriter::new(Vec::new(), format::MAGIC).unwrap();
     frames.write(&header.encode_to_vec()).unwrap();
@@ -225,9 +223,9 @@ fn a_newer_snapshot_is_refused_by_its_number() {
     assert_eq!(error.kind(), io::ErrorKind::Unsupported);
 }
 
-/// A kind of entry or of command that a newer version brought must not be passed over.
+/// An entry or command from a newer version must not be skipped silently.
 #[test]
-fn what_a_newer_version_brought_is_refused() {
+fn unknown_entries_and_commands_are_refused() {
     let unknown_kind = pb::LogRecord { log_id: Some(codec::log_id_to(&place(1))), payload: None };
     let error = codec::record_from(unknown_kind).unwrap_err();
     assert!(error.to_string().contains("newer version"), "{error}");

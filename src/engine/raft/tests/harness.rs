@@ -1,4 +1,4 @@
-//! A few nodes in this process.
+//! Runs small clusters inside the test process.
 
 use std::{
     future::Future,
@@ -31,10 +31,10 @@ use crate::{
 };
 
 pub const CLUSTER: u64 = 0xc1;
-/// Far beyond what anything here takes; a test that waits so long has failed.
+/// Far longer than any step takes. A test that waits this long has failed.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What the rest of a server does: passes on to the node.
+/// Stands in for the rest of the server: passes forwarded requests to the node.
 #[derive(Default)]
 pub struct Rest {
     node: parking_lot::Mutex<Option<Node>>,
@@ -74,7 +74,7 @@ impl Forwards for Rest {
     }
 }
 
-/// One node and what belongs to it.
+/// A running node with its replica.
 pub struct Running {
     pub node: Node,
     pub replica: Arc<Replica>,
@@ -84,12 +84,12 @@ pub struct Running {
 impl Running {
     pub async fn stop(self) {
         self.node.stop().await;
-        // The rest of the server holds the node, and the node the rest.
+        // Break the reference cycle between the node and `rest`.
         self.rest.node.lock().take();
     }
 }
 
-/// Where the nodes keep their data.
+/// The storage that the test nodes use for their data.
 pub enum Disks {
     Sled(TempDir),
     Memory(Vec<MemoryDisk>),
@@ -126,15 +126,14 @@ impl Disks {
     }
 }
 
-/// Where nodes listen: below the ports that the system hands out, and not where clusters of real
-/// processes look for theirs.
+/// The nodes' ports: below the ephemeral range, and apart from those of clusters of real processes.
 const PORTS: Numbers<u16> = 10_000..20_000;
 
-/// An address that nobody else in this process is given. One that the system hands out may be given
-/// to somebody else while its node is down.
+/// Returns an address that is unique in this process. An ephemeral port could be reassigned while
+/// its node is down.
 fn address() -> SocketAddr {
     static TAKEN: AtomicU16 = AtomicU16::new(0);
-    // Processes begin at different places, so that they seldom meet.
+    // Each process starts at a different port, so that collisions are rare.
     let start = std::process::id().wrapping_mul(97) as usize % PORTS.len();
     let numbers = std::iter::repeat_with(|| usize::from(TAKEN.fetch_add(1, Ordering::Relaxed))).take(PORTS.len());
     let ports = numbers.map(|taken| PORTS.start + ((start + taken) % PORTS.len()) as u16);
@@ -142,7 +141,7 @@ fn address() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], free.next().expect("a free port")))
 }
 
-/// The plan of a cluster: what stays when nodes come and go.
+/// A cluster's disks, addresses and settings, which outlive restarts of its nodes.
 pub struct Plan {
     pub disks: Disks,
     pub addresses: Vec<SocketAddr>,
@@ -155,8 +154,7 @@ pub struct Plan {
 impl Plan {
     pub fn new(nodes: usize, disks: Disks) -> Self {
         let addresses = (0..nodes).map(|_| address()).collect();
-        // The machine of the tests may be busy: elections that come too early would only make them
-        // long.
+        // The test machine may be busy, and needless elections would only slow the tests down.
         let election_timeout_ms = 1000;
         let (snapshot_entries, keep_entries, snapshot_bytes) = (100_000, 10_000, 64 << 20);
         Self { disks, addresses, snapshot_entries, keep_entries, snapshot_bytes, election_timeout_ms }
@@ -170,7 +168,7 @@ impl Plan {
         settings.snapshot_bytes = self.snapshot_bytes;
         settings.election_timeout_ms_min = self.election_timeout_ms;
         settings.election_timeout_ms_max = 2 * self.election_timeout_ms;
-        // The outcome may be unknown for another reason.
+        // A long timeout, so that an unknown outcome in a test has another cause.
         settings.quorum_timeout = PATIENCE;
         settings
     }
@@ -210,7 +208,7 @@ pub async fn start(settings: NodeSettings) -> Result<Running, StartError> {
     Ok(Running { node, replica, rest })
 }
 
-/// Waits until one of the nodes leads, and says which by its place.
+/// Waits until one of the nodes leads, and returns its position in `nodes`.
 pub async fn leader(nodes: &[Running]) -> usize {
     let found = async {
         loop {
@@ -248,7 +246,7 @@ pub fn put(key: &str, value: impl Into<Bytes>) -> Request {
     Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() }).into()
 }
 
-/// Proposes on whoever leads, until it is surely done. Puts of equal values may be done twice.
+/// Proposes on the current leader, and retries until it succeeds. A put may be applied twice.
 pub async fn propose(nodes: &[Running], requests: Vec<Request>) -> u64 {
     let done = async {
         loop {
@@ -281,7 +279,7 @@ pub fn hash(running: &Running) -> u64 {
     running.replica.read(&Stats).unwrap().hash
 }
 
-/// Waits until something is so.
+/// Waits until the condition holds.
 pub async fn until(what: &str, mut so: impl FnMut() -> bool) {
     let wait = async {
         while !so() {
@@ -291,7 +289,8 @@ pub async fn until(what: &str, mut so: impl FnMut() -> bool) {
     assert!(tokio::time::timeout(PATIENCE, wait).await.is_ok(), "never: {what}");
 }
 
-/// A leader takes no change before its first entry is committed: asks until it does.
+/// Retries an admin request until the leader accepts it, which it does only after its first entry
+/// is committed.
 pub async fn once_ready<F: Future<Output = Result<AdminDone, AdminError>>>(
     ask: impl Fn() -> F,
 ) -> Result<AdminDone, AdminError> {
@@ -308,7 +307,7 @@ pub async fn once_ready<F: Future<Output = Result<AdminDone, AdminError>>>(
     tokio::time::timeout(PATIENCE, asking).await.expect("it never takes a change")
 }
 
-/// The network of a member 1 whose disk is empty, for tests that speak in its place.
+/// Builds the network of a member 1 with an empty disk, for tests that impersonate that member.
 pub async fn network(pause: Duration) -> Network {
     let address = SocketAddr::from(([127, 0, 0, 1], 0));
     let settings = NodeSettings::new(CLUSTER, 1, address, DataPlace::Memory(MemoryDisk::new()));

@@ -35,7 +35,7 @@ async fn grown(plan: &Plan) -> Vec<Running> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_false_founder_and_the_majority_leave_each_other_alone() {
+async fn a_wrongly_founded_cluster_and_the_original_refuse_each_other() {
     let plan = Plan::new(3, Disks::sled());
     for running in grown(&plan).await {
         kill(running).await;

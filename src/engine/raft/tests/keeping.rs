@@ -1,10 +1,10 @@
-//! What stays of the log before a snapshot, for members that lag a little.
+//! Tests how much of the log is kept before a snapshot, for members that lag a little.
 
 use ringfence_consensus::Membership as _;
 
 use super::harness::{Disks, Plan, Running, applied, leader, propose, put, stop_all, until};
 
-/// Writes as much as three snapshots take, each of so many entries.
+/// Writes enough for three snapshots of `entries` entries each.
 async fn write(nodes: &[Running], entries: u64, bytes: usize) -> u64 {
     let mut index = 0;
     for n in 0..4 * entries {
@@ -15,7 +15,7 @@ async fn write(nodes: &[Running], entries: u64, bytes: usize) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_lags_by_less_than_is_kept_gets_the_log() {
+async fn a_member_that_lags_within_the_kept_entries_needs_no_snapshot() {
     let plan = Plan { snapshot_entries: 20, keep_entries: 1000, ..Plan::new(3, Disks::memory(3)) };
     let mut nodes = plan.start_cluster().await;
     propose(&nodes, vec![put("a", "1")]).await;
@@ -34,7 +34,7 @@ async fn a_member_that_lags_by_less_than_is_kept_gets_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn so_many_entries_stay_before_a_snapshot_and_the_others_go() {
+async fn the_log_is_purged_except_for_the_kept_entries() {
     let plan = Plan { snapshot_entries: 20, keep_entries: 50, ..Plan::new(1, Disks::memory(1)) };
     let nodes = plan.start_cluster().await;
     write(&nodes, 50, 10).await;
@@ -47,17 +47,17 @@ async fn so_many_entries_stay_before_a_snapshot_and_the_others_go() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn entries_that_take_too_many_bytes_do_not_stay() {
+async fn kept_entries_are_also_limited_by_bytes() {
     let mut plan = Plan::new(1, Disks::sled());
     plan.snapshot_bytes = 1 << 20;
     let nodes = plan.start_cluster().await;
     for n in 0..100 {
         propose(&nodes, vec![put(&format!("k{}", n % 7), vec![n as u8; 60_000])]).await;
     }
-    // Of 10 000 that may stay, all would.
+    // The entry limit of 10 000 alone would keep them all.
     until("the log is purged", || nodes[0].node.status().purged > 50).await;
     stop_all(nodes).await;
-    // What lies where is known after a start, too.
+    // The byte limit also works after a restart.
     let running = plan.start(1).await;
     let before = running.node.status().purged;
     let nodes = [running];

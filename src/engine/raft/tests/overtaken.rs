@@ -1,6 +1,6 @@
-//! A snapshot that reaches a follower whose log goes beyond it: openraft 0.10.0-alpha.37 would take
-//! the log for one that ends with the snapshot. A debug build of it ends there, a release build
-//! applies nothing until another entry comes.
+//! Tests a snapshot that reaches a follower whose log extends beyond it. openraft 0.10.0-alpha.37
+//! would treat the log as ending with the snapshot: a debug build panics, and a release build
+//! applies nothing until another entry arrives.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ fn at(term: u64, index: u64) -> LogId {
     LogId { leader_id: LeaderId { term, node_id: 1 }, index }
 }
 
-/// Node 1 leads, as far as node 2 can tell: this test speaks for it.
+/// Impersonates node 1 as the leader of node 2.
 struct Leader {
     network: Network,
     member: Addresses,
@@ -36,7 +36,7 @@ impl Leader {
         Self { network, member, log }
     }
 
-    /// Entries of this term behind `previous`, up to `last`.
+    /// Sends entries of this term, from after `previous` up to `last`.
     async fn append(&mut self, term: u64, previous: Option<LogId>, last: u64, committed: u64) {
         let first = previous.map_or(0, |previous| previous.index + 1);
         let entries = (first..=last).map(|index| LogEntry { log_id: at(term, index), payload: Payload::Blank });
@@ -78,7 +78,7 @@ async fn a_follower_whose_log_goes_beyond_a_snapshot_applies_what_is_committed()
     leader.append(1, None, 9, 3).await;
     applied(&follower, 3).await;
     leader.send_snapshot(1, 5).await;
-    // The leader has nothing more to say than that all is committed.
+    // The leader sends no new entries, only the commit index.
     leader.append(1, Some(at(1, 9)), 9, 9).await;
     applied(&follower, 9).await;
     until("the status to say so", || follower.node.status().last_log == 9).await;
@@ -92,7 +92,7 @@ async fn a_snapshot_replaces_a_log_that_is_shorter_or_another_leaders() {
     leader.send_snapshot(1, 5).await;
     until("the status to say so", || follower.node.status().snapshot == 5).await;
     applied(&follower, 5).await;
-    // Nobody else had these.
+    // These entries never commit: the next leader doesn't have them.
     leader.append(1, Some(at(1, 5)), 9, 5).await;
     leader.send_snapshot(2, 7).await;
     until("the status to say so", || follower.node.status().snapshot == 7).await;

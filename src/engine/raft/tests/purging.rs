@@ -1,4 +1,4 @@
-//! The log is purged while somebody reads it.
+//! Tests reads that race with a purge of the log.
 
 use std::sync::{
     Arc,
@@ -19,7 +19,7 @@ fn id(index: u64) -> LogId {
     LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index }
 }
 
-/// With entries 0 to 9, of which 0 to 4 are purged.
+/// Builds a log with entries 0 to 9, and purges 0 to 4.
 async fn purged() -> LogStore {
     let (mut log, _) = build(DataPlace::Memory(MemoryDisk::new()));
     let entries = (0..10).map(|index| LogEntry { log_id: id(index), payload: Payload::Blank });
@@ -33,7 +33,7 @@ fn indexes(entries: &[LogEntry]) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn replication_never_gets_entries_behind_a_hole() {
+async fn replication_never_skips_purged_entries() {
     let mut log = purged().await;
     assert_eq!(indexes(&log.limited_get_log_entries(5, 10).await.unwrap()), [5, 6, 7, 8, 9]);
     let told = Arc::new(AtomicBool::new(false));
@@ -45,14 +45,14 @@ async fn replication_never_gets_entries_behind_a_hole() {
 }
 
 #[tokio::test]
-async fn what_is_gone_is_missing_at_the_beginning_only() {
+async fn a_range_read_omits_only_the_purged_prefix() {
     let mut log = purged().await;
     assert_eq!(indexes(&log.try_get_log_entries(2..8).await.unwrap()), [5, 6, 7]);
     assert_eq!(indexes(&log.try_get_log_entries(0..3).await.unwrap()), [0; 0]);
 }
 
 #[tokio::test]
-async fn what_is_to_be_applied_must_be_there() {
+async fn reading_purged_entries_for_apply_fails() {
     let mut log = purged().await;
     let whole: Vec<_> = log.entries_stream(5..9).await.collect().await;
     assert!(whole.len() == 4 && whole.iter().all(Result::is_ok), "{whole:?}");

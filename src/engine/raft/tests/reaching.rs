@@ -20,7 +20,7 @@ use crate::{
     types::{Addresses, LeaderId, TypeConfig, Vote},
 };
 
-/// A port that takes connections and closes them, and counts them.
+/// A port that accepts connections, counts them and closes them.
 struct Port {
     address: SocketAddr,
     taken: Arc<AtomicUsize>,
@@ -31,7 +31,7 @@ impl Port {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, taken) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
         let counting = taken.clone();
-        // Ends with the process.
+        // The thread runs until the process exits.
         std::thread::spawn(move || {
             for connection in listener.incoming() {
                 counting.fetch_add(1, Ordering::SeqCst);
@@ -41,8 +41,8 @@ impl Port {
         Self { address, taken }
     }
 
-    /// How many connections were made so far: one more is made, which stands behind all others, and
-    /// taken off again.
+    /// Returns the number of connections so far. It first makes one more, uncounted, to be sure
+    /// that all earlier ones were accepted.
     async fn connections(&self) -> usize {
         let before = self.taken.load(Ordering::SeqCst);
         let mut last = TcpStream::connect(self.address).unwrap();
@@ -61,7 +61,7 @@ fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_was_not_reached_is_left_alone_for_a_pause() {
+async fn an_unreachable_member_is_not_contacted_during_the_pause() {
     let port = Port::open();
     // Longer than any test takes.
     let mut network = network(Duration::from_secs(3600)).await;
@@ -75,7 +75,7 @@ async fn a_member_that_was_not_reached_is_left_alone_for_a_pause() {
     for _ in 0..100 {
         assert!(beats.append_entries(heartbeat(), option()).await.is_err());
     }
-    // Nor do others of the same member's links: the stream of the log waits for its turn.
+    // The pause covers all links to the member: the replication stream waits too.
     let mut log = network.new_client(2, &member).await;
     let requests = futures::stream::pending::<AppendEntriesRequest<TypeConfig>>();
     let opening = log.stream_append(requests, option());
@@ -104,7 +104,7 @@ async fn a_founder_asks_for_no_vote_until_it_takes_part() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_takes_a_link_to_a_member_that_has_any() {
+async fn replication_uses_a_link_if_the_member_supports_links() {
     let plan = Plan::new(1, Disks::memory(1));
     let nodes = plan.start_cluster().await;
     let pool = Pool::new(CLUSTER, 2, Duration::from_secs(1));

@@ -1,12 +1,12 @@
-//! Voters go, and learners become some: not where that would leave the cluster without a majority
-//! that answers, unless it is forced.
+//! Tests that removals and promotions are refused, unless forced, if they would leave the cluster
+//! without a live majority.
 
 use ringfence_consensus::{Admin, AdminDone, AdminError, Consensus as _, Membership as _};
 
 use super::harness::{Disks, PATIENCE, Plan, Running, leader, once_ready, propose, put, until, value};
 use crate::Node;
 
-/// A cluster that has a leader: that one and its id, and the two others.
+/// Starts three nodes. Returns the leader, its id and the two followers.
 async fn three(plan: &Plan) -> (Running, u64, [Running; 2]) {
     let mut nodes = plan.start_cluster().await;
     propose(&nodes, vec![put("a", "1")]).await;
@@ -25,12 +25,12 @@ fn members(node: &Node) -> Vec<(u64, bool)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_voter_stays_where_those_left_would_be_no_majority() {
+async fn a_removal_that_leaves_no_live_majority_is_refused() {
     let plan = Plan::new(3, Disks::memory(3));
     let (leads, id, [lives, dies]) = three(&plan).await;
     let (living, dead) = (lives.node.status().id, dies.node.status().id);
     let before = members(&leads.node);
-    // Dead only just now: that it answered a moment ago doesn't count.
+    // The member has only just died. Its earlier answers must not count.
     dies.node.die().await;
     let refusal = |id| Err(AdminError::QuorumAtRisk { id, reachable: 1, needed: 2, silent: vec![dead] });
     let (follower, itself) = tokio::join!(remove(&leads.node, living), remove(&leads.node, id));
@@ -39,7 +39,7 @@ async fn a_voter_stays_where_those_left_would_be_no_majority() {
     assert_eq!(members(&leads.node), before);
     assert!(leads.node.leadership().is_me, "it leads on where it can't go");
 
-    // The dead one may go; then, of two that live, either.
+    // The dead member can be removed, and then either of the two live ones.
     remove(&leads.node, dead).await.unwrap();
     remove(&leads.node, living).await.unwrap();
     assert_eq!(members(&leads.node), [(id, true)]);
@@ -51,7 +51,7 @@ async fn a_voter_stays_where_those_left_would_be_no_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forced_removal_is_done_once_those_left_are_back() {
+async fn a_forced_removal_completes_once_the_remaining_voters_are_back() {
     let plan = Plan::new(3, Disks::memory(3));
     let (leads, id, [lives, dies]) = three(&plan).await;
     let (living, dead) = (lives.node.status().id, dies.node.status().id);
@@ -70,7 +70,7 @@ async fn a_forced_removal_is_done_once_those_left_are_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_leads_hands_over_before_it_is_removed() {
+async fn a_leader_hands_over_before_it_is_removed() {
     let plan = Plan::new(3, Disks::memory(3));
     let (leads, id, others) = three(&plan).await;
     let told = remove(&leads.node, id).await;
@@ -91,7 +91,7 @@ async fn who_leads_hands_over_before_it_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_learner_that_died_is_promoted_by_force_alone() {
+async fn a_dead_learner_is_promoted_only_by_force() {
     let plan = Plan::new(4, Disks::memory(4));
     let mut nodes = Vec::new();
     for id in 1..=3 {
@@ -111,7 +111,7 @@ async fn a_learner_that_died_is_promoted_by_force_alone() {
     assert!(matches!(refused, Err(AdminError::LearnerLags { id: 4, silent: true, .. })), "{refused:?}");
     leads.admin(Admin::Promote { id: 4, force: true }).await.unwrap();
     assert!(members(&leads).contains(&(4, true)));
-    // Three of four are left, of which two must agree.
+    // Three voters remain, and two of them must answer.
     remove(&leads, 4).await.unwrap();
     for running in nodes {
         running.stop().await;

@@ -1,4 +1,4 @@
-//! Disks that a node must refuse, and what it says.
+//! Tests the disks that a node must refuse, and its error messages.
 
 use ringfence_consensus::Membership as _;
 
@@ -38,7 +38,7 @@ async fn data_of_another_cluster_or_node_is_refused() {
     let error = refusal(settings).await;
     assert!(matches!(error, StartError::OtherNode { found: 1, expected: 2, .. }), "{error}");
 
-    // Nothing was lost by trying.
+    // The refused starts damaged nothing.
     let running = plan.start(1).await;
     let index = propose(std::slice::from_ref(&running), vec![put("last", "v")]).await;
     applied(&running, index).await;
@@ -47,7 +47,7 @@ async fn data_of_another_cluster_or_node_is_refused() {
 }
 
 #[tokio::test]
-async fn a_started_node_knows_at_once_what_its_disk_has() {
+async fn a_restarted_node_reports_its_stored_term_and_log_at_once() {
     let plan = one_with_data(Disks::sled()).await;
     let running = plan.start(1).await;
     let status = running.node.status();
@@ -56,12 +56,12 @@ async fn a_started_node_knows_at_once_what_its_disk_has() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_in_use_is_refused() {
+async fn a_directory_or_port_in_use_is_refused() {
     let plan = one_with_data(Disks::sled()).await;
     let running = plan.start(1).await;
     let error = refusal(plan.settings(1)).await;
     assert!(matches!(error, StartError::InUse { .. }), "{error}");
-    // Another directory, the same port.
+    // A node with another directory but the same port can't start either.
     let elsewhere = tempfile::tempdir().unwrap();
     let mut settings = plan.settings(1);
     settings.data = DataPlace::Directory(elsewhere.path().join("data"));
@@ -71,7 +71,7 @@ async fn what_is_in_use_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_directory_that_cannot_be_is_refused() {
+async fn an_unusable_directory_or_invalid_settings_are_refused() {
     let plan = Plan::new(1, Disks::sled());
     let file = plan.disks.directory(1);
     std::fs::write(&file, b"a file").unwrap();

@@ -1,4 +1,4 @@
-//! Leadership goes to voters that can lead. A leader that finds none keeps it.
+//! Tests that leadership goes only to voters that can lead, and stays put if there is none.
 
 use ringfence_consensus::{Admin, AdminDone, AdminError, Consensus as _, Ineligibility, Ineligible, Membership as _};
 
@@ -8,7 +8,7 @@ use super::harness::{
 
 const RESERVE: u64 = 64 << 20;
 
-/// A cluster that has a leader: that one, and the two others.
+/// Starts three nodes. Returns the leader and the two followers.
 async fn three(plan: &Plan) -> (Running, [Running; 2]) {
     let mut nodes = plan.start_cluster().await;
     let index = propose(&nodes, vec![put("a", "1")]).await;
@@ -41,7 +41,7 @@ async fn a_voter_that_is_down_is_not_handed_leadership() {
     // Leadership goes to the only living follower.
     assert_eq!(transfer(&leads, 0).await, Ok(AdminDone { leader: Some(lives.node.status().id) }));
     until("it leads", || lives.node.leadership().is_me).await;
-    // It can give it back, and to nobody else.
+    // The new leader's only live successor is the old leader.
     assert_eq!(transfer(&lives, 0).await, Ok(AdminDone { leader: Some(id) }));
     until("it leads again", || leads.node.leadership().is_me).await;
     lives.node.die().await;
@@ -61,7 +61,8 @@ async fn a_voter_whose_disk_is_full_or_stalls_is_not_handed_leadership() {
     until("it is full", || others[0].node.status().disk_full).await;
     assert_eq!(reasons(transfer(&leads, full).await), [(full, Ineligibility::DiskFull)]);
     plan.disks.disk(stalls).hold_syncs(true);
-    // Without its disk, and the full one's, nothing is committed; it stalls once it is written to.
+    // Write something, because a disk stalls only on a write. With the other disk full, it can't
+    // commit yet.
     let leading = leads.node.clone();
     let proposing = tokio::spawn(async move {
         let entry = ringfence_core::Entry { requests: vec![put("b", "2")], ..ringfence_core::Entry::default() };
@@ -88,7 +89,7 @@ async fn a_voter_whose_disk_is_full_or_stalls_is_not_handed_leadership() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_stops_hands_over_to_one_that_can_lead() {
     let mut plan = Plan::new(3, Disks::memory(3));
-    // No election would come in the time of a test: whoever leads then was handed it.
+    // The test ends before an election timeout, so any new leader got its role by transfer.
     plan.election_timeout_ms = 1000;
     (1..=3).for_each(|id| plan.disks.disk(id).set_room(10 * RESERVE));
     let (leads, others) = three(&plan).await;

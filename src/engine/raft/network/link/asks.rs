@@ -1,9 +1,8 @@
-//! Calls on a link: frames of `LinkAsk` to the member, and of `LinkReply` back, in whatever order
-//! the answers come.
+//! Unary calls over a link. The caller sends `LinkAsk` frames, and the member answers with
+//! `LinkReply` frames in any order.
 //!
-//! Three calls are made all the time: heartbeats, of which the leader needs a round for each
-//! linearizable read, the reads themselves on other members than the leader, and writes that come
-//! to those.
+//! Links carry the three frequent calls: heartbeats, of which the leader needs a round for each
+//! linearizable read, and the read index requests and writes that followers forward to the leader.
 
 use std::{
     collections::HashMap,
@@ -32,13 +31,13 @@ use crate::runtime::Runtime;
 /// Maximum number of open calls on a link. At the limit, callers wait and the member stops reading.
 pub const OPEN_MAX: usize = 1024;
 
-/// How long a member that had no links isn't asked for one again.
+/// How long to wait before offering a link again to a member that didn't support links.
 const WITHOUT: Duration = Duration::from_secs(10);
 
-/// One call, and where its answer goes.
+/// A call, and the channel for its answer.
 type Open = (Ask, oneshot::Sender<Result<Reply, Status>>);
 
-/// A link for calls to one member, made when it is first used and again after it broke off. Clones
+/// A link for calls to one member. It connects on first use, and reconnects after a failure. Clones
 /// share their state.
 #[derive(Clone)]
 pub struct Line {
@@ -47,7 +46,7 @@ pub struct Line {
 
 struct Inner {
     port: Port,
-    /// The last try to make a link, and when it began.
+    /// The last connection attempt, and its start time.
     tried: Mutex<Option<(Instant, Dialling)>>,
 }
 
@@ -79,8 +78,8 @@ impl Line {
         dialling.await
     }
 
-    /// Makes a link in a task of its own: a caller that waits for a heartbeat may give up long
-    /// before it is made.
+    /// Connects in a separate task, because a heartbeat's caller may give up long before the link
+    /// is ready.
     fn dial(&self) -> Dialling {
         let inner = self.inner.clone();
         let dialled = tokio::spawn(async move {
@@ -95,7 +94,7 @@ impl Line {
         dialled.map(ended).boxed().shared()
     }
 
-    /// Calls, or gives the call back if the member has no links.
+    /// Makes the call, or returns it unsent if the member doesn't support links.
     async fn ask(&self, ask: Ask) -> Result<Result<Reply, Status>, Ask> {
         let calling = match self.opened().await {
             Ok(Some(calling)) => calling,
@@ -111,16 +110,16 @@ impl Line {
     }
 }
 
-/// Calls a member as [`PeerClient`] does: on a link, if the member has any.
+/// Calls a member like [`PeerClient`], but over a link if the member supports links.
 #[derive(Clone)]
 pub struct Asking {
     /// The link to the member.
     pub line: Line,
-    /// For a member without links.
+    /// The gRPC fallback for a member without links.
     pub client: PeerClient<Channel>,
 }
 
-/// A call of the service that goes over links.
+/// Defines a peer service method that uses the link, or else gRPC.
 macro_rules! on_links {
     ($(#[$doc:meta])* $method:ident, $kind:ident, $request:ty, $answer:ty) => {
         $(#[$doc])*
@@ -138,15 +137,15 @@ macro_rules! on_links {
 
 impl Asking {
     on_links!(
-        /// A heartbeat.
+        /// Sends a heartbeat.
         append, Append, pb::AppendRequest, pb::AppendResponse
     );
     on_links!(
-        /// Writes for the leader.
+        /// Forwards writes to the leader.
         propose, Propose, pb::ProposeRequest, pb::ProposeResponse
     );
     on_links!(
-        /// The index of a linearizable read.
+        /// Asks the leader for a read index.
         read_index, ReadIndex, pb::ReadIndexRequest, pb::ReadIndexResponse
     );
 }
@@ -174,7 +173,7 @@ impl Calling {
 }
 
 impl Calling {
-    /// Ready when the link ends.
+    /// Delivers replies and sends queued calls. Ready when the link ends.
     fn poll_on(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         while let Poll::Ready(reply) = self.wire.poll_next_unpin(context) {
             match reply {
@@ -235,10 +234,10 @@ struct Answering<W, F> {
 }
 
 impl<W: Wire, F: FnMut(pb::LinkAsk) -> BoxFuture<'static, pb::LinkReply> + Unpin> Answering<W, F> {
-    /// Ready when the link ends.
+    /// Reads calls and sends their replies. Ready when the link ends.
     fn poll_on(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         loop {
-            // Answers, as many as the connection takes.
+            // Send as many finished replies as the connection accepts.
             ready!(Pin::new(&mut self.wire).poll_ready(context))?;
             while let Poll::Ready(Some(reply)) = self.open.poll_next_unpin(context) {
                 Pin::new(&mut self.wire).start_send(reply)?;

@@ -1,4 +1,5 @@
-//! The log's stream on a link: frames of `AppendRequest` to the member, and of `LinkAnswer` back.
+//! The replication stream over a link. The leader sends `AppendRequest` frames, and the follower
+//! returns `LinkAnswer` frames.
 //!
 //! The messages and the end of the stream mean the same as over gRPC: [`crate::network::append`]
 //! and the peer service see no difference.

@@ -1,8 +1,8 @@
-//! Links between members, see [`ringfence_link`].
+//! Links between members; see [`ringfence_link`].
 //!
-//! Where one client waits for each entry, gRPC costs the processors as much as the consensus.
-//! [`log`] carries the log's stream, [`asks`] the calls that are made all the time. Everything else
-//! stays with gRPC, and so do these with a member of a version before links.
+//! With a single client that waits for each write, gRPC costs as much CPU as consensus itself.
+//! [`log`] carries the replication stream, and [`asks`] the frequent calls. All other calls use
+//! gRPC, as does all traffic with older members that don't support links.
 
 pub mod asks;
 pub mod log;
@@ -18,11 +18,10 @@ use tonic::{Code, Status};
 
 use super::MESSAGE_BYTES_MAX;
 
-/// The silence after which a connection to a vanished machine is closed. Nothing else would close
-/// it.
+/// Closes a connection after this much silence. Nothing else would close one to a vanished machine.
 pub const SILENCE_MAX: Duration = Duration::from_secs(4);
 
-/// Messages between members.
+/// Returns the frame codec for peer messages.
 const fn frames<Sent, Come>() -> Frames<Sent, Come> {
     Frames::new(MESSAGE_BYTES_MAX)
 }

@@ -17,7 +17,8 @@ use crate::{
     runtime::Runtime,
 };
 
-/// Serves links for this service; returns the other connections. Links end with the stream.
+/// Serves the incoming link connections, and passes the others on. Dropping the returned stream
+/// closes the links.
 pub fn beside_http(
     incoming: impl Stream<Item = io::Result<Connection>>,
     service: Arc<PeerService>,

@@ -1,4 +1,4 @@
-//! Both kinds of links, over pipes in memory and real sockets.
+//! Tests both kinds of links, over in-memory pipes and real sockets.
 
 use futures::{FutureExt, SinkExt, StreamExt};
 use ringfence_link::{Kind, Port, preface};
@@ -19,7 +19,7 @@ fn request(number: u64) -> pb::AppendRequest {
     }
 }
 
-/// The member's end of a link of the log.
+/// Returns the follower's end of a replication link.
 fn member(wire: DuplexStream) -> Framed<DuplexStream, Frames<pb::LinkAnswer, pb::AppendRequest>> {
     Framed::new(wire, frames())
 }
@@ -29,7 +29,7 @@ fn answered(answer: pb::link_answer::Answer) -> pb::LinkAnswer {
 }
 
 #[tokio::test]
-async fn a_link_of_the_log_sends_what_comes_and_ends_in_good_order() {
+async fn a_replication_link_delivers_all_requests_and_closes_cleanly() {
     use pb::link_answer::Answer;
     // The buffer is smaller than a message, so both sides must run concurrently.
     let (leader, follower) = duplex(8);
@@ -48,7 +48,7 @@ async fn a_link_of_the_log_sends_what_comes_and_ends_in_good_order() {
 }
 
 #[tokio::test]
-async fn the_last_word_on_a_link_of_the_log_comes_as_it_was_said() {
+async fn a_replication_link_delivers_its_final_status_unchanged() {
     use pb::link_answer::Answer;
     let (leader, follower) = duplex(1024);
     let mut follower = member(follower);
@@ -102,7 +102,7 @@ async fn ask(mut asking: asks::Asking, number: u64) -> Result<u64, Status> {
 }
 
 #[tokio::test]
-async fn answers_go_to_whoever_asked_in_whatever_order_they_come() {
+async fn replies_reach_their_callers_in_any_order() {
     let (listener, asking) = port().await;
     let asked: Vec<_> = (0..100).map(|number| tokio::spawn(ask(asking.clone(), number))).collect();
     let mut called = taken(&listener).await;
@@ -119,7 +119,7 @@ async fn answers_go_to_whoever_asked_in_whatever_order_they_come() {
 }
 
 #[tokio::test]
-async fn who_waits_on_a_link_that_breaks_off_is_told_and_the_next_call_makes_another() {
+async fn a_broken_link_fails_open_calls_and_the_next_call_reconnects() {
     let (listener, asking) = port().await;
     let asked = tokio::spawn(ask(asking.clone(), 7));
     let mut called = taken(&listener).await;
@@ -136,9 +136,9 @@ async fn who_waits_on_a_link_that_breaks_off_is_told_and_the_next_call_makes_ano
 }
 
 #[tokio::test]
-async fn a_link_is_made_for_all_that_want_it_whoever_gives_up_meanwhile() {
+async fn callers_share_one_connection_attempt_even_if_some_give_up() {
     let (listener, asking) = port().await;
-    // They give up before the member has said a word.
+    // These callers give up before the member answers the handshake.
     for number in 0..10 {
         let given_up = std::pin::pin!(ask(asking.clone(), number));
         assert!(futures::poll!(given_up).is_pending());
@@ -152,7 +152,7 @@ async fn a_link_is_made_for_all_that_want_it_whoever_gives_up_meanwhile() {
 }
 
 #[tokio::test]
-async fn a_call_that_fails_says_how_and_one_that_is_too_long_hurts_nobody() {
+async fn a_failed_call_keeps_its_status_and_an_oversized_call_fails_alone() {
     let (listener, mut asking) = port().await;
     let asked = tokio::spawn(ask(asking.clone(), 7));
     let mut called = taken(&listener).await;
@@ -208,7 +208,7 @@ async fn a_member_reads_no_more_calls_than_it_may_have_open() {
     };
     idle().await;
     assert!(beginnings.try_recv().is_err() && replies.next().now_or_never().is_none());
-    // Each answered call makes room for another.
+    // Each answered call frees a slot for another.
     drop(open.remove(0));
     assert_eq!(replies.next().await.unwrap().unwrap().call, 0);
     open.push(beginnings.recv().await.unwrap());
@@ -219,7 +219,7 @@ async fn a_member_reads_no_more_calls_than_it_may_have_open() {
 }
 
 #[tokio::test]
-async fn who_surely_got_nothing_is_told_from_who_may_have() {
+async fn only_a_refused_connection_proves_that_nothing_was_sent() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let port = tokio::spawn(async move {
