@@ -1,13 +1,13 @@
-//! Decides whether a request may run now, regardless of its command. These refusals aren't
-//! remembered, so the caller may repeat the request under its number. A request that ran before
-//! still gets its first answer, or its caller would take it for not done.
+//! Decides whether a request may run now, regardless of its command. The retry table doesn't store
+//! these refusals, so the caller may repeat the request with the same sequence number. A request
+//! that already ran still gets its first reply, or its caller would think that it never ran.
 
 use crate::command::{Claim, Command, Op, Request, RequestId, SessionId, SessionKind, Txn};
 use crate::refusal::Refusal;
 use crate::state::State;
 
 impl State {
-    /// Checks the request's level, and that the caller may use its number.
+    /// Checks the request's feature level, and that the caller may act for its sessions.
     pub(crate) fn admit_caller(&self, request: &Request) -> Result<(), Refusal> {
         let (needed, level) = (request.level(), self.level);
         if needed > level {

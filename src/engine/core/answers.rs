@@ -1,4 +1,4 @@
-//! Answers to the questions of [`crate::query`], except for ranges, which have their own file.
+//! Implements the queries of [`crate::query`], except for ranges, which have their own module.
 
 use std::ops::Bound;
 
@@ -112,7 +112,7 @@ impl Query for Queues {
             }
             start => start,
         };
-        // An empty `after` is below every name, and so is an empty prefix.
+        // An empty `after` or prefix sorts before every name.
         let named = state.queues.from(start).take_while(|(name, _)| names.contains(name));
         let summary = |(name, queue): (&Bytes, &crate::queues::Queue)| {
             let (oldest, _) = queue.iter().next()?;

@@ -1,12 +1,12 @@
 //! Turns the state in a backup into the first state of a new cluster.
 //!
-//! The old cluster went on after the backup, and gave out tokens and revisions that the backup
-//! doesn't know. The new cluster must not repeat them. So:
+//! The old cluster kept running after the backup, and issued tokens and revisions that the backup
+//! doesn't contain. The new cluster must not repeat them. So:
 //!
-//! - *The revision jumps ahead*, further than the old cluster can have come since.
+//! - *The revision jumps ahead*, further than the old cluster can have advanced.
 //! - *The instance id is cleared*, so that the new cluster draws its own.
 //! - *History up to the new revision is compacted*, so a watcher of an old revision gets an error
-//!   rather than a silent gap. Keys keep their revisions and ends, and claims their tokens.
+//!   rather than a silent gap. Keys keep their revisions and expiry times, and claims their tokens.
 //! - *Waiting claims are removed.* Granted later, they would have smaller tokens than some that the
 //!   old cluster granted. Their clients claim again, and get greater ones.
 //! - *Attached sessions end*, for the same reason: their nodes may wait in the queues of recipes.
@@ -28,16 +28,17 @@ use crate::step::Step;
 use crate::tree::command::Lifetime;
 use crate::tree::path::ROOT_KEY;
 
-/// The greatest revision to begin with. It leaves room for writes below [`REVISION_MAX`].
+/// The highest revision at which a restored cluster may start. It leaves 2^32 revisions below
+/// [`REVISION_MAX`].
 const FIRST_REVISION_MAX: Revision = REVISION_MAX - (1 << 32);
 
 /// The reason why a revision jump is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadJump {
-    /// Revisions, and with them tokens, would be given out a second time.
+    /// A jump of 0 would issue revisions, and thus tokens, a second time.
     #[error("the revision must jump by 1 at least")]
     Zero,
-    /// There would be no room for further revisions.
+    /// The jump would leave too few revisions for later writes.
     #[error("a jump from revision {revision} by {jump} passes the greatest revision, {FIRST_REVISION_MAX}")]
     TooFar {
         /// The backup's revision.
@@ -52,8 +53,8 @@ impl State {
     /// level 2, which has the same file format as level 1. A backup names this level, so that older
     /// versions can read it. A restored cluster raises its level again.
     pub fn backup_level(&self) -> u32 {
-        // Level 3 can't decode such a lifetime, address such a key, or write such data. A plain
-        // leaf has no record, so the keys must be visited too.
+        // Level 3 can't decode `ContainerMs`, address longer keys, or write larger data. A plain
+        // leaf has no record, so check the keys too.
         let data_bytes_max = limits::at(LEVEL_TREE).node_data_bytes_max;
         let mut keys = self.keyspace.scan(&below(ROOT_KEY)).chain(self.keyspace.get(ROOT_KEY));
         if keys.any(|version| version.key().len() > KEY_BYTES_MAX || version.value().len() > data_bytes_max)
@@ -92,7 +93,7 @@ impl State {
         for id in ids {
             self.sessions.renew(id, self.clock_ms);
         }
-        // Another state than the backup's, which members must not take for the same.
+        // Change the hash, so that members can't mistake this state for the backup's.
         self.hash = Digest::default().bytes(b"restored from backup").number(newest).chain(self.hash);
         Ok(self)
     }

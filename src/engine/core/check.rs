@@ -1,4 +1,4 @@
-//! What can be checked of a command or a query without a state: sizes, counts, ranges, names.
+//! Stateless validation of commands and queries: sizes, counts, ranges and names.
 
 use bytes::Bytes;
 
@@ -18,11 +18,11 @@ use crate::transaction::check_txn;
 pub(crate) const SEQUENTIAL_DIGITS: usize = 20;
 
 impl Command {
-    /// Checks what can be checked without a state: sizes, counts, ranges, names. `apply` checks the
-    /// same again, by the state's [level](crate::levels), on which some limits depend.
+    /// Validates sizes, counts, ranges and names, without reading the state. `apply` repeats the
+    /// check at the state's [level](crate::levels), on which some limits depend.
     ///
     /// # Errors
-    /// The [`Refusal`] that `apply` would answer at this level.
+    /// The [`Refusal`] that `apply` would return at this level.
     pub fn check(&self, level: u32) -> Result<(), Refusal> {
         match self {
             Self::Txn(txn) => check_txn(txn, level, false),
@@ -89,10 +89,10 @@ impl Command {
 }
 
 impl Range {
-    /// Checks what can be checked without a state, at a [level](crate::levels).
+    /// Validates the range at a [level](crate::levels), without reading the state.
     ///
     /// # Errors
-    /// The [`Refusal`] that reading would answer.
+    /// The [`Refusal`] that the read would return.
     pub fn check(&self, level: u32) -> Result<(), Refusal> {
         match &self.select {
             Select::Span(span) => check_span(span, level)?,
@@ -111,7 +111,7 @@ impl Range {
     }
 }
 
-/// A count or a size against its limit.
+/// Refuses a count or size that exceeds its limit.
 pub(crate) fn check_limit(what: &str, actual: usize, limit: usize) -> Result<(), Refusal> {
     if actual <= limit {
         return Ok(());
@@ -142,8 +142,8 @@ pub(crate) fn check_session(id: SessionId) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Names are for people, and parts of keys: readable, and unambiguous where a claim's own part
-/// follows.
+/// Validates a lock or election name. People read names, and claim keys begin with them, so they
+/// must be printable and unambiguous.
 pub(crate) fn check_name(name: &[u8], level: u32) -> Result<(), Refusal> {
     let refuse = |why: &str| Err(Refusal::InvalidName(why.to_owned()));
     check_limit("name bytes", name.len(), NAME_BYTES_MAX)?;
@@ -201,7 +201,7 @@ pub(crate) fn span_bytes(span: &Span) -> usize {
     }
 }
 
-/// Two operations write this key.
+/// Builds the refusal for a key that two operations write.
 pub(crate) fn duplicate(key: &Bytes) -> Refusal {
     Refusal::DuplicateKey(String::from_utf8_lossy(key).into_owned())
 }

@@ -1,11 +1,11 @@
-//! The one primitive: claims on names. Locks, elections and semaphores are all made of it.
+//! Claims on names: the one primitive behind locks, elections and semaphores.
 //!
-//! A claim is a key `<name>/<session, sixteen hex digits>`, with `-<suffix>` where one was given,
-//! and a place in the queue of its name. The revision that creates the key is the fencing token.
-//! Being granted makes no revision: it follows from revisions that were made.
+//! A claim is a key `<name>/<session, sixteen hex digits>`, with an optional `-<suffix>`, and a
+//! position in the name's queue. The revision that creates the key is the fencing token. A grant
+//! creates no revision: it follows from earlier revisions.
 //!
-//! A put can claim, too: that is how clients of other protocols take locks. What stands behind the
-//! last slash is their own matter then. Nothing is taken for a claim because of how its key looks.
+//! A put can create a claim too, which is how clients of other protocols take locks. They choose
+//! the part after the last slash themselves. A key is never a claim just because of its name.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -20,10 +20,10 @@ use crate::span::{Interval, below};
 use crate::state::State;
 use crate::step::Step;
 
-/// Sessions' ids from here on have sixteen hex digits without leading zeros.
+/// The lowest session id that has sixteen hex digits without leading zeros.
 const FULL_LENGTH: u64 = 1 << 60;
 
-/// What each part of the digest says, beside those of [`Step`] itself.
+/// Digest tags, in addition to those of [`Step`] itself.
 mod tag {
     pub const JOIN: u8 = 30;
     pub const ATTEMPT: u8 = 31;
@@ -49,7 +49,7 @@ impl Step<'_> {
         self.claimed(&claim.name, token)
     }
 
-    /// The session's claim exists: it keeps its place.
+    /// Handles a repeated request for an existing claim, which keeps its position in the queue.
     fn claim_again(&mut self, claim: &Claim, token: Token) -> Result<Reply, Refusal> {
         let queue = self.state.queues.get(&claim.name).ok_or(Refusal::TokenStale { token })?;
         let queued = queue.get(token).ok_or(Refusal::TokenStale { token })?;
@@ -60,8 +60,8 @@ impl Step<'_> {
             let (in_front, queued) = queue.iter().next().unwrap_or((token, queued));
             return Err(Refusal::LockHeld { owner: queued.session, token: in_front });
         }
-        // A request that was overtaken, by one that its client sent later elsewhere, must not make
-        // itself the one that is withdrawn.
+        // Ignore the attempt number of a delayed request. Otherwise its withdrawal would remove a
+        // claim that the client has since requested through another member.
         if claim.attempt > queued.attempt || claim.attempt >= ATTEMPT_DRAWN {
             self.state.queues.set_attempt(&claim.name, token, claim.attempt);
             self.digest.tag(tag::ATTEMPT).number(token).number(claim.attempt);
@@ -73,7 +73,7 @@ impl Step<'_> {
         self.state.claim_view(name, token).map(Reply::Claimed).ok_or(Refusal::TokenStale { token })
     }
 
-    /// Whether the queue takes a new claim.
+    /// Checks that the queue accepts a new claim.
     fn admit(&self, claim: &Claim) -> Result<(), Refusal> {
         let Some(queue) = self.state.queues.get(&claim.name) else {
             return Ok(());
@@ -114,7 +114,7 @@ impl Step<'_> {
         self.digest.tag(tag::JOIN).number(token).mode(queued.mode).number(queued.attempt);
         let state = &mut *self.state;
         if state.queues.get(name).is_none() {
-            // Its own key is there already.
+            // The scan also finds the new claim's own key, so take two.
             let is_mixed = state.keyspace.scan(&below(name)).take(2).any(|version| version.key() != &queued.key[..]);
             state.queues.join(name, token, queued);
             state.queues.set_mixed(name, is_mixed);
@@ -123,7 +123,8 @@ impl Step<'_> {
         }
     }
 
-    /// Makes a claim of a key that was just put, and gives its queue, which must be settled.
+    /// Turns a key that was just put into a claim. Returns its queue's name, which the caller must
+    /// settle.
     pub fn join_by_put(&mut self, key: &Bytes, session: SessionId, token: Token) -> Option<Bytes> {
         let (name, _) = split_claim_key(key)?;
         let name = key.slice(..name.len());
@@ -164,7 +165,7 @@ impl Step<'_> {
         if matches!(which, Which::Attempt { attempt, .. } if *attempt != queued.attempt) {
             return Err(Refusal::TokenStale { token: 0 });
         }
-        // A mistake: only who owns it is looked for.
+        // Planted bug: a release finds only owners, not waiters.
         #[cfg(madsim)]
         if ringfence_probes::on(ringfence_probes::Bug::CancelledWaiterStays) && !self.state.is_owner(name, token) {
             return Err(Refusal::TokenStale { token: 0 });
@@ -190,7 +191,7 @@ impl Step<'_> {
         if before.is_none() {
             check_limit("names with permits", self.state.queues.set_permits_len() + 1, PERMITS_SET_MAX)?;
         }
-        // A copy: a slice of a message would keep the whole message in memory.
+        // Copy the name: a slice of a message would keep the whole message in memory.
         let name = Bytes::copy_from_slice(name);
         self.state.queues.set_permits(&name, (permits > 0).then_some(permits));
         self.digest.tag(tag::PERMITS).bytes(&name).number(permits.into());
@@ -237,14 +238,13 @@ impl State {
         self.queues.get(name)?.get(token)
     }
 
-    /// This token is a current owner of this name.
+    /// Whether this token currently owns the name.
     pub(crate) fn is_owner(&self, name: &[u8], token: Token) -> bool {
         self.queues.get(name).is_some_and(|queue| queue.is_owner(token))
     }
 
-    /// The key of a session's claim on a name: the one that stands there, or the one that it will
-    /// get. Clients of leases leave out the leading zeros of a session's id, and so do their
-    /// claims.
+    /// Returns the key of a session's claim on a name, whether or not the claim exists yet. etcd
+    /// clients omit the leading zeros of a lease id, so claims of leases do too.
     fn own_claim_key(&self, name: &[u8], session: SessionId, suffix: &[u8]) -> Bytes {
         let key = claim_key(name, session, suffix);
         if session.0 >= FULL_LENGTH || !suffix.is_empty() {
@@ -257,7 +257,7 @@ impl State {
         if stands(&short) || (is_lease() && !stands(&key)) { short } else { key }
     }
 
-    /// The name and the token of the claim that this key is.
+    /// Returns the queue's name and the token, if this key is a claim.
     pub(crate) fn claim_of(&self, key: &[u8]) -> Option<(Bytes, Token)> {
         let version = self.keyspace.get(key).filter(|version| version.is_claim())?;
         let (name, _) = split_claim_key(key)?;
@@ -287,13 +287,13 @@ impl State {
     }
 }
 
-/// The name of the queue in a claim's key, and the claim's own part, which has no slash.
+/// Splits a claim's key at its last slash, into the queue's name and the rest.
 pub(crate) fn split_claim_key(key: &[u8]) -> Option<(&[u8], &[u8])> {
     let slash = key.iter().rposition(|&byte| byte == b'/')?;
     Some((&key[..slash], &key[slash + 1..])).filter(|(_, own)| !own.is_empty())
 }
 
-/// The name below which these are all keys, if there is one.
+/// Returns `name` if the interval is exactly the prefix `<name>/`.
 pub(crate) fn name_above(keys: &Interval) -> Option<&[u8]> {
     let name = keys.start.strip_suffix(b"/")?;
     (*keys == below(name)).then_some(name)

@@ -1,7 +1,7 @@
-//! The state's inputs: entries, requests, commands.
+//! The state machine's inputs: entries, requests and commands.
 //!
-//! An [`Entry`] is what one raft log entry carries: the leader's stamp and a batch of [`Request`]s.
-//! The stamp is all that the state ever learns of time.
+//! An [`Entry`] is the payload of one raft log entry: the leader's timestamp and a batch of
+//! [`Request`]s. The timestamp is the state machine's only source of time.
 
 use bytes::Bytes;
 
@@ -12,29 +12,30 @@ use crate::tree::command::Tree;
 pub use crate::ids::{Revision, SessionId, Token};
 pub use crate::selection::Span;
 
-/// One log entry: a stamp, and requests that are applied one after the other.
+/// One log entry: a timestamp, and requests that are applied in order.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Entry {
-    /// The leader's reading of the state's clock, in milliseconds. The clock moves here if this is
-    /// later, never back.
+    /// The state's clock as the leader read it, in milliseconds. The clock advances to this value,
+    /// but never goes back.
     pub clock_ms: u64,
     /// The leader's wall clock in milliseconds since 1970. For display only; no decision depends on
     /// it.
     pub wall_ms: u64,
-    /// In order. An entry without requests is a tick: it moves the clock and expires what is due.
+    /// The requests, in order. An entry without any is a tick, which only advances the clock and
+    /// expires sessions and keys.
     pub requests: Vec<Request>,
 }
 
-/// A command, and the number under which a retry of it is recognised.
+/// A command, with its caller and the id that identifies retries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Present where the client wants exactly one effect over its retries.
+    /// Set if the client wants the command applied at most once, however often it retries.
     pub id: Option<RequestId>,
     /// The request's connection, if its session is [attached](SessionKind::Attached) to one;
-    /// otherwise 0. Such writes are numbered and run in order: the state refuses one whose
-    /// predecessor didn't run.
+    /// otherwise 0. An attached session's writes are numbered and run in order: the state refuses a
+    /// write whose predecessor didn't run.
     pub connection: u64,
-    /// The caller, if one was identified. Requests that members make themselves have none.
+    /// The caller, if one was identified. Requests that members make themselves have no caller.
     pub by: Option<Caller>,
     /// The command to run.
     pub command: Command,
@@ -51,28 +52,28 @@ impl From<Command> for Request {
 pub struct RequestId {
     /// The session that sends the write.
     pub session: SessionId,
-    /// 1, 2, 3, … One number, one request.
+    /// The sequence number, counted from 1. Each number identifies one request.
     pub sequence: u64,
 }
 
 /// Everything that can change the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Compare, then do one list of operations or the other. A plain put or delete is a transaction
-    /// of one.
+    /// Check comparisons, then run one of two lists of operations. A plain put or delete is a
+    /// transaction with one operation.
     Txn(Txn),
     /// Change nodes of the [tree](crate::tree).
     Tree(Tree),
-    /// Forget versions that are not the newest at this revision.
+    /// Discard the versions that were replaced or deleted up to this revision.
     Compact {
-        /// 1 to the newest revision.
+        /// The revision to compact to, from 1 to the newest revision.
         revision: Revision,
     },
     /// Open a session. A retry, with the id and parameters of a live session, returns that session.
     OpenSession(OpenSession),
     /// Move the deadlines of these sessions to the clock plus their TTL.
     RenewSessions {
-        /// Unknown and expired ones are answered as not alive.
+        /// The sessions to renew. The reply marks unknown and expired ones as not alive.
         ids: Vec<SessionId>,
     },
     /// Hand an [attached](SessionKind::Attached) session over to another connection, and renew it.
@@ -81,24 +82,24 @@ pub enum Command {
         id: SessionId,
         /// Hash of its password.
         password: Bytes,
-        /// Drawn at random by the member that has the connection. Requests over an older connection
-        /// are refused from now on.
+        /// The new connection's id, which its member draws at random. Requests over an older
+        /// connection are refused from now on.
         connection: u64,
     },
-    /// End a session and delete all that is bound to it in one revision.
+    /// End a session, and delete its keys and claims in one revision.
     CloseSession {
         /// The session.
         id: SessionId,
     },
-    /// Join a queue, or find one's claim there.
+    /// Join a queue, or return the session's existing claim in it.
     Claim(Claim),
-    /// Leave a queue.
+    /// Remove a session's claim from a lock's queue.
     Release {
         /// Name of the queue.
         name: Bytes,
         /// The requesting session, which must be the claim's.
         session: SessionId,
-        /// Which of the session's claims.
+        /// Selects which of the session's claims to release.
         which: Which,
     },
     /// Remove a claim, regardless of its session.
@@ -115,17 +116,17 @@ pub enum Command {
     SetPermits {
         /// Name of the queue.
         name: Bytes,
-        /// 1 to 1048576; 0 to let claims decide again, which requires a queue without semaphore
-        /// claims.
+        /// The number of permits, from 1 to 1048576. 0 lets the claims decide again, which requires
+        /// a queue without semaphore claims.
         permits: u32,
     },
     /// Change the value of an owner's claim.
     Proclaim {
         /// Name of the queue.
         name: Bytes,
-        /// Must be the claim's session.
+        /// The requesting session, which must be the claim's.
         session: SessionId,
-        /// The claim's token; it must be an owner.
+        /// The claim's token. The claim must own the lock.
         token: Token,
         /// The new value.
         value: Bytes,
@@ -154,17 +155,17 @@ pub enum Command {
 /// A session to open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenSession {
-    /// Drawn at random by the proposer.
+    /// The session's id, which the proposer draws at random.
     pub id: SessionId,
-    /// See [`crate::limits`].
+    /// The session's TTL. [`crate::limits`] has its range.
     pub ttl_ms: u64,
     /// A description of the client, for display.
     pub owner: String,
     /// The principal that opens it; empty if anonymous.
     pub principal: String,
-    /// Determines which callers may act for the session.
+    /// The session's kind, which determines which callers may act for it.
     pub kind: SessionKind,
-    /// Hash of the password, of an [attached](SessionKind::Attached) one.
+    /// The password's hash, for an [attached](SessionKind::Attached) session.
     pub password: Bytes,
     /// The connection that opens it, for an attached session.
     pub connection: u64,
@@ -182,29 +183,29 @@ impl OpenSession {
 /// see it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SessionKind {
-    /// Its principal; everybody, if it has none.
+    /// Only the principal that opened it, or an admin; any caller if it has no principal.
     #[default]
     Own,
     /// Any caller that may write all keys bound to the session.
     Lease,
-    /// The connection that was attached last, by the password.
+    /// Only the connection that last attached with the session's password.
     Attached,
 }
 
-/// Which claim of a session a release means.
+/// Selects the claim of a session that a release removes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Which {
-    /// The one with this token.
+    /// The claim with this token.
     Token(Token),
-    /// The one with this suffix, whatever its token.
+    /// The claim with this suffix, whatever its token.
     Suffix(Bytes),
-    /// The one with this suffix, if it was last claimed by this attempt: how a wait that was given
-    /// up is withdrawn.
+    /// The claim with this suffix, only if this attempt was the last to request it. Members use it
+    /// to withdraw an abandoned wait.
     ///
-    /// A client whose connection breaks asks another member for the same claim, to keep its place.
-    /// The first member notices the break perhaps seconds later, and must not withdraw what the
-    /// client waits for elsewhere, or holds by then. If the withdrawal comes into the log first,
-    /// the client's next claim goes to the end of the queue: unfair, but safe.
+    /// A client whose connection breaks asks another member for the same claim, to keep its
+    /// position. The first member may notice the break seconds later, and must not withdraw a claim
+    /// that the client now waits for elsewhere, or already holds. If the withdrawal enters the log
+    /// first, the client's next claim goes to the end of the queue: unfair, but safe.
     Attempt {
         /// The claim's suffix.
         suffix: Bytes,
@@ -221,38 +222,38 @@ pub const ATTEMPT_DRAWN: u64 = 1 << 63;
 pub struct Claim {
     /// Name of the queue.
     pub name: Bytes,
-    /// The claim lives as long as this session at most.
+    /// The claim's session. The claim ends when the session does.
     pub session: SessionId,
-    /// Distinguishes claims of one session on one name. Empty for the only one.
+    /// Distinguishes several claims of one session on one name. Usually empty.
     pub suffix: Bytes,
-    /// How the claim shares the name.
+    /// How the claim shares the lock with other claims.
     pub mode: Mode,
-    /// Published with the claim.
+    /// A value that readers see with the claim.
     pub value: Bytes,
-    /// Number of this attempt at waiting. Claiming again with a greater one replaces it; a smaller
-    /// one comes from a request that was overtaken, and leaves it. One of [`ATTEMPT_DRAWN`] or
-    /// above has no order, and always replaces it.
+    /// The client's attempt number. A repeated claim with a greater number replaces it. A smaller
+    /// number comes from a delayed request, and is ignored. Numbers from [`ATTEMPT_DRAWN`] up are
+    /// unordered, and always replace it.
     pub attempt: u64,
     /// Refuse with [`crate::Refusal::LockHeld`] instead of waiting, leaving nothing behind.
     pub only_if_free: bool,
 }
 
-/// How claims share a name.
+/// How claims share a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// One owner.
+    /// The lock has only one owner at a time.
     Exclusive,
-    /// Any number of shared owners.
+    /// Any number of shared claims may own the lock together.
     Shared,
-    /// Up to this many owners, 1 to 1048576; the same number for all claims of a queue, unless one
-    /// was [set](Command::SetPermits).
+    /// Up to this many owners, 1 to 1048576. All claims of a queue must name the same number,
+    /// unless one was [set](Command::SetPermits) for the queue.
     Semaphore(u32),
 }
 
 /// A transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Txn {
-    /// All must hold for `then`.
+    /// The comparisons. `then` runs only if all of them hold.
     pub compare: Vec<Compare>,
     /// Runs if all comparisons hold.
     pub then: Vec<Op>,
@@ -282,8 +283,8 @@ pub struct Compare {
     pub relation: Relation,
     /// The field to compare, and the operand.
     pub target: Target,
-    /// A comparison with the value of an absent key fails, whatever the relation. Otherwise such a
-    /// value is unequal to any.
+    /// If true, comparing the value of an absent key always fails. If false, that value is unequal
+    /// to every operand.
     pub value_required: bool,
 }
 
@@ -307,8 +308,8 @@ pub enum Relation {
     Greater,
 }
 
-/// The field to compare, with the operand. Numbers of an absent key are 0; its value is unequal to
-/// any, neither less nor greater.
+/// The field to compare, with the operand. An absent key's numbers are 0. Its value is unequal to
+/// every operand, but neither less nor greater.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
     /// The key's value.
@@ -321,9 +322,9 @@ pub enum Target {
     Version(u64),
     /// The session the key is bound to, 0 for none.
     Session(u64),
-    /// This token is a current owner of the queue.
+    /// Holds if the claim with this token currently owns the lock.
     Holds(Token),
-    /// The key's end by the state's clock, in milliseconds; 0 for none.
+    /// The key's expiry time by the state's clock, in milliseconds; 0 for none.
     End(u64),
     /// The state's clock in milliseconds, regardless of the key.
     Clock(u64),
@@ -336,33 +337,33 @@ pub enum Op {
     Put(Put),
     /// Delete keys.
     Delete(Delete),
-    /// Read; sees what operations before it wrote. `revision` must be 0.
+    /// Read keys, including the writes of earlier operations. `revision` must be 0.
     Range(Range),
     /// Run a nested transaction.
     Txn(Txn),
-    /// Move or clear a key's end, without a revision or an event.
+    /// Set or clear a key's expiry time, without a revision or an event.
     End(SetEnd),
 }
 
-/// Moves or clears the end of a key, which must exist and have no session. A transaction can't also
-/// put or delete that key.
+/// Sets or clears the expiry time of a key, which must exist and have no session. The same
+/// transaction can't also put or delete that key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetEnd {
     /// The key.
     pub key: Bytes,
-    /// Milliseconds from the state's clock, at least 1; `None` clears the end.
+    /// The time until the key expires, in milliseconds, at least 1; `None` for never.
     pub after_ms: Option<u64>,
 }
 
-/// When a key expires. Claims and keys with a session can't have an end.
+/// When a key expires. Claims and keys with a session can't have their own expiry time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PutEnd {
-    /// Never: the put clears an earlier end.
+    /// Never: the put clears any earlier expiry time.
     #[default]
     Never,
-    /// At its earlier end, if it has one.
+    /// The key keeps its current expiry time, if it has one.
     Keep,
-    /// So many milliseconds from the state's clock, at least 1.
+    /// After this many milliseconds by the state's clock, at least 1.
     AfterMs(u64),
 }
 
@@ -373,20 +374,20 @@ pub struct Put {
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
-    /// Bind to this session.
+    /// Bind the key to this session.
     pub session: Option<SessionId>,
     /// Append twenty decimal digits of a counter that never goes back.
     pub sequential: bool,
-    /// Answer with the version replaced.
+    /// Return the previous version in the reply.
     pub prev: bool,
     /// The key must exist, and keeps its value; `value` must be empty.
     pub keep_value: bool,
-    /// The key must exist, and stays bound as it is; `session` must be absent.
+    /// The key must exist, and keeps its session; `session` must be absent.
     pub keep_session: bool,
     /// Whether the key may be a claim.
     pub claim: PutClaim,
-    /// The key begins anew, as if it had been deleted just before: this revision creates it, and
-    /// its version is 1.
+    /// Recreate the key, as if it had just been deleted: its create revision is the put's, and its
+    /// version is 1.
     pub anew: bool,
     /// When the key expires.
     pub end: PutEnd,
@@ -395,18 +396,18 @@ pub struct Put {
 /// How a put treats claims.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PutClaim {
-    /// Refuses them: they change through locks and elections.
+    /// Refuses to overwrite a claim: claims change through locks and elections.
     #[default]
     Refuse,
     /// Changes the value of a claim, owner or not, if it is bound to the session of the put.
     Change,
-    /// The same; and an absent key becomes an exclusive claim of that session, in the queue whose
-    /// name stands before the key's last slash.
+    /// Like `Change`, but an absent key becomes an exclusive claim of the put's session. The part
+    /// of the key before its last slash names the queue.
     Join,
 }
 
 impl Put {
-    /// An ordinary key, bound to no session.
+    /// Creates a put of an ordinary key without a session.
     pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         Self {
             key: key.into(),
@@ -428,9 +429,10 @@ impl Put {
 pub struct Delete {
     /// The keys to delete.
     pub span: Span,
-    /// Answer with what was deleted.
+    /// Return the deleted versions in the reply.
     pub prev: bool,
-    /// Claims among the keys are released. Otherwise a claim causes the deletion to be refused.
+    /// Whether to release the claims among the keys. If false, a claim among them causes the
+    /// deletion to be refused.
     pub release_claims: bool,
 }
 

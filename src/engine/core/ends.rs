@@ -1,22 +1,22 @@
-//! The times at which keys expire, by the state's clock.
+//! The times at which keys expire ("ends"), by the state's clock.
 //!
 //! Invariants:
 //!
 //! - Each end is in both maps.
-//! - Only a live key without a session has an end. A due key lives until an entry deletes it.
+//! - Only a live key without a session has an end. An expired key lives until an entry deletes it.
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 
-/// Approximate memory of an end beside its key.
+/// Approximate bytes of memory per expiry time, excluding the key.
 const END_BYTES: usize = 160;
 
-/// See the module.
+/// Expiry times, indexed by key and by time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ends {
     by_key: OrdMap<Bytes, u64>,
     by_time: OrdSet<(u64, Bytes)>,
-    /// Approximate bytes.
+    /// Approximate memory use, in bytes.
     pub memory: u64,
 }
 
@@ -29,17 +29,17 @@ impl Ends {
         self.by_key.len()
     }
 
-    /// Returns the earliest end, with its key.
+    /// Returns the earliest expiry time, with its key.
     pub fn first(&self) -> Option<&(u64, Bytes)> {
         self.by_time.get_min()
     }
 
-    /// Returns all ends in the order of their keys.
+    /// Returns all expiry times in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&Bytes, u64)> + Send {
         self.by_key.iter().map(|(key, end_ms)| (key, *end_ms))
     }
 
-    /// Sets or clears a key's end, and returns the previous one.
+    /// Sets or clears a key's expiry time, and returns the previous one.
     pub fn set(&mut self, key: &[u8], end_ms: Option<u64>) -> Option<u64> {
         let bytes = (END_BYTES + key.len()) as u64;
         let before = self.by_key.remove_with_key(key).map(|(key, before_ms)| {
@@ -48,7 +48,7 @@ impl Ends {
             before_ms
         });
         if let Some(end_ms) = end_ms {
-            // A copy: a slice of a message would keep the whole message in memory.
+            // Copy the key: a slice of a message would keep the whole message in memory.
             let key = Bytes::copy_from_slice(key);
             self.by_key.insert(key.clone(), end_ms);
             self.by_time.insert((end_ms, key));

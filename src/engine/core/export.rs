@@ -1,4 +1,4 @@
-//! The parts of a state, for files that have keys in a form of their own.
+//! Splits a state into keys and the rest, for file formats that store keys in their own way.
 
 use bytes::Bytes;
 
@@ -8,21 +8,20 @@ use crate::snapshot::Claim;
 use crate::state::State;
 use crate::version::KeyVersion;
 
-/// All living keys of a state, the one that was written first in front. Keys of one revision are in
-/// their own order. Shares their memory with the state, and takes 16 bytes more for each.
+/// All live keys, ordered by mod revision and then by key. Shares their memory with the state, and
+/// adds 16 bytes per key.
 #[derive(Clone, Debug)]
 pub struct KeysByRevision(Vec<PackedVersion>);
 
 impl State {
-    /// See [`KeysByRevision`]. Sorts all keys.
+    /// Sorts all live keys into a [`KeysByRevision`].
     pub fn keys_by_revision(&self) -> KeysByRevision {
         let mut keys: Vec<PackedVersion> = self.keyspace.live().cloned().collect();
         keys.sort_by_key(PackedVersion::mod_revision);
         KeysByRevision(keys)
     }
 
-    /// All but the keys and the instance id. Only the [records](State::records) of such a state are
-    /// of use.
+    /// Returns a copy without keys and instance id. Use it only for its [records](State::records).
     #[must_use]
     pub fn without_keys(&self) -> Self {
         Self { keyspace: Keyspace::at(self.keyspace.revision, self.keyspace.compacted), instance: 0, ..self.clone() }
@@ -30,7 +29,7 @@ impl State {
 }
 
 impl Claim {
-    /// The claim's key, however it is named.
+    /// Returns the claim's key: the stored one, or else the standard one.
     pub fn own_key(&self) -> Bytes {
         if self.key.is_empty() { claim_key(&self.name, self.session, &self.suffix) } else { self.key.clone() }
     }
@@ -42,17 +41,17 @@ impl KeysByRevision {
         self.0.len()
     }
 
-    /// There is no key.
+    /// Whether there are no keys.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// One of them.
+    /// Returns the key at this index.
     pub fn get(&self, index: usize) -> Option<KeyVersion<&[u8]>> {
         self.0.get(index).map(PackedVersion::fields)
     }
 
-    /// The place of a key among those of its revision.
+    /// Returns a key's position among the keys of its revision.
     pub fn place_in_revision(&self, index: usize) -> usize {
         let Some(revision) = self.0.get(index).map(PackedVersion::mod_revision) else { return 0 };
         let is_alike = |before: &usize| self.0[*before].mod_revision() == revision;

@@ -1,6 +1,7 @@
-//! Hashes that are the same on every machine and in every build: all input is put into one
-//! canonical form of bytes first (numbers little-endian in eight bytes, byte strings after their
-//! length), since what `std::hash` feeds depends on the platform and on the compiler.
+//! Hashes that are the same on every machine and in every build.
+//!
+//! The bytes that `std::hash` produces depend on the platform and the compiler. So input is first
+//! encoded canonically: numbers as eight little-endian bytes, byte strings with a length prefix.
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -11,15 +12,15 @@ use crate::command::{
 };
 use crate::query::{Filter, Range, Select, Sort};
 
-/// Byte strings above this are hashed first, so that the canonical form of an entry stays small.
+/// Longer byte strings are replaced by their hash, so that an entry's digest stays small.
 const INLINE_BYTES_MAX: usize = 64;
 
-/// The canonical form of what is hashed, while it is gathered.
+/// Collects the canonical encoding of the data to hash.
 #[derive(Debug, Default)]
 pub(crate) struct Digest(Vec<u8>);
 
 impl Digest {
-    /// What kind of thing follows.
+    /// Adds a tag that identifies the kind of the following data.
     pub fn tag(&mut self, tag: u8) -> &mut Self {
         self.0.push(tag);
         self
@@ -56,14 +57,14 @@ impl Digest {
         }
     }
 
-    /// Fields follow that older versions didn't have. Only where they say something: a request that
-    /// was hashed before an upgrade is still known after it. Nothing else begins so, neither a
-    /// length nor a tag.
+    /// Marks the start of fields that older versions lacked. Add it only if they differ from their
+    /// defaults, so that a request hashed before an upgrade still matches after it. No length or
+    /// tag begins with these bytes.
     pub fn more(&mut self) -> &mut Self {
         self.number(u64::MAX)
     }
 
-    /// What else a session was opened with, if it was anything.
+    /// Adds a session's principal, kind, password and connection, unless they are the defaults.
     pub fn opened(&mut self, session: &OpenSession) {
         let OpenSession { principal, kind, password, connection, .. } = session;
         if principal.is_empty() && *kind == SessionKind::Own {
@@ -72,7 +73,7 @@ impl Digest {
         self.more().bytes(principal.as_bytes()).session_kind(*kind).bytes(password).number(*connection);
     }
 
-    /// Users and roles as they are from now on.
+    /// Adds a change of users, roles or rules.
     pub fn access(&mut self, change: &AccessChange) {
         match change {
             AccessChange::PutUser(User { name, password, roles }) => {
@@ -102,13 +103,13 @@ impl Digest {
         })
     }
 
-    /// The hash of all that was gathered, chained onto an earlier one.
+    /// Hashes the collected bytes, seeded with an earlier hash.
     pub fn chain(&self, earlier: u64) -> u64 {
         xxh3_64_with_seed(&self.0, earlier)
     }
 }
 
-/// Hash of a command: tells a retry from another request under the same number.
+/// Hashes a command, to distinguish a retry from another request with the same sequence number.
 pub(crate) fn command(command: &Command) -> u64 {
     let mut digest = Digest::default();
     feed_command(&mut digest, command);

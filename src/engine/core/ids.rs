@@ -12,7 +12,7 @@ pub type Token = Revision;
 pub struct SessionId(pub u64);
 
 impl std::fmt::Display for SessionId {
-    /// Sixteen lower-case hex digits, as in claim keys.
+    /// Formats the id as sixteen lower-case hex digits, as in claim keys.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:016x}", self.0)
     }

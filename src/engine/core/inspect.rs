@@ -31,7 +31,7 @@ pub struct ClaimRef<'a> {
     pub session: SessionId,
     /// The leader's wall clock when the claim was made.
     pub claimed_wall_ms: u64,
-    /// The same when it was granted; `None` while it waits.
+    /// The leader's wall clock when the claim was granted; `None` while it waits.
     pub granted_wall_ms: Option<u64>,
 }
 
@@ -52,14 +52,14 @@ pub struct SessionRef<'a> {
 }
 
 impl State {
-    /// Visits the queues with these names, in order.
+    /// Iterates over the queues with these names, in order.
     pub fn queues_in(&self, names: &Span) -> impl Iterator<Item = QueueRef<'_>> + use<'_> {
         let names = Interval::from(names);
         let queues = self.queues.from(Bound::Included(&names.start[..]));
         queues.take_while(move |(name, _)| names.contains(name)).map(|(name, queue)| QueueRef { name, queue })
     }
 
-    /// Visits these live keys, in order.
+    /// Iterates over these live keys, in order.
     pub fn keys_in(&self, keys: &Span) -> impl Iterator<Item = KeyVersion<&[u8]>> + use<'_> {
         self.keyspace.scan(&Interval::from(keys)).map(PackedVersion::fields)
     }
@@ -69,12 +69,12 @@ impl State {
         self.keyspace.get(key).map(PackedVersion::fields)
     }
 
-    /// Visits the keys of the nodes whose ACL isn't open, with that ACL.
+    /// Iterates over the keys of the nodes whose ACL isn't open, with that ACL.
     pub fn node_acls(&self) -> impl Iterator<Item = (&Bytes, &Acl)> {
         self.nodes.iter().map(|(key, node)| (key, &node.record.acl)).filter(|(_, acl)| !acl.is_open())
     }
 
-    /// Visits all sessions, in the order of their ids.
+    /// Iterates over all sessions, in the order of their ids.
     pub fn session_refs(&self) -> impl Iterator<Item = SessionRef<'_>> {
         self.sessions.iter().map(|(id, session)| SessionRef::new(id, session))
     }
@@ -96,7 +96,7 @@ impl<'a> QueueRef<'a> {
         self.queue.waiting()
     }
 
-    /// Visits the owners, then the waiters.
+    /// Iterates over the owners, then the waiters.
     pub fn claims(self) -> impl Iterator<Item = ClaimRef<'a>> {
         self.queue.iter().map(move |(token, claim)| ClaimRef {
             key: &claim.key,
@@ -114,7 +114,7 @@ impl<'a> SessionRef<'a> {
         Self { id, owner: &session.owner, ttl_ms, renewed_ms, opened_wall_ms, session }
     }
 
-    /// Determines which callers may act for the session.
+    /// Returns the session's kind, which determines which callers may act for it.
     pub fn kind(self) -> SessionKind {
         self.session.kind
     }
@@ -129,7 +129,7 @@ impl<'a> SessionRef<'a> {
         self.session.keys.len()
     }
 
-    /// Visits the session's keys, claims included.
+    /// Iterates over the session's keys, claims included.
     pub fn keys(self) -> impl Iterator<Item = &'a Bytes> {
         self.session.keys.iter()
     }

@@ -23,20 +23,21 @@ use crate::tree::command::{Lifetime, Tree, TreeOp};
 /// The newest level that this version understands.
 pub const LEVEL_NEWEST: u32 = 4;
 
-/// The level of nested transactions, of claims by transaction, and of what came with them.
+/// The level of nested transactions, claims by transaction, attached sessions, users and roles.
 pub const LEVEL_DOORS: u32 = 2;
 
-/// The level of the [tree](crate::tree) and of keys that expire.
+/// The level that adds the [tree](crate::tree) and keys that expire.
 pub const LEVEL_TREE: u32 = 3;
 
-/// The level of the cluster's instance id.
+/// The level that adds the cluster's instance id.
 pub const LEVEL_INSTANCE: u32 = 4;
 
-/// The level of the tree's superuser, of its larger limits, and of sessions that end in parts.
+/// The level of the tree's superuser and larger limits, and of ending a session over several
+/// entries.
 pub const LEVEL_LARGE_TREE: u32 = 4;
 
-/// Returns the format of snapshots and data directories at a level. An older version then
-/// asks for a newer one, rather than taking unknown records for damage.
+/// Returns the format number of snapshots and data directories at a level. An older version that
+/// sees it asks for an upgrade, instead of reporting unknown records as damage.
 pub const fn file_format(level: u32) -> u32 {
     match level {
         ..LEVEL_TREE => 1,
@@ -50,7 +51,7 @@ const TAG_LEVEL: u8 = 23;
 const TAG_INSTANCE: u8 = 90;
 
 impl Step<'_> {
-    /// Raises the level. One that isn't higher changes nothing: it was raised already.
+    /// Raises the level. Does nothing if the state is already at or above it.
     pub fn raise_level(&mut self, level: u32) -> Reply {
         if level > self.state.level {
             #[cfg(madsim)]
@@ -58,7 +59,8 @@ impl Step<'_> {
             self.state.level = level;
             self.digest.tag(TAG_LEVEL).number(u64::from(level));
             self.outcome.level = Some(level);
-            // Clients of other protocols take revision 0 for "now", and would miss the first write.
+            // Leave revision 0: clients of other protocols read it as "now", and would miss the
+            // first write.
             if level >= LEVEL_DOORS && self.state.keyspace.revision == 0 {
                 self.advance_revision(1);
             }
@@ -66,7 +68,7 @@ impl Step<'_> {
         Reply::LevelRaised { level: self.state.level }
     }
 
-    /// Gives the cluster its instance id. The first one in the log counts.
+    /// Sets the cluster's instance id. The first one in the log wins.
     pub fn set_instance(&mut self, instance: u64) -> Reply {
         if self.state.instance == 0 {
             self.state.instance = instance;
@@ -77,7 +79,8 @@ impl Step<'_> {
 }
 
 impl Request {
-    /// The least level at which it may be proposed: members that understand less can't read it.
+    /// Returns the lowest feature level at which this request may be proposed. Older members can't
+    /// decode it.
     pub fn level(&self) -> u32 {
         let level = command_level(&self.command);
         level.max(doors_if(self.by.is_some() || self.connection != 0))
@@ -108,7 +111,7 @@ fn command_level(command: &Command) -> u32 {
         | Command::ForceRelease { .. }
         | Command::Proclaim { .. }
         | Command::RaiseLevel { .. }
-        // An older member reads it as a level that it doesn't support, and says so.
+        // An older member decodes it as a level that it doesn't support, and reports that.
         | Command::SetInstance { .. } => 0,
     }
 }

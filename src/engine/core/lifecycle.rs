@@ -111,8 +111,8 @@ impl Step<'_> {
         Ok(Reply::SessionClosed { deleted })
     }
 
-    /// Advances the revision. A target that is already reached is accepted, since a retry finds it
-    /// so.
+    /// Advances the revision. A target that is already reached succeeds too, so that retries are
+    /// harmless.
     pub fn advance_revision(&mut self, to: Revision) -> Reply {
         let newest = self.state.keyspace.revision;
         let revision = if to == 0 { newest + 1 } else { to.max(newest) };

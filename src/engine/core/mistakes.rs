@@ -1,5 +1,6 @@
-//! Mistakes that the simulation can switch on, one at a time, to prove that its checkers find them.
-//! Most are a guard of a line or two at their place; longer ones are here. Real programs have none.
+//! Planted bugs that the simulation switches on, one at a time, to prove that its checkers find
+//! them. Most are a line or two in the affected code; longer ones are here. Production builds
+//! contain none.
 
 use bytes::Bytes;
 use imbl::OrdSet;
@@ -13,12 +14,12 @@ use crate::query::Range;
 use crate::queues::Queue;
 use crate::step::Step;
 
-/// Records that a snapshot forgets.
+/// Drops all these records if the bug is switched on.
 pub(crate) fn forgotten<T>(bug: Bug, records: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
     records.filter(move |_| !on(bug))
 }
 
-/// Keys in the order of a hash map, which differs from map to map.
+/// With the bug on, returns the keys in a hash set's order, which differs between replicas.
 #[allow(clippy::disallowed_types, reason = "that is the mistake")]
 pub(crate) fn in_some_order(keys: OrdSet<Bytes>) -> Vec<Bytes> {
     if on(Bug::HashMapOrder) {
@@ -43,7 +44,7 @@ pub(crate) fn lacks_versions(keyspace: &Keyspace, revision: Revision) -> bool {
 }
 
 impl Step<'_> {
-    /// The answer to the renewal of a session that isn't alive: `None`, unless by mistake.
+    /// Returns the result of renewing a dead session: `None`, unless the planted bug revives it.
     pub(crate) fn renewed_too_late(&self, id: SessionId) -> Option<u64> {
         hit(marks::RENEWAL_AFTER_EXPIRY);
         if !self.outcome.expired.contains(&id) {
@@ -54,7 +55,7 @@ impl Step<'_> {
         (on(Bug::ExpiredSessionRenewed) && is_overlooked).then_some(TTL_MS_MIN)
     }
 
-    /// The name's owner, if the claim to release is gone: by mistake, releases go by the name.
+    /// Planted bug: if the claim to release is gone, returns the name's current owner instead.
     pub(crate) fn successor_by_mistake(&self, name: &Bytes, which: &Which) -> Option<Token> {
         let Which::Token(token) = which else { return None };
         let queue = self.state.queues.get(name).filter(|_| on(Bug::ReleaseFreesSuccessor))?;

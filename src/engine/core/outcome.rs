@@ -14,34 +14,35 @@ use crate::version::KeyVersion;
 /// The result of one [`crate::Entry`].
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    /// One for each request, in order.
+    /// One reply for each request, in order.
     pub replies: Vec<Result<Reply, Refusal>>,
-    /// The revisions that were made, oldest first.
+    /// The revisions that the entry created, oldest first.
     pub changes: Vec<Arc<Change>>,
-    /// The ACLs of the nodes that changed, where any of them isn't open.
+    /// The changed nodes with their ACLs. A node is left out if its old, new and parent ACLs are
+    /// all open.
     pub nodes: Vec<NodeChange>,
-    /// The newest revision after the entry: it may be above that of the last change.
+    /// The newest revision after the entry. It may be greater than the last change's revision.
     pub revision: Revision,
     /// Claims that became owners, in the order of their tokens within each queue.
     pub granted: Vec<Grant>,
-    /// Claims that are gone, owners and waiters.
+    /// The claims that this entry ended, both owners and waiters.
     pub ended: Vec<Grant>,
-    /// One for each claim in `ended`, in the same order.
+    /// The details of each claim in `ended`, in the same order.
     pub tenures: Vec<Tenure>,
     /// Names of queues whose owners or whose owners' values changed, sorted, each once.
     pub queues: Vec<Bytes>,
     /// Sessions that expired.
     pub expired: Vec<SessionId>,
-    /// The level that the cluster has from now on, where it was raised.
+    /// The cluster's new feature level, if the entry raised it.
     pub level: Option<u32>,
-    /// The revision to which history was compacted, with the keys that it deleted. Those that it
-    /// put can still be read.
+    /// If the entry compacted history: the compacted revision and its deletions. Its puts can still
+    /// be read.
     pub compacted: Option<Arc<Change>>,
 }
 
 impl Outcome {
-    /// How many callers may go on: those whose request was answered, unless by a claim that may
-    /// have to wait, and those whose claim was granted.
+    /// Counts the callers that this entry unblocks: one per granted claim, and one per reply other
+    /// than to a claim, whose caller may still have to wait.
     pub fn unblocked_callers(&self) -> usize {
         let answered = self.replies.iter().filter(|reply| !matches!(reply, Ok(Reply::Claimed(_))));
         answered.count() + self.granted.len()
@@ -68,62 +69,63 @@ pub struct Tenure {
     pub session_owner: Arc<str>,
     /// The leader's wall clock when the claim was made.
     pub claimed_wall_ms: u64,
-    /// The same when it was granted; `None` if it was still waiting.
+    /// The leader's wall clock when the claim was granted; `None` if it was still waiting.
     pub granted_wall_ms: Option<u64>,
 }
 
 /// The answer to a request that wasn't refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// To [`crate::Command::Txn`].
+    /// The reply to [`crate::Command::Txn`].
     Txn(TxnReply),
-    /// To [`crate::Command::Tree`].
+    /// The reply to [`crate::Command::Tree`].
     Tree(TreeReply),
-    /// To [`crate::Command::Compact`].
+    /// The reply to [`crate::Command::Compact`].
     Compacted,
-    /// To [`crate::Command::OpenSession`].
+    /// The reply to [`crate::Command::OpenSession`].
     SessionOpened {
         /// The session.
         id: SessionId,
         /// Its TTL.
         ttl_ms: u64,
     },
-    /// To [`crate::Command::RenewSessions`]: for each id, in order, its TTL in milliseconds, or
-    /// `None` if it isn't alive.
+    /// The reply to [`crate::Command::RenewSessions`]: for each id, in order, its TTL in
+    /// milliseconds, or `None` if it isn't alive.
     SessionsRenewed(Vec<Option<u64>>),
-    /// To [`crate::Command::AttachSession`].
+    /// The reply to [`crate::Command::AttachSession`].
     SessionAttached {
-        /// The session's TTL, all of which remains.
+        /// The session's TTL. After the renewal, the full TTL remains.
         ttl_ms: u64,
-        /// Number of the last write that was done for it, 0 for none.
+        /// The sequence number of the session's last applied write; 0 for none.
         sequence: u64,
     },
-    /// To [`crate::Command::CloseSession`].
+    /// The reply to [`crate::Command::CloseSession`].
     SessionClosed {
         /// Number of keys and claims deleted.
         deleted: u64,
     },
-    /// To [`crate::Command::Claim`].
+    /// The reply to [`crate::Command::Claim`].
     Claimed(ClaimView),
-    /// To [`crate::Command::Release`] and [`crate::Command::ForceRelease`]: the claim as it was.
+    /// The reply to [`crate::Command::Release`] and [`crate::Command::ForceRelease`]: the claim as
+    /// it was.
     Released(ClaimView),
-    /// To [`crate::Command::SetPermits`].
+    /// The reply to [`crate::Command::SetPermits`].
     PermitsSet,
-    /// To [`crate::Command::Proclaim`].
+    /// The reply to [`crate::Command::Proclaim`].
     Proclaimed,
-    /// To [`crate::Command::AdvanceRevision`].
+    /// The reply to [`crate::Command::AdvanceRevision`].
     RevisionAdvanced {
         /// The newest revision.
         revision: Revision,
     },
-    /// To [`crate::Command::ChangeAccess`].
+    /// The reply to [`crate::Command::ChangeAccess`].
     AccessChanged {
         /// Revision of the rules from now on.
         revision: u64,
     },
-    /// To [`crate::Command::RaiseLevel`].
+    /// The reply to [`crate::Command::RaiseLevel`].
     LevelRaised {
-        /// The level that the cluster has: as asked for, or higher.
+        /// The cluster's level now: the requested one, or higher.
         level: u32,
     },
 }
@@ -131,34 +133,34 @@ pub enum Reply {
 /// The answer of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnReply {
-    /// All comparisons held.
+    /// Whether all comparisons held.
     pub succeeded: bool,
     /// The state's revision after the transaction: the one it made, if it changed anything.
     pub revision: Revision,
-    /// One for each operation that was done.
+    /// One result for each executed operation.
     pub results: Vec<OpReply>,
 }
 
 /// The answer of one operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpReply {
-    /// To [`crate::Op::Put`] and [`crate::Op::End`].
+    /// The reply to [`crate::Op::Put`] and [`crate::Op::End`].
     Put {
         /// The key that was written.
         key: Bytes,
         /// The version replaced, if asked for.
         prev: Option<KeyVersion>,
     },
-    /// To [`crate::Op::Delete`].
+    /// The reply to [`crate::Op::Delete`].
     Delete {
         /// Number of keys deleted.
         deleted: u64,
         /// The deleted entries, if requested.
         prev: Vec<KeyVersion>,
     },
-    /// To [`crate::Op::Range`].
+    /// The reply to [`crate::Op::Range`].
     Range(RangeAnswer),
-    /// To [`crate::Op::Txn`]; the revision is that of the whole.
+    /// The reply to [`crate::Op::Txn`]. Its revision is the outermost transaction's.
     Txn(TxnReply),
 }
 
@@ -177,15 +179,15 @@ pub struct ClaimView {
     pub suffix: Bytes,
     /// The fencing token.
     pub token: Token,
-    /// How it shares the name.
+    /// How the claim shares the lock.
     pub mode: Mode,
-    /// It is among the owners.
+    /// Whether the claim has been granted.
     pub owner: bool,
     /// Its value.
     pub value: Bytes,
-    /// Leader's wall clock at claiming.
+    /// The leader's wall clock when the claim was made.
     pub claimed_wall_ms: u64,
-    /// Leader's wall clock when it became an owner, 0 while it waits.
+    /// The leader's wall clock when the claim got the lock; 0 while it waits.
     pub granted_wall_ms: u64,
     /// Revision of its last change.
     pub mod_revision: Revision,
@@ -196,7 +198,7 @@ pub struct ClaimView {
 pub struct Change {
     /// The revision.
     pub revision: Revision,
-    /// In the order in which they were made; each key at most once.
+    /// The events in the order of their operations; at most one per key.
     pub events: Vec<Event>,
 }
 
@@ -219,7 +221,7 @@ impl Event {
         self.version.key()
     }
 
-    /// Whether this put created the key. If the key existed, it begins anew.
+    /// Whether this put created the key, or recreated it.
     pub fn creates(&self) -> bool {
         self.version.version() == 1
     }
@@ -229,7 +231,7 @@ impl Event {
         self.version.value().len()
     }
 
-    /// Bytes of the value before.
+    /// Bytes of the previous value.
     pub fn prev_value_bytes(&self) -> usize {
         self.before.as_ref().map_or(0, |before| before.value().len())
     }
@@ -239,7 +241,7 @@ impl Event {
         self.version.unpack()
     }
 
-    /// The version before.
+    /// The previous version.
     pub fn prev(&self) -> Option<KeyVersion> {
         self.before.as_ref().map(|before| before.unpack())
     }
@@ -267,8 +269,8 @@ pub enum EventKind {
 pub struct RangeAnswer {
     /// The entries.
     pub keys: Vec<KeyVersion>,
-    /// There are more.
+    /// Whether more entries match than were returned.
     pub more: bool,
-    /// Keys in the whole selection.
+    /// The number of keys in the whole selection.
     pub count: u64,
 }

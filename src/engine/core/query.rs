@@ -59,8 +59,8 @@ pub struct Page {
     pub bytes_max: usize,
 }
 
-/// A transaction that only reads, of one state. Its ranges may each name a revision, and
-/// comparisons look at the newest. Answer: [`crate::TxnReply`].
+/// Runs a read-only transaction against one state. Each range may name its own revision;
+/// comparisons use the newest. Answer: [`crate::TxnReply`].
 #[derive(Clone, Debug)]
 pub struct ReadTxn(pub Txn);
 
@@ -68,9 +68,9 @@ pub struct ReadTxn(pub Txn);
 /// many. For children, deeper keys count too.
 #[derive(Clone, Debug)]
 pub struct LargerThan {
-    /// Which keys.
+    /// The keys to count.
     pub select: Select,
-    /// The threshold.
+    /// The number of keys that the selection must exceed.
     pub keys: usize,
 }
 
@@ -87,13 +87,13 @@ pub struct KeyHistory {
 /// Answers [`KeyHistory`].
 #[derive(Clone, Debug, Default)]
 pub struct HistoryAnswer {
-    /// Newest first, tombstones included.
+    /// The versions, newest first, tombstones included.
     pub versions: Vec<KeyVersion>,
-    /// There are more.
+    /// Whether more versions exist than were returned.
     pub more: bool,
 }
 
-/// A key's end by the state's clock, in milliseconds. Answer: `Option<u64>`.
+/// Reads a key's expiry time by the state's clock, in milliseconds. Answer: `Option<u64>`.
 #[derive(Clone, Debug)]
 pub struct EndOf(pub Bytes);
 
@@ -104,7 +104,7 @@ pub struct Session(pub SessionId);
 /// Sessions with ids above `after`, in order.
 #[derive(Clone, Copy, Debug)]
 pub struct Sessions {
-    /// 0 from the beginning.
+    /// The last id of the previous page; 0 for the first page.
     pub after: u64,
     /// Maximum number of sessions.
     pub limit: usize,
@@ -127,7 +127,7 @@ pub struct SessionView {
     pub keys: Vec<Bytes>,
     /// The principal that opened it; empty if anonymous.
     pub principal: String,
-    /// Determines which callers may act for the session.
+    /// The session's kind, which determines which callers may act for it.
     pub kind: SessionKind,
     /// The connection that it is attached to; 0 if it isn't of that kind.
     pub connection: u64,
@@ -147,24 +147,24 @@ pub struct Queue {
 /// Answers [`Queue`]. Empty if nobody claims the name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueAnswer {
-    /// Oldest first, as many as the limit lets through.
+    /// The owners, oldest first, up to the limit.
     pub owners: Vec<ClaimView>,
-    /// In the order in which they will be granted, as many as the limit lets through.
+    /// The waiters in the order in which they will be granted, up to the limit.
     pub waiters: Vec<ClaimView>,
-    /// All owners.
+    /// The total number of owners.
     pub owning: u64,
-    /// All waiters.
+    /// The total number of waiters.
     pub waiting: u64,
-    /// The permits that were set for the name, whatever its claims name.
+    /// The permits set explicitly for the name, which override the number in its claims.
     pub permits: Option<u32>,
 }
 
-/// Names with a queue, in order.
+/// Lists the names that have a queue, in order.
 #[derive(Clone, Debug)]
 pub struct Queues {
     /// Only names with this prefix.
     pub prefix: Bytes,
-    /// Only names above this; empty from the beginning.
+    /// The last name of the previous page; empty for the first page.
     pub after: Bytes,
     /// Maximum number of names.
     pub limit: usize,
@@ -177,9 +177,9 @@ pub struct QueueSummary {
     pub name: Bytes,
     /// The oldest owner.
     pub owner: ClaimView,
-    /// How many owners.
+    /// The number of owners.
     pub owners: u64,
-    /// How many wait.
+    /// The number of waiters.
     pub waiting: u64,
 }
 
@@ -196,7 +196,7 @@ pub struct Owner {
 /// Answers [`Owner`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnerAnswer {
-    /// The token is an owner.
+    /// Whether the claim with this token owns the lock.
     pub owner: bool,
     /// The highest token among the owners, 0 if there are none.
     pub current: Token,
@@ -212,10 +212,10 @@ pub struct ClaimByKey {
 /// Changes from a revision on, whole revisions, oldest first. Answer: `Vec<Arc<Change>>`.
 #[derive(Clone, Copy, Debug)]
 pub struct Changes {
-    /// The first one wanted, at least 1. Refused with [`Refusal::RevisionCompacted`] if it is gone.
-    /// One above the newest gives an empty answer.
+    /// The first revision to return, at least 1. Refused with [`Refusal::RevisionCompacted`] if it
+    /// is gone. The revision after the newest gives an empty answer.
     pub from: Revision,
-    /// Stop after the change with which the keys' and values' bytes pass this.
+    /// Stop after the change that takes the total bytes of keys and values past this limit.
     pub bytes_max: usize,
     /// Include previous versions. Each needs a search of the key's history, which takes longer than
     /// all the rest. If false, events have no previous version.
@@ -243,9 +243,10 @@ pub struct Memory;
 /// Answers [`Memory`], in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryAnswer {
-    /// Live keys, claims included, with their ends and the records of nodes.
+    /// The memory of live keys, claims included, with their expiry times and the records of tree
+    /// nodes.
     pub keys: u64,
-    /// Sessions, and what they remember for retries.
+    /// Sessions and their retry tables.
     pub sessions: u64,
 }
 
@@ -271,21 +272,22 @@ pub struct Stats;
 pub struct StatsAnswer {
     /// The newest revision.
     pub revision: Revision,
-    /// Changes up to here are gone; versions older than the newest at it, too.
+    /// The compacted revision. Changes up to it are gone, and so are the versions that they
+    /// replaced.
     pub compacted: Revision,
     /// The state's clock in milliseconds.
     pub clock_ms: u64,
-    /// The earliest deadline of a session or end of a key, if there is one.
+    /// The earliest time at which a session or key expires, if any does.
     pub next_deadline_ms: Option<u64>,
-    /// Keys with an end.
+    /// The number of keys with an expiry time.
     pub ends: u64,
     /// The smallest TTL among the sessions.
     pub ttl_min_ms: Option<u64>,
-    /// Live keys, claims included.
+    /// The number of live keys, claims included.
     pub keys: u64,
-    /// Sessions.
+    /// The number of sessions.
     pub sessions: u64,
-    /// Queues.
+    /// The number of queues.
     pub queues: u64,
     /// Bytes of keys and values, all versions.
     pub bytes: u64,

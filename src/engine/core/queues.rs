@@ -1,4 +1,4 @@
-//! The claims of each name, in the order of their tokens, and who among them are owners.
+//! Each name's queue of claims, ordered by token, and which of them are owners.
 //!
 //! Invariants:
 //!
@@ -6,11 +6,11 @@
 //!   claim, or shared claims up to the first other one, or up to as many semaphore claims as there
 //!   are permits. [`Queues::settle`] restores this after every change, in O(log n) for each claim
 //!   that it grants, because a prefix stays compatible when claims leave.
-//! - All semaphore claims of a queue name the same number of permits, unless one was set for it.
-//!   Then that one counts, and where it was made smaller, there may be more owners than permits
+//! - All semaphore claims of a queue name the same number of permits, unless a number was set
+//!   explicitly, which overrides theirs. After it is lowered, there may be more owners than permits
 //!   until enough have left.
 //! - A queue is never empty, so it always has an owner.
-//! - An owner stays one until it leaves: nothing that joins comes before it.
+//! - An owner stays an owner until it leaves: new claims always join behind it.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -20,11 +20,11 @@ use imbl::OrdMap;
 
 use crate::command::{Mode, SessionId, Token};
 
-/// See the module.
+/// All queues, by name.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queues {
     by_name: OrdMap<Bytes, Arc<Queue>>,
-    /// Permits that were set, also of names that nobody claims.
+    /// Explicitly set permits, including those of names without claims.
     permits: OrdMap<Bytes, u32>,
 }
 
@@ -32,23 +32,22 @@ pub(crate) struct Queues {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queue {
     claims: OrdMap<Token, Arc<QueuedClaim>>,
-    /// How many are owners.
+    /// The number of owners.
     owners: usize,
     /// The highest token among the owners, 0 if there are none.
     frontier: Token,
-    /// Other keys may stand below the name, too: see [`Self::is_mixed`].
+    /// Keys other than its claims may exist under the name; see [`Self::is_mixed`].
     mixed: bool,
     /// The permits, and how many semaphore claims there are.
     semaphores: Option<(u32, u64)>,
-    /// The permits that were set: those that claims name don't count.
+    /// The explicitly set permits, which override the number in the claims.
     set_permits: Option<u32>,
-    /// Readers that own the name although a writer waits in front of them: a mistake that the
-    /// simulation can switch on.
+    /// For a planted bug: readers that were granted although a writer waits in front of them.
     #[cfg(madsim)]
     pub(crate) overtakers: imbl::OrdSet<Token>,
 }
 
-/// A claim as it stands in a queue. Its value and the revision of its last change are with its key.
+/// A claim's record in its queue. The claim's key holds its value and mod revision.
 #[derive(Clone, Debug)]
 pub(crate) struct QueuedClaim {
     pub key: Bytes,
@@ -57,7 +56,7 @@ pub(crate) struct QueuedClaim {
     pub mode: Mode,
     pub attempt: u64,
     pub claimed_wall_ms: u64,
-    /// 0 while it waits.
+    /// The leader's wall clock when the claim got the lock; 0 while it waits.
     pub granted_wall_ms: u64,
 }
 
@@ -75,12 +74,12 @@ impl Queues {
         self.by_name.len()
     }
 
-    /// In the order of their names.
+    /// Returns the queues in name order.
     pub fn iter(&self) -> impl Iterator<Item = &Queue> {
         self.by_name.values().map(|queue| &**queue)
     }
 
-    /// Names from one on, in order.
+    /// Returns the queues from `start` on, in name order.
     pub fn from(&self, start: Bound<&[u8]>) -> impl Iterator<Item = (&Bytes, &Queue)> + Send + use<'_> {
         let names = self.by_name.range::<_, [u8]>((start, Bound::Unbounded));
         names.map(|(name, queue)| (name, &**queue))
@@ -96,8 +95,8 @@ impl Queues {
         queue.claims.insert(token, Arc::new(queued));
     }
 
-    /// Notes a new key: queues of names above it have keys below them that are none of their
-    /// claims. `own` is the queue that the key will be in.
+    /// Marks as mixed each queue whose name is an ancestor of this new key. `own` is the queue that
+    /// the key joins as a claim, which stays unmarked.
     pub fn note_key(&mut self, key: &[u8], own: Option<&[u8]>) {
         if self.by_name.is_empty() {
             return;
@@ -117,7 +116,7 @@ impl Queues {
         }
     }
 
-    /// Takes a claim out, and says whether it was an owner. [`Self::settle`] must follow.
+    /// Removes a claim, and returns it with whether it was an owner. [`Self::settle`] must follow.
     pub fn leave(&mut self, name: &[u8], token: Token) -> Option<(Arc<QueuedClaim>, bool)> {
         let queue = self.get_mut(name)?;
         let owner = queue.is_owner(token);
@@ -136,8 +135,8 @@ impl Queues {
         Some((queued, owner))
     }
 
-    /// Makes owners of all claims that now can be, and gives their tokens in order. Removes a queue
-    /// that nobody is in.
+    /// Grants all claims that can now be owners, and returns their tokens in order. Removes the
+    /// queue if it is empty.
     pub fn settle(&mut self, name: &[u8], wall_ms: u64) -> Vec<Token> {
         let mut granted = Vec::new();
         let Some(queue) = self.get_mut(name) else {
@@ -183,7 +182,7 @@ impl Queues {
         self.permits.len()
     }
 
-    /// Sets the permits of a name, or lets its claims say them. [`Self::settle`] must follow.
+    /// Sets a name's permits, or with `None` lets its claims decide. [`Self::settle`] must follow.
     pub fn set_permits(&mut self, name: &Bytes, permits: Option<u32>) {
         match permits {
             Some(permits) => drop(self.permits.insert(name.clone(), permits)),
@@ -197,19 +196,19 @@ impl Queues {
         }
     }
 
-    /// Notes the latest attempt at waiting for a claim.
+    /// Records a claim's latest attempt number.
     pub fn set_attempt(&mut self, name: &[u8], token: Token, attempt: u64) {
         if let Some(queued) = self.get_mut(name).and_then(|queue| queue.claims.get_mut(&token)) {
             Arc::make_mut(queued).attempt = attempt;
         }
     }
 
-    /// Puts a claim of a snapshot back, whose claims come in the order of names and tokens. Owners
-    /// are found again from their places; when they were granted is kept. So many are owners at
-    /// least: permits may have been made fewer.
+    /// Restores a claim from a snapshot, which lists claims by name and token. Ownership is derived
+    /// from the position in the queue; the grant time is kept. A semaphore gets at least
+    /// `owners_min` owners, since its permits may have been lowered.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A description of the problem with the claim.
     pub fn restore(
         &mut self,
         name: &Bytes,
@@ -239,10 +238,10 @@ impl Queues {
         Err(format!("claim {token} waits and was granted"))
     }
 
-    /// Checks the invariants of the module. O(n).
+    /// Checks the module's invariants. O(n).
     ///
     /// # Errors
-    /// Which one is broken.
+    /// A description of the broken invariant.
     pub fn verify(&self) -> Result<(), String> {
         for (name, queue) in &self.by_name {
             queue.verify().map_err(|broken| format!("queue {}: {broken}", String::from_utf8_lossy(name)))?;
@@ -264,8 +263,8 @@ impl Queue {
         token <= self.frontier && self.claims.contains_key(&token)
     }
 
-    /// Keys below the name may be none of its claims. If not, the claims are all keys there. Once
-    /// true it stays so until nobody is in the queue; it only decides how long a range takes.
+    /// Whether keys other than the queue's claims may exist under its name. Once true, it stays
+    /// true until the queue is empty. It affects only the speed of range reads.
     pub fn is_mixed(&self) -> bool {
         self.mixed
     }
@@ -288,7 +287,7 @@ impl Queue {
         self.claims.iter().map(|(token, queued)| (*token, &**queued))
     }
 
-    /// Claims with these tokens and those between them, in order.
+    /// Returns the claims with tokens from `min` to `max` inclusive, in order.
     pub fn between(&self, min: Token, max: Token) -> impl DoubleEndedIterator<Item = (Token, &QueuedClaim)> {
         let claims = (min <= max).then(|| self.claims.range(min..=max));
         claims.into_iter().flatten().map(|(token, queued)| (*token, &**queued))
@@ -300,13 +299,12 @@ impl Queue {
         self.claims.range(behind).map(|(token, queued)| (*token, &**queued))
     }
 
-    /// Its owners are semaphore claims.
+    /// Whether the owners are semaphore claims.
     pub fn is_semaphore(&self) -> bool {
         self.claims.get_min().is_some_and(|(_, first)| matches!(first.mode, Mode::Semaphore(_)))
     }
 
-    /// A claim of this mode can be the same as one of the other: the number that it names doesn't
-    /// count where one was set.
+    /// Whether two modes count as equal. With explicitly set permits, all semaphore modes do.
     pub fn is_alike(&self, mode: Mode, other: Mode) -> bool {
         mode == other
             || (self.set_permits.is_some() && matches!((mode, other), (Mode::Semaphore(_), Mode::Semaphore(_))))
@@ -323,18 +321,18 @@ impl Queue {
         self.semaphores.map(|(permits, _)| permits)
     }
 
-    /// The claim that keeps one more of this mode from being an owner at once, if there is one: the
-    /// oldest owner, or, where the owners would let it in, the first who waits.
+    /// Returns the claim that would block a new one of this mode, if any: the oldest owner, or the
+    /// first waiter if the mode is compatible with the owners.
     pub fn obstacle(&self, mode: Mode) -> Option<(Token, &QueuedClaim)> {
         if self.admits(mode) { self.next() } else { self.iter().next() }
     }
 
-    /// The first who waits.
+    /// Returns the first waiter.
     fn next(&self) -> Option<(Token, &QueuedClaim)> {
         self.waiters().next()
     }
 
-    /// One more of this mode can share with all owners.
+    /// Whether a new claim of this mode is compatible with all current owners.
     fn admits(&self, mode: Mode) -> bool {
         let Some((_, first)) = self.claims.get_min().filter(|_| self.owners > 0) else {
             return true;
@@ -352,7 +350,8 @@ impl Queue {
         }
     }
 
-    /// By mistake: whoever reads comes in where readers own, whoever waits in front.
+    /// Planted bug: while readers own the lock, grants all waiting readers, even those behind a
+    /// writer.
     #[cfg(madsim)]
     fn overtake(&mut self, granted: &mut Vec<Token>) {
         let first = self.claims.get_min().filter(|_| self.owners > 0);
@@ -372,8 +371,8 @@ impl Queue {
         }
     }
 
-    /// The next in the queue where some overtook: it is one of them, and owns already (true), or
-    /// must wait for them (false).
+    /// For the planted bug: `Some(true)` if the next claim is an overtaker and already owns the
+    /// lock, `Some(false)` if it must wait for the overtakers.
     #[cfg(madsim)]
     fn meets_overtakers(&mut self, token: Token, mode: Mode) -> Option<bool> {
         if self.overtakers.remove(&token).is_some() {
@@ -413,7 +412,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Counts semaphore claims in and out.
+    /// Adjusts the count of semaphore claims.
     fn count(&mut self, mode: Mode, change: i64) {
         if let Mode::Semaphore(permits) = mode {
             let before = self.semaphores.map_or(0, |(_, claims)| claims);

@@ -1,51 +1,52 @@
-//! Why a request can't be done: part of the deterministic reply, the same on every replica.
+//! The reasons why the state machine rejects a request. They are part of the deterministic reply,
+//! the same on every replica.
 
 use crate::command::{Revision, SessionId};
 
-/// A request that was understood and may not be done. It changed nothing.
+/// The reason why a well-formed request was rejected. The request changed nothing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// A size or a count is over its limit.
     #[error("{what} is {actual}, and {limit} is the limit")]
     LimitExceeded {
-        /// What is too large, for example "value bytes".
+        /// The quantity that is too large, for example "value bytes".
         what: String,
         /// The limit.
         limit: u64,
-        /// What was sent.
+        /// The request's size or count.
         actual: u64,
     },
-    /// A key that can't be one.
+    /// The key is invalid.
     #[error("key is not acceptable: {0}")]
     InvalidKey(String),
-    /// A name, or a suffix, that can't be one.
+    /// The name or suffix is invalid.
     #[error("name is not acceptable: {0}")]
     InvalidName(String),
     /// A range that is empty, inverted or contradictory.
     #[error("range is not acceptable: {0}")]
     InvalidRange(String),
-    /// Something else in the request is not acceptable.
+    /// The request is invalid for another reason.
     #[error("request is not acceptable: {0}")]
     InvalidArgument(String),
     /// Two operations of a transaction write the same key.
     #[error("the transaction writes a key twice: {0}")]
     DuplicateKey(String),
-    /// The cluster's [level](crate::levels) doesn't have it yet: a member is of an older version.
+    /// The request needs a higher feature [level](crate::levels), but a member runs an older
+    /// version.
     #[error("the cluster is at feature level {level}, and this needs {needed}: upgrade all members")]
     LevelTooLow {
-        /// What the request needs.
+        /// The level that the request needs.
         needed: u32,
-        /// What the cluster has.
+        /// The cluster's level.
         level: u32,
     },
-    /// The key doesn't exist, and the put keeps something of it.
+    /// The put keeps the key's value or session, but the key doesn't exist.
     #[error("key {0} does not exist")]
     KeyAbsent(String),
-    /// Users, roles or rules were changed since the request was let through. Look again whether it
-    /// may be done.
+    /// Users, roles or rules changed after the request was authorized. Authorize it again.
     #[error("the rules were changed meanwhile; their revision is {rules}")]
     RulesChanged {
-        /// Their revision now.
+        /// The rules' current revision.
         rules: u64,
     },
     /// No such user.
@@ -54,7 +55,7 @@ pub enum Refusal {
     /// No such role.
     #[error("there is no role {0}")]
     RoleUnknown(String),
-    /// Rules would be enforced that lock out whoever asks for it, or everybody.
+    /// The change would enforce rules that lock out the caller, or leave no admin.
     #[error("this would leave nobody, or not you, with the right to change the rules")]
     LocksOut,
     /// The TTL is out of its range.
@@ -64,7 +65,7 @@ pub enum Refusal {
         min_ms: u64,
         /// Largest TTL.
         max_ms: u64,
-        /// What was sent.
+        /// The requested TTL.
         actual_ms: u64,
     },
     /// No such session: closed, expired and removed, or never opened.
@@ -73,19 +74,18 @@ pub enum Refusal {
     /// The session's deadline has passed.
     #[error("session {0} has expired")]
     SessionExpired(SessionId),
-    /// The session is attached to another connection, and only what comes over that one is done for
-    /// it.
+    /// The session is attached to another connection, and accepts requests only from there.
     #[error("session {0} is attached to another connection")]
     AttachedElsewhere(SessionId),
-    /// A write of a connection was not done, and so neither are those after it.
+    /// An earlier write of the connection wasn't applied, so later ones are refused.
     #[error("write {sequence} doesn't follow write {last}, the last one that was done")]
     PredecessorMissing {
-        /// What was sent.
+        /// The request's sequence number.
         sequence: u64,
-        /// The last one that was done.
+        /// The sequence number of the last applied write.
         last: u64,
     },
-    /// The session isn't attached by a password, or not by this one.
+    /// The password is wrong, or the session has none.
     #[error("session {0} can't be attached: the password is wrong, or it has none")]
     PasswordWrong(SessionId),
     /// The caller may not act for the session.
@@ -94,29 +94,29 @@ pub enum Refusal {
     /// Another session has this id.
     #[error("session {0} exists already")]
     SessionExists(SessionId),
-    /// The revision was compacted away. The keys as they were at the compacted revision itself can
-    /// still be read; the changes that made it what it is are gone.
+    /// The revision was compacted. Keys can still be read at the compacted revision itself, but the
+    /// changes up to it are gone.
     #[error(
         "revision {requested} was compacted away; keys can be read as of {compacted} or later, and changes after {compacted}"
     )]
     RevisionCompacted {
-        /// What was asked for.
+        /// The requested revision.
         requested: Revision,
-        /// Keys as they were before it, and changes up to it, are gone.
+        /// The compacted revision.
         compacted: Revision,
     },
     /// The revision doesn't exist yet.
     #[error("revision {requested} is in the future; the newest is {newest}")]
     RevisionFuture {
-        /// What was asked for.
+        /// The requested revision.
         requested: Revision,
-        /// The newest.
+        /// The newest revision.
         newest: Revision,
     },
     /// The key is a claim: change it through locks and elections.
     #[error("key {0} is a claim of a lock or an election, and changes through those only")]
     KeyIsClaim(String),
-    /// A claim can't be made because an ordinary key stands in its place.
+    /// An ordinary key already has the claim's key.
     #[error("key {0} exists and is not a claim")]
     KeyNotClaim(String),
     /// The lock isn't free, and the request doesn't wait.
@@ -127,50 +127,49 @@ pub enum Refusal {
         /// Its token.
         token: u64,
     },
-    /// The queue counts with another number of permits.
+    /// The claim's number of permits differs from the queue's.
     #[error("the queue has {expected} permits, and the claim names {actual}")]
     PermitsMismatch {
-        /// The queue's.
+        /// The queue's number of permits.
         expected: u32,
-        /// The claim's.
+        /// The claim's number of permits.
         actual: u32,
     },
     /// The claim exists with another mode.
     #[error("the same claim exists with another mode")]
     ModeMismatch,
-    /// No such claim now.
+    /// The claim doesn't exist, or no longer does.
     #[error("no claim with token {token} exists under this name now")]
     TokenStale {
-        /// The token asked for; 0 if it was named by suffix.
+        /// The requested token; 0 if the request named the claim by its suffix.
         token: u64,
     },
-    /// The claim is another session's, or still waits.
+    /// The claim belongs to another session, or is still waiting.
     #[error("not the owner: {0}")]
     NotOwner(String),
-    /// The sequence number is too far behind to be recognised.
+    /// The request's sequence number is so old that the session no longer remembers it.
     #[error("sequence {sequence} is too old; the oldest that is remembered is {oldest}")]
     SequenceTooOld {
-        /// What was sent.
+        /// The request's sequence number.
         sequence: u64,
-        /// The oldest remembered.
+        /// The oldest sequence number in the retry table.
         oldest: u64,
     },
-    /// This is a retry of a request that was done, and whose reply was too large to be kept: see
-    /// [`crate::limits::RETRY_BYTES_MAX`]. Nothing is done again.
+    /// The request is a retry of one that was applied, but whose reply was too large to keep; see
+    /// [`crate::limits::RETRY_BYTES_MAX`]. It isn't applied again.
     #[error(
         "the request was done, once, and the state was at revision {revision} after it; its reply was too large to be kept"
     )]
     ReplyNotKept {
-        /// The state's revision after the request, the one that it made if it changed anything; 0
-        /// if the reply didn't tell.
+        /// The state's revision right after the request; 0 if the reply didn't include one.
         revision: Revision,
-        /// All comparisons held, if it was a transaction; true otherwise.
+        /// For a transaction, whether all comparisons held. True for other requests.
         succeeded: bool,
     },
     /// The sequence number was used by another request.
     #[error("sequence {sequence} was used by another request")]
     SequenceReused {
-        /// What was sent.
+        /// The request's sequence number.
         sequence: u64,
     },
 }

@@ -1,7 +1,7 @@
-//! A state from the records of a snapshot.
+//! Rebuilds a state from the records of a snapshot.
 //!
-//! The records come from a file or from a peer: nothing is taken on trust. Each is checked where it
-//! is put in, and the whole against all invariants at the end.
+//! The records come from a file or a peer, and aren't trusted. Each is validated as it is added,
+//! and the finished state is checked against all invariants.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -24,20 +24,20 @@ use crate::state::State;
 use crate::tree::records::Counted;
 use crate::version::KeyVersion;
 
-/// A snapshot that can't be right.
+/// The error for an invalid snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("snapshot is damaged: {0}")]
 pub struct Damaged(pub String);
 
-/// The greatest revision: a number in signed formats, too.
+/// The highest revision. Revisions must fit in signed 64-bit formats too.
 pub(crate) const REVISION_MAX: Revision = i64::MAX as u64;
 
 impl State {
-    /// The state that these records say: the same hash, the same answer to every question, and the
-    /// same outcomes from here on as the state that gave them.
+    /// Rebuilds a state from its records. It has the same hash, answers and future outcomes as the
+    /// original.
     ///
     /// # Errors
-    /// [`Damaged`] if they break an invariant, are incomplete, or have a newer format.
+    /// [`Damaged`] if the records break an invariant, are incomplete, or have a newer format.
     pub fn restore(records: impl IntoIterator<Item = Record>) -> Result<State, Damaged> {
         let mut restoring = Restoring::default();
         let mut records = records.into_iter();
@@ -57,17 +57,17 @@ impl State {
     }
 }
 
-/// A state while its records come in.
+/// A state that is being rebuilt from records.
 #[derive(Default)]
 struct Restoring {
     state: State,
     records: u64,
-    /// Versions of one revision that is not put in yet.
+    /// The revision whose versions are being collected, and those versions.
     revision: Revision,
     versions: Vec<PackedVersion>,
-    /// How many owners semaphores had whose permits were set.
+    /// The number of owners of each semaphore with explicitly set permits.
     owners: BTreeMap<Bytes, usize>,
-    /// Kinds of records come one after the other.
+    /// The kind of the last record. Kinds must come in order.
     kind: u8,
 }
 
@@ -257,7 +257,7 @@ impl Restoring {
         self.state.queues.restore(&name, *token, queued, owners_min)
     }
 
-    /// Binds keys to their sessions, and checks the whole.
+    /// Binds keys to their sessions, and verifies all invariants.
     fn finish(mut self) -> Result<State, String> {
         self.put_versions()?;
         let state = &mut self.state;

@@ -1,17 +1,15 @@
-//! What a session remembers of its last writes, so that a retry gets the first answer again and
+//! A session's retry table: the replies to its last writes. A retry gets the first reply again, and
 //! changes nothing.
 //!
 //! Invariants:
 //!
-//! - The remembered numbers are within the last [`RETRY_REPLIES_MAX`] up to the highest one used.
-//!   Below that window nothing is remembered and nothing is taken: what could have been done before
-//!   is never done twice.
-//! - Within the window a number that isn't remembered was never used, except for a session that
-//!   keeps only its last entry's answers: that one uses every number.
-//! - The replies have at most as many bytes as the level lets them: see
-//!   [`crate::limits::RETRY_BYTES_MAX`]. To stay below it a reply is given up, and its number is
-//!   remembered with [`Refusal::ReplyNotKept`] in its place: the number itself never goes, so that
-//!   a retry is never done twice.
+//! - The table covers a window of the last [`RETRY_REPLIES_MAX`] sequence numbers, up to the
+//!   highest one used. Older numbers are refused, so no request is ever applied twice.
+//! - A number in the window without a reply was never used. The exception is a session that keeps
+//!   only its last entry's replies, which uses every number.
+//! - The replies' size stays within the level's limit; see [`crate::limits::RETRY_BYTES_MAX`]. An
+//!   evicted reply is replaced with [`Refusal::ReplyNotKept`]. Its number stays, so that a retry is
+//!   never applied again.
 
 use std::sync::Arc;
 
@@ -22,19 +20,19 @@ use crate::outcome::{ClaimView, OpReply, Reply};
 use crate::refusal::Refusal;
 use crate::version::KeyVersion;
 
-/// What a part of a reply counts beside its keys and values.
+/// The bytes counted for each part of a reply, in addition to its keys and values.
 const PART_BYTES: usize = 128;
 
-/// Part of [`Retries::memory`] beside what the replies count.
+/// The overhead per reply in [`Retries::memory`].
 const REPLY_BYTES: usize = 320;
 
-/// See the module.
+/// One session's retry table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Retries {
     /// The highest sequence number used, 0 for none.
     pub highest: u64,
     replies: OrdMap<u64, FirstReply>,
-    /// Of all replies.
+    /// The total size of the replies.
     bytes: usize,
 }
 
@@ -47,19 +45,19 @@ pub(crate) struct FirstReply {
 }
 
 impl FirstReply {
-    /// Refusals don't count: they are small, and what they say can't be said shorter.
+    /// Returns the reply's size. Refusals count as 0: they are small, and can't be shortened.
     fn bytes(&self) -> usize {
         self.result.as_ref().as_ref().map_or(0, reply_bytes)
     }
 }
 
 impl Retries {
-    /// Nothing remembered, for replies to be put back.
+    /// Creates an empty table, for restoring a snapshot.
     pub fn up_to(highest: u64) -> Self {
         Self { highest, ..Self::default() }
     }
 
-    /// The first answer, if this is a retry.
+    /// Returns the original reply, if this request is a retry.
     ///
     /// # Errors
     /// [`Refusal::SequenceReused`], [`Refusal::SequenceTooOld`], and [`Refusal::InvalidArgument`]
@@ -76,7 +74,8 @@ impl Retries {
         }
     }
 
-    /// Remembers an answer. Drops those below the window or `keeps_from`, and those too large.
+    /// Stores a reply. Drops the replies below the window or `keeps_from`, and evicts large ones to
+    /// stay within `bytes_max`.
     pub fn remember(&mut self, sequence: u64, first: FirstReply, keeps_from: u64, bytes_max: usize) {
         debug_assert!(sequence >= self.oldest() && sequence > 0, "recall would have refused it");
         self.highest = self.highest.max(sequence);
@@ -89,16 +88,16 @@ impl Retries {
         self.make_room(sequence, bytes_max);
     }
 
-    /// In the order of their numbers.
+    /// Returns the replies in sequence order.
     pub fn iter(&self) -> impl Iterator<Item = (u64, &FirstReply)> + Send + '_ {
         self.replies.iter().map(|(sequence, first)| (*sequence, first))
     }
 
-    /// Puts a remembered answer of a snapshot back. Snapshots from before there was a bound may
-    /// hold too much.
+    /// Restores a reply from a snapshot. Snapshots that predate the size limit may exceed it, so
+    /// this evicts too.
     ///
     /// # Errors
-    /// It can't have been remembered.
+    /// If the sequence number is outside the window, or repeated.
     pub fn restore(&mut self, sequence: u64, first: FirstReply, bytes_max: usize) -> Result<(), String> {
         if sequence == 0 || sequence < self.oldest() || sequence > self.highest {
             return Err(format!("sequence {sequence} is outside of what a highest one of {} remembers", self.highest));
@@ -111,15 +110,15 @@ impl Retries {
         Ok(())
     }
 
-    /// About the memory that it takes.
+    /// Approximate memory use, in bytes.
     pub fn memory(&self) -> u64 {
         (self.replies.len() * REPLY_BYTES + self.bytes) as u64
     }
 
-    /// Checks the invariants of the module.
+    /// Checks the module's invariants.
     ///
     /// # Errors
-    /// Which one is broken.
+    /// A description of the broken invariant.
     pub fn verify(&self, bytes_max: usize) -> Result<(), String> {
         let bytes: usize = self.replies.values().map(FirstReply::bytes).sum();
         if bytes != self.bytes || bytes > bytes_max {
@@ -145,8 +144,8 @@ impl Retries {
         }
     }
 
-    /// Gives up the newest reply, if it alone is too large, or else as many of the oldest large
-    /// ones as it takes.
+    /// Evicts replies until the table fits: the newest if it alone is too large, otherwise the
+    /// oldest large ones.
     fn make_room(&mut self, newest: u64, bytes_max: usize) {
         if self.bytes <= bytes_max {
             return;
@@ -156,7 +155,7 @@ impl Retries {
         }
         let large = self.iter().filter(|(_, first)| first.bytes() > RETRY_REPLY_BYTES_SMALL);
         let mut large: Vec<u64> = large.map(|(sequence, _)| sequence).collect();
-        // The newest is the one that is asked for again most likely, whatever its number.
+        // Evict the newest reply last, whatever its number: it is the most likely to be retried.
         large.sort_by_key(|sequence| (*sequence == newest, *sequence));
         for sequence in large {
             if self.bytes <= bytes_max {
@@ -179,7 +178,7 @@ impl Retries {
     }
 }
 
-/// What stays of a reply that is given up.
+/// Returns the refusal that replaces an evicted reply.
 fn not_kept(reply: &Reply) -> Refusal {
     let (revision, succeeded) = match reply {
         Reply::Txn(reply) => (reply.revision, reply.succeeded),
@@ -190,7 +189,8 @@ fn not_kept(reply: &Reply) -> Refusal {
     Refusal::ReplyNotKept { revision, succeeded }
 }
 
-/// What a reply counts. The same on every machine, so nothing of how it lies in memory is in it.
+/// Returns a reply's size for the limit. It must be the same on every machine, so it ignores memory
+/// layout.
 fn reply_bytes(reply: &Reply) -> usize {
     PART_BYTES
         + match reply {

@@ -9,7 +9,8 @@ use crate::ids::Revision;
 pub enum Span {
     /// One key.
     Key(Bytes),
-    /// All keys from `start` on and below `end`: none, if that isn't above `start`.
+    /// The keys from `start` up to, but excluding, `end`. Empty unless `end` is greater than
+    /// `start`.
     Between {
         /// First key.
         start: Bytes,
@@ -18,7 +19,7 @@ pub enum Span {
     },
     /// All keys with this prefix; empty: all keys.
     Prefix(Bytes),
-    /// This key, and all above it.
+    /// This key and all greater keys.
     From(Bytes),
 }
 
@@ -34,21 +35,21 @@ pub enum Select {
 /// Reads keys in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Range {
-    /// Which keys.
+    /// The keys to read.
     pub select: Select,
     /// Maximum number of entries, 1 to [`crate::limits::RANGE_ENTRIES_MAX`].
     pub limit: usize,
     /// Leave values out.
     pub keys_only: bool,
-    /// Only count.
+    /// Return only the number of keys.
     pub count_only: bool,
-    /// As of this revision; 0 for the newest.
+    /// The revision to read at; 0 for the newest.
     pub revision: Revision,
-    /// Greatest first.
+    /// Return the entries in descending order.
     pub descending: bool,
     /// The sort order. Ties are ordered by key.
     pub sort: Sort,
-    /// Only matching entries are returned, but all are counted.
+    /// Selects the entries to return. The count still includes those that it filters out.
     pub filter: Filter,
     /// Refuse rather than omit entries that don't fit in the answer. `limit` may then be any
     /// number, and only it truncates the answer.
@@ -71,7 +72,7 @@ pub enum Sort {
     Value,
 }
 
-/// Inclusive bounds on revisions. The default lets everything through.
+/// Inclusive bounds on the revisions of returned entries. The default filters nothing out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Filter {
     /// Least and greatest [`crate::KeyVersion::create_revision`].

@@ -1,11 +1,11 @@
-//! The sessions, and when each is over.
+//! The sessions and their deadlines.
 //!
 //! Invariants:
 //!
-//! - Every session stands once in the order of deadlines, and its TTL once among the TTLs.
+//! - Every session appears once in the deadline index, and is counted once under its TTL.
 //! - A session's keys are exactly the live keys that are bound to it, claims included.
-//! - Deadlines move only forward, and are at most a TTL ahead of the clock: it never goes back, and
-//!   a TTL never changes.
+//! - Deadlines move only forward, and are at most a TTL ahead of the clock: the clock never goes
+//!   back, and a TTL never changes.
 
 use std::sync::Arc;
 
@@ -17,21 +17,21 @@ use crate::levels::LEVEL_TREE;
 use crate::refusal::Refusal;
 use crate::retry::{FirstReply, Retries};
 
-/// See the module.
+/// All sessions, indexed by id and by deadline.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sessions {
     by_id: OrdMap<SessionId, Arc<Session>>,
     deadlines: OrdSet<(u64, SessionId)>,
     /// How many sessions have each TTL.
     ttls: OrdMap<u64, u64>,
-    /// About the memory that they take; see [`Session::memory`].
+    /// The sessions' approximate memory use; see [`Session::memory`].
     pub memory: u64,
-    /// How many are attached to a connection.
+    /// The number of attached sessions.
     pub attached: usize,
 }
 
-/// Part of [`Session::memory`] beside what it remembers. Most of it are the maps of its keys and
-/// replies, which take as much for one as for ten.
+/// The fixed overhead in [`Session::memory`]. Most of it is the maps of keys and replies, which
+/// take as much for one item as for ten.
 const SESSION_BYTES: usize = 1280;
 
 /// The deadline of a closed session whose last keys aren't deleted yet.
@@ -47,7 +47,7 @@ pub(crate) struct Session {
     /// Live keys bound to it.
     pub keys: OrdSet<Bytes>,
     pub retries: Retries,
-    /// See [`crate::OpenSession`], as the next ones.
+    /// This field and the next three are as in [`crate::OpenSession`].
     pub principal: Arc<str>,
     pub kind: SessionKind,
     pub password: Arc<[u8]>,
@@ -56,13 +56,14 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Whether it keeps only the answers of its last entry. That suffices for a connection, which
-    /// has one group of writes in flight.
+    /// Whether the session keeps only the replies of its last entry. That suffices for a
+    /// connection, which has one group of writes in flight.
     pub fn keeps_last_entry(&self, level: u32) -> bool {
         self.kind == SessionKind::Attached && level >= LEVEL_TREE
     }
 
-    /// As [`Retries::recall`], and refuses a number whose answer was dropped with its entry's.
+    /// Like [`Retries::recall`], but also refuses a number from an earlier entry whose replies were
+    /// dropped.
     pub fn recall(&self, sequence: u64, command: u64, level: u32) -> Result<Option<&FirstReply>, Refusal> {
         let first = self.retries.recall(sequence, command)?;
         if first.is_none() && self.keeps_last_entry(level) && sequence <= self.retries.highest {
@@ -72,7 +73,7 @@ impl Session {
         Ok(first)
     }
 
-    /// About the memory that it takes without its keys, which count what a bond takes.
+    /// Approximate memory use, excluding the session's keys, which count their own binding.
     fn memory(&self) -> u64 {
         (SESSION_BYTES + self.owner.len() + self.principal.len() + self.password.len()) as u64 + self.retries.memory()
     }
@@ -83,13 +84,14 @@ impl Sessions {
         self.by_id.get(&id).map(|session| &**session)
     }
 
-    /// For changing keys; deadlines are moved by [`Self::renew`], and retries changed by
-    /// [`Self::retries`].
+    /// Use this only to change a session's keys or connection. [`Self::renew`] moves deadlines, and
+    /// [`Self::retries`] changes the retry table.
     pub fn get_mut(&mut self, id: SessionId) -> Option<&mut Session> {
         self.by_id.get_mut(&id).map(Arc::make_mut)
     }
 
-    /// Changes what a session remembers, if it is there.
+    /// Changes a session's retry table, and updates the memory count. `None` if the session is
+    /// unknown.
     pub fn retries<T>(&mut self, id: SessionId, change: impl FnOnce(&mut Retries) -> T) -> Option<T> {
         let retries = &mut self.get_mut(id)?.retries;
         let before = retries.memory();
@@ -99,7 +101,7 @@ impl Sessions {
         Some(changed)
     }
 
-    /// A session that may act at this time.
+    /// Returns the session if it exists and hasn't expired.
     ///
     /// # Errors
     /// [`Refusal::SessionUnknown`], [`Refusal::SessionExpired`].
@@ -120,7 +122,7 @@ impl Sessions {
         self.by_id.insert(id, Arc::new(session));
     }
 
-    /// Takes a session out. Its keys must be gone.
+    /// Removes a session. Its keys must already be deleted.
     pub fn remove(&mut self, id: SessionId) {
         let Some(session) = self.by_id.remove(&id) else {
             return;
@@ -137,7 +139,7 @@ impl Sessions {
         }
     }
 
-    /// Moves the deadline of a living session to the clock plus its TTL, and gives the TTL.
+    /// Moves a live session's deadline to the clock plus its TTL, and returns the TTL.
     pub fn renew(&mut self, id: SessionId, clock_ms: u64) -> Option<u64> {
         let session = self.alive(id, clock_ms).ok()?;
         let (ttl_ms, before_ms) = (session.ttl_ms, session.deadline_ms);
@@ -159,7 +161,7 @@ impl Sessions {
         self.deadlines.insert((CLOSED_MS, id));
     }
 
-    /// The session that is over first, with its deadline; of equal deadlines the lower id.
+    /// Returns the earliest deadline and its session. Ties go to the lower id.
     pub fn next_deadline(&self) -> Option<(u64, SessionId)> {
         self.deadlines.get_min().copied()
     }
@@ -172,22 +174,22 @@ impl Sessions {
         self.by_id.len()
     }
 
-    /// In the order of ids.
+    /// Returns all sessions in id order.
     pub fn iter(&self) -> impl Iterator<Item = (SessionId, &Session)> + Send + '_ {
         self.by_id.iter().map(|(id, session)| (*id, &**session))
     }
 
-    /// Those with greater ids, in order.
+    /// Returns the sessions with ids greater than `after`, in order.
     pub fn above(&self, after: u64) -> impl Iterator<Item = (SessionId, &Session)> {
         let from = after.checked_add(1).map(SessionId);
         from.into_iter().flat_map(|from| self.by_id.range(from..)).map(|(id, session)| (*id, &**session))
     }
 
-    /// Checks the invariants of the module, except for the keys, which the state compares with the
+    /// Checks the module's invariants, except for the keys, which the state compares with the
     /// keyspace. O(n log n).
     ///
     /// # Errors
-    /// Which one is broken.
+    /// A description of the broken invariant.
     pub fn verify(&self, clock_ms: u64, retry_bytes_max: usize) -> Result<(), String> {
         let mut ttls = OrdMap::<u64, u64>::new();
         let memory: u64 = self.iter().map(|(_, session)| session.memory()).sum();

@@ -1,15 +1,19 @@
-//! The state as a sequence of records, and back.
+//! Serializes the state as a sequence of records.
 //!
-//! The order is part of the format: one [`Header`], then the versions that history begins with in
-//! the order of their keys, then all later versions in the order in which they were made (this is
-//! how the order of the events within a revision survives), then each session followed by its
-//! remembered replies in the order of their sequence, then the permits that were set in the order
-//! of names, then the claims in the order of names and tokens, then roles and users in the order of
-//! their names, then nodes and ends in the order of their keys, then the instance id, then one
-//! [`Trailer`]. Everything else (indexes, owners, figures) follows from these.
+//! The order is part of the format:
 //!
-//! Records are plain values. The server encodes them, so that this crate depends on no format, and
-//! one by one, so that a snapshot is never in memory as a whole a second time.
+//! 1. One [`Header`].
+//! 2. The versions at or below the compacted revision, in key order.
+//! 3. All later versions in the order in which they were written, which preserves the order of the
+//!    events within a revision.
+//! 4. Each session, followed by its stored replies in sequence order.
+//! 5. The explicitly set permits by name, then the claims by name and token.
+//! 6. Roles and users by name, then nodes and ends by key.
+//! 7. The instance id, then one [`Trailer`].
+//!
+//! Indexes, owners and counters are derived from these records. Records are plain values. The
+//! server encodes them, so this crate depends on no format. It does so one by one, so a snapshot
+//! never needs a second copy of the state in memory.
 
 use std::io;
 use std::ops::Bound;
@@ -29,19 +33,19 @@ use crate::tree::records::NodeRecord;
 use crate::version::KeyVersion;
 use crate::{queues, sessions};
 
-/// Version of the sequence of records.
+/// The version number of the record sequence's format.
 pub const FORMAT: u32 = 1;
 
 /// One record of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// The first one.
+    /// The first record.
     Header(Header),
     /// One version of one key, tombstones included.
     Version(KeyVersion),
     /// One session.
     Session(Session),
-    /// One reply that the session before it remembers for retries.
+    /// One reply in the retry table of the preceding session.
     Remembered(Remembered),
     /// Permits that were set for a name.
     Permits(Permits),
@@ -49,26 +53,26 @@ pub enum Record {
     Claim(Claim),
     /// One role.
     Role(Arc<Role>),
-    /// One user, whose roles stand before it.
+    /// One user. Roles precede users.
     User(Arc<User>),
     /// A node's key, and the parts of the node that the key doesn't store.
     Node(Bytes, NodeRecord),
-    /// A key, and its end by the state's clock in milliseconds.
+    /// A key, and its expiry time by the state's clock in milliseconds.
     End(Bytes, u64),
     /// The cluster's instance id, if it has one.
     Instance(u64),
-    /// The last one: without it the sequence was cut off.
+    /// The last record. A sequence without it was truncated.
     Trailer(Trailer),
 }
 
-/// The state's numbers.
+/// The state's counters and clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
     /// [`FORMAT`] of the writer.
     pub format: u32,
     /// The newest revision.
     pub revision: Revision,
-    /// Changes up to here are gone.
+    /// The compacted revision.
     pub compacted: Revision,
     /// The state's clock, milliseconds.
     pub clock_ms: u64,
@@ -80,7 +84,7 @@ pub struct Header {
     pub level: u32,
     /// Revision of users, roles and rules.
     pub rules: u64,
-    /// They are enforced.
+    /// Whether the rules are enforced.
     pub enforced: bool,
 }
 
@@ -89,19 +93,19 @@ pub struct Header {
 pub struct Session {
     /// Its id.
     pub id: SessionId,
-    /// For people.
+    /// A description of the client, for display.
     pub owner: String,
     /// Its TTL.
     pub ttl_ms: u64,
-    /// When it is over, by the state's clock.
+    /// Its deadline, by the state's clock.
     pub deadline_ms: u64,
     /// Leader's wall clock at opening, milliseconds since 1970.
     pub opened_wall_ms: u64,
     /// The highest sequence number that it has used, 0 for none.
     pub sequence: u64,
-    /// See [`crate::OpenSession`], as the next ones.
+    /// This field and the next three are as in [`crate::OpenSession`].
     pub principal: String,
-    /// The user that may act for the session.
+    /// Determines which callers may act for the session.
     pub kind: SessionKind,
     /// Hash of its password.
     pub password: Bytes,
@@ -109,7 +113,7 @@ pub struct Session {
     pub connection: u64,
 }
 
-/// A reply that is given again if the request comes again.
+/// A reply that is stored for retries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remembered {
     /// The session.
@@ -127,9 +131,9 @@ pub struct Remembered {
 pub struct Permits {
     /// Name of the queue.
     pub name: Bytes,
-    /// How many.
+    /// The number of permits.
     pub permits: u32,
-    /// Owners that its semaphore has now; more than permits, if those were made fewer.
+    /// The semaphore's current number of owners. It exceeds `permits` if those were lowered.
     pub owners: u64,
 }
 
@@ -144,31 +148,31 @@ pub struct Claim {
     pub suffix: Bytes,
     /// The fencing token.
     pub token: Token,
-    /// How it shares the name.
+    /// How the claim shares the lock.
     pub mode: Mode,
-    /// The last attempt at waiting for it.
+    /// The claim's latest attempt number.
     pub attempt: u64,
-    /// Leader's wall clock at claiming.
+    /// The leader's wall clock when the claim was made.
     pub claimed_wall_ms: u64,
-    /// Leader's wall clock when it became an owner, 0 while it waits.
+    /// The leader's wall clock when the claim got the lock; 0 while it waits.
     pub granted_wall_ms: u64,
-    /// The claim's key, if a put made it one and named it otherwise than claims are; empty if not.
+    /// The claim's key, if a put created it under a non-standard name; otherwise empty.
     pub key: Bytes,
 }
 
-/// The end.
+/// The record that ends a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trailer {
-    /// How many records stand before this one, the header included.
+    /// The number of records before this one, including the header.
     pub records: u64,
 }
 
 impl State {
-    /// All of the state, as records in the order that the module describes. Blocks where history
-    /// was [spilled](crate::spill).
+    /// Returns the whole state as records, in the order that the module describes. Blocks while it
+    /// reads [spilled](crate::spill) history.
     ///
     /// # Errors
-    /// If history can't be read back. What follows is of no use then.
+    /// If spilled history can't be read back. The remaining records are then useless.
     pub fn records(&self) -> Box<dyn Iterator<Item = io::Result<Record>> + Send + '_> {
         self.records_with(self.level, self.instance)
     }
@@ -224,7 +228,7 @@ impl State {
             .chain(sessions.chain(permits).chain(claims).chain(roles).chain(users).chain(nodes).chain(ends).map(Ok))
             .chain((instance != 0).then_some(Ok(Record::Instance(instance))))
             .map(Some);
-        // The end marker is asked for last, when all others were counted.
+        // Build the trailer last, once all other records have been counted.
         Box::new(counted.chain(std::iter::once(None)).map(move |record| match record {
             Some(record) => {
                 records += 1;

@@ -7,12 +7,12 @@ use bytes::Bytes;
 
 use crate::command::Span;
 
-/// All keys from `start` on and below `end`, or without an end.
+/// The keys from `start` up to, but excluding, `end`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Interval {
     /// First key.
     pub start: Bytes,
-    /// End, not included; `None` reaches to the last key there is.
+    /// The exclusive end; `None` if unbounded.
     pub end: Option<Bytes>,
 }
 
@@ -26,12 +26,12 @@ impl Interval {
         self.start <= key && self.end.as_ref().is_none_or(|end| key < end)
     }
 
-    /// No key can be inside. Maps must not be asked for such a range.
+    /// Whether the interval can hold no key. Don't pass such bounds to a map.
     pub fn is_empty(&self) -> bool {
         self.end.as_ref().is_some_and(|end| *end <= self.start)
     }
 
-    /// As a range of a map by key.
+    /// Returns the bounds for a map's `range` method.
     pub fn bounds(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
         let end = self.end.as_ref().map_or(Bound::Unbounded, |end| Bound::Excluded(&end[..]));
         (Bound::Included(&self.start[..]), end)
@@ -52,7 +52,7 @@ impl Span {
         Some(end.into())
     }
 
-    /// The same without the memory that it shares.
+    /// Returns a deep copy that shares no memory with this span.
     pub(crate) fn copied(&self) -> Self {
         let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
         match self {
@@ -83,7 +83,7 @@ impl From<&Span> for Interval {
 /// Intervals that don't overlap.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IntervalSet {
-    /// Where each begins, and ends.
+    /// Maps each interval's start to its end.
     ends: BTreeMap<Bytes, Option<Bytes>>,
 }
 
@@ -101,7 +101,7 @@ impl IntervalSet {
         before.is_some_and(|(_, end)| end.as_ref().is_none_or(|end| key < end))
     }
 
-    /// All keys of the interval are in it.
+    /// Whether the set contains all keys of the interval.
     pub fn covers(&self, interval: &Interval) -> bool {
         let mut from = &interval.start;
         while interval.end.as_ref().is_none_or(|end| end > from) {
@@ -115,7 +115,7 @@ impl IntervalSet {
         true
     }
 
-    /// Adds what isn't in it yet of an interval, and gives that, in order.
+    /// Adds an interval, and returns its parts that weren't in the set yet, in order.
     pub fn add(&mut self, interval: &Interval) -> Vec<Interval> {
         let (mut added, mut rest) = (Vec::new(), interval.clone());
         let up_to_start = (Bound::Unbounded, Bound::Included(&interval.start[..]));
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_prefix_is_the_next_key_that_does_not_begin_so() {
+    fn a_prefix_ends_at_the_first_key_without_it() {
         let end = |prefix: &'static [u8]| Interval::prefix(&Bytes::from_static(prefix)).end;
         assert_eq!(end(b"ab"), Some(Bytes::from_static(b"ac")));
         assert_eq!(end(b"a\xff\xff"), Some(Bytes::from_static(b"b")));
@@ -154,9 +154,9 @@ mod tests {
         assert_eq!(end(b""), None);
     }
 
-    /// Against a model of all one-letter keys.
+    /// Compares the set with a model of all one-letter keys.
     #[test]
-    fn a_set_adds_what_it_did_not_have() {
+    fn adding_an_interval_returns_only_its_new_parts() {
         let key = |letter: u8| Bytes::from(vec![letter]);
         let letters = |parts: &[Interval]| -> Vec<u8> {
             (b'a'..=b'h').filter(|letter| parts.iter().any(|part| part.contains(&[*letter]))).collect()
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn one_key_holds_itself_alone() {
+    fn a_single_key_interval_contains_only_that_key() {
         let one = Interval::from(&Span::Key(Bytes::from_static(b"k")));
         assert!(one.contains(b"k") && !one.contains(b"k\0") && !one.contains(b"j") && !one.is_empty());
     }

@@ -3,7 +3,7 @@
 //! Invariants beyond those of its parts:
 //!
 //! - The clock and the level never go back.
-//! - Every live key that is a claim stands in its name's queue under its token, and the reverse.
+//! - Every live key that is a claim is in its name's queue under its token, and the reverse.
 //! - Every key that is bound to a session is among that session's keys, and the reverse.
 
 use crate::access::Rules;
@@ -20,17 +20,16 @@ use crate::tree::records::Records;
 /// The replicated state. Cloning is cheap: the maps share structure.
 #[derive(Clone, Debug, Default)]
 pub struct State {
-    /// Milliseconds. Moves by the stamps on entries only.
+    /// The state's clock in milliseconds. Only the entries' timestamps advance it.
     pub(crate) clock_ms: u64,
-    /// The last number that a sequential put was given, under whatever prefix. It must never go
-    /// back, not even when all keys of a prefix are gone, so a counter for each prefix would have
-    /// to stay for ever.
+    /// The last number given to a sequential put, under any prefix. It must never go back, even
+    /// when all keys of a prefix are gone, so per-prefix counters could never be freed.
     pub(crate) sequential: u64,
     /// Running hash over everything applied.
     pub(crate) hash: u64,
     /// See [`crate::levels`].
     pub(crate) level: u32,
-    /// Tells this cluster from others of its name; 0 until its leader has drawn one.
+    /// Distinguishes this cluster from others of the same name; 0 until its leader has drawn an id.
     pub(crate) instance: u64,
     pub(crate) keyspace: Keyspace,
     pub(crate) sessions: Sessions,
@@ -41,9 +40,8 @@ pub struct State {
 }
 
 impl State {
-    /// Applies one entry: moves the clock, expires sessions and keys, then does the requests in
-    /// order. The outcome, and the state afterwards, depend on nothing but the state before and the
-    /// entry.
+    /// Applies one entry: advances the clock, expires sessions and keys, then runs the requests in
+    /// order. The outcome and the new state depend only on the old state and the entry.
     pub fn apply(&mut self, entry: &Entry) -> Outcome {
         let mut step = Step::new(self, entry.wall_ms);
         step.advance(entry.clock_ms);
@@ -64,7 +62,7 @@ impl State {
         self.hash
     }
 
-    /// Answers one question.
+    /// Answers a query.
     ///
     /// # Errors
     /// See [`Query`].
@@ -73,14 +71,14 @@ impl State {
     }
 }
 
-/// A question to the state.
+/// A read-only query of the state.
 pub trait Query {
     /// The type of the answer.
     type Answer;
-    /// Answers it. Called by [`State::read`] alone.
+    /// Answers the query. Only [`State::read`] calls this.
     ///
     /// # Errors
-    /// A [`Refusal`] where the question can't be answered: bad range, compacted or future revision,
-    /// unknown session.
+    /// A [`Refusal`], for example for a bad range, a compacted or future revision, or an unknown
+    /// session.
     fn answer(&self, state: &State) -> Result<Self::Answer, Refusal>;
 }

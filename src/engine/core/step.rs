@@ -20,14 +20,14 @@ use crate::retry::FirstReply;
 use crate::sessions::CLOSED_MS;
 use crate::state::State;
 
-/// See the module.
+/// The application of one entry: the state, and the effects so far.
 pub(crate) struct Step<'a> {
     pub state: &'a mut State,
     pub wall_ms: u64,
     pub outcome: Outcome,
     /// Queues whose owners or whose owners' values changed.
     queues: BTreeSet<Bytes>,
-    /// The first number that each attached session used in this entry.
+    /// The first sequence number that each attached session used in this entry.
     first_numbers: BTreeMap<SessionId, u64>,
     pub digest: Digest,
     /// Sessions whose deadline is exactly this entry's time.
@@ -60,7 +60,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Moves the clock, never back.
+    /// Advances the state's clock. It never goes backwards.
     pub fn advance(&mut self, clock_ms: u64) {
         #[cfg(madsim)]
         ringfence_probes::effects::note(|effects| effects.stamp_ms = clock_ms);
@@ -106,12 +106,12 @@ impl<'a> Step<'a> {
         self.commit(draft);
     }
 
-    /// Returns how often the deletion of a key counts against [`DELETE_KEYS_MAX`].
+    /// Returns how many times a key's deletion counts against [`DELETE_KEYS_MAX`].
     fn weight(&self, key: &[u8]) -> usize {
         1 + if self.state.level >= LEVEL_LARGE_TREE { key.len() / DELETE_KEY_BYTES } else { 0 }
     }
 
-    /// Lets a key expire so long after the state's clock, or never.
+    /// Sets a key to expire `after_ms` from the state's clock, or never.
     #[inline]
     pub fn set_end(&mut self, key: &[u8], after_ms: Option<u64>) {
         if after_ms.is_none() && self.state.ends.len() == 0 {
@@ -123,7 +123,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Does one request and files its reply.
+    /// Runs one request and records its reply.
     pub fn request(&mut self, request: &Request) {
         let reply = self.state.admit_caller(request).and_then(|()| match request.id {
             None => self.now(request),
@@ -132,7 +132,7 @@ impl<'a> Step<'a> {
         self.outcome.replies.push(reply);
     }
 
-    /// Runs a command, or repeats the first answer if it ran under this number before.
+    /// Runs a numbered request, or returns the first reply if it is a retry.
     fn once(&mut self, id: RequestId, request: &Request) -> Result<Reply, Refusal> {
         let hash = hash::command(&request.command);
         let session = self.state.sessions.alive(id.session, self.state.clock_ms)?;
@@ -191,7 +191,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// The outcome, once all is done.
+    /// Updates the running hash, and returns the outcome.
     pub fn finish(self) -> Outcome {
         let Self { state, mut outcome, queues, digest, .. } = self;
         state.hash = digest.chain(state.hash);
@@ -205,13 +205,13 @@ impl<'a> Step<'a> {
         self.state.keyspace.draft(self.wall_ms)
     }
 
-    /// Writes a key and keeps the bonds to sessions right.
+    /// Writes a key, and updates the key lists of its old and new session.
     pub fn put(&mut self, draft: &mut Draft, written: &KeyWrite<'_>) {
         let before = self.state.keyspace.get(written.key).cloned();
         self.put_over(draft, written, before.as_ref());
     }
 
-    /// The same over the version that the key has, if it lives.
+    /// Like `put`, for a caller that already has the key's live version, `before`.
     pub fn put_over(&mut self, draft: &mut Draft, written: &KeyWrite<'_>, before: Option<&PackedVersion>) {
         self.state.keyspace.put(draft, written, before);
         if before.is_none() {
@@ -222,13 +222,13 @@ impl<'a> Step<'a> {
         if bound != written.session {
             self.unbind(bound, written.key);
             if let Some(session) = written.session.and_then(|id| self.state.sessions.get_mut(id)) {
-                // A copy: a slice of a message would keep the whole message in memory.
+                // Copy the key: a slice of a message would keep the whole message in memory.
                 session.keys.insert(Bytes::copy_from_slice(written.key));
             }
         }
     }
 
-    /// Deletes a key, with its bond to a session, its end and its place in the tree.
+    /// Deletes a key, with its session binding, its expiry time and its record in the tree.
     pub fn delete(&mut self, draft: &mut Draft, key: &[u8]) -> Option<PackedVersion> {
         let before = self.state.keyspace.delete(draft, key)?;
         self.unbind(before.session(), key);
@@ -245,7 +245,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Makes the revision, if anything was changed, and gives the newest revision.
+    /// Commits the draft unless it is empty, and returns the newest revision.
     pub fn commit(&mut self, draft: Draft) -> Revision {
         if let Some(change) = self.state.keyspace.commit(draft) {
             for Event { version, .. } in &change.events {
@@ -260,8 +260,8 @@ impl<'a> Step<'a> {
         self.state.keyspace.revision
     }
 
-    /// Deletes a key, or releases it if it is a claim; its queue is added to those that must be
-    /// settled.
+    /// Deletes a key. If it is a claim, releases it and adds its name to `queues`, which the caller
+    /// must settle.
     pub fn delete_or_release(
         &mut self,
         draft: &mut Draft,
@@ -274,7 +274,7 @@ impl<'a> Step<'a> {
         before
     }
 
-    /// Deletes a claim. Its queue must be settled.
+    /// Deletes a claim. The caller must then settle its queue.
     fn leave_queue(&mut self, draft: &mut Draft, name: &Bytes, token: Token) -> Option<PackedVersion> {
         let (queued, owner) = self.state.queues.leave(name, token)?;
         let before = self.delete(draft, &queued.key);
@@ -292,7 +292,7 @@ impl<'a> Step<'a> {
         before
     }
 
-    /// Deletes claims, all of them in the draft's revision, and grants what others wait for.
+    /// Deletes claims in the draft's revision, and grants the waiters that they blocked.
     pub fn end_claims(&mut self, draft: &mut Draft, claims: &[(Bytes, Token)]) {
         let mut left = BTreeSet::new();
         for (name, token) in claims {
@@ -305,7 +305,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Makes owners of all claims of a queue that now can be.
+    /// Grants all claims of a queue that can now be owners.
     pub fn settle(&mut self, name: &Bytes) {
         let tokens = self.state.queues.settle(name, self.wall_ms);
         if tokens.is_empty() {
@@ -332,8 +332,8 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Ends a session, and returns the weight of the deleted keys. Of an attached session with too
-    /// many for one entry, it deletes only a part and leaves the session.
+    /// Ends a session, and returns the weight of the deleted keys. If an attached session has too
+    /// many keys for one entry, deletes only some and keeps the session.
     pub fn end_session_or_part(&mut self, id: SessionId) -> usize {
         let session = self.state.sessions.get(id).filter(|session| session.kind == SessionKind::Attached);
         let Some(session) = session.filter(|_| self.state.level >= LEVEL_LARGE_TREE) else {

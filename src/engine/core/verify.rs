@@ -1,4 +1,4 @@
-//! All invariants at once: for tests, and for states that come from outside.
+//! Checks all invariants at once, for tests and for states read from snapshots.
 
 use std::ops::Bound;
 
@@ -8,11 +8,10 @@ use crate::span::below;
 use crate::state::State;
 
 impl State {
-    /// Checks every invariant that the files of this crate list at their heads. O(n log n), and
-    /// changes nothing.
+    /// Checks every invariant that this crate's modules list. O(n log n).
     ///
     /// # Errors
-    /// Which one is broken, and where.
+    /// A description of the broken invariant and its location.
     pub fn verify_invariants(&self) -> Result<(), String> {
         self.keyspace.verify()?;
         self.sessions.verify(self.clock_ms, limits::at(self.level).retry_bytes_max)?;
@@ -27,7 +26,8 @@ impl State {
         self.verify_claims()
     }
 
-    /// Only live keys without a session have ends; among nodes, exactly those that are due to end.
+    /// Checks that only live keys without a session have expiry times, and that exactly the
+    /// expiring nodes do.
     fn verify_ends(&self) -> Result<(), String> {
         let node_ends = |key: &[u8]| self.nodes.get(key).is_some_and(|node| node.ends_after_ms().is_some());
         for (key, _) in self.ends.iter() {
@@ -59,7 +59,7 @@ impl State {
         Ok(())
     }
 
-    /// Every live key that is a claim stands in its name's queue under its token, and the reverse.
+    /// Every live key that is a claim is in its name's queue under its token, and the reverse.
     fn verify_claims(&self) -> Result<(), String> {
         let mut claims = 0;
         for version in self.keyspace.live().filter(|version| version.is_claim()) {

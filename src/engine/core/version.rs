@@ -1,12 +1,12 @@
-//! One version of one key, as replies, events and snapshots tell it. The state has it packed into
-//! one piece of memory.
+//! One version of one key, as it appears in replies, events and snapshots. The state itself stores
+//! versions packed.
 
 use bytes::Bytes;
 
 use crate::command::{Revision, SessionId};
 
-/// One version of one key, tombstones included. `B` is what key and value are: owned by default,
-/// borrowed while one is packed.
+/// One version of one key, tombstones included. `B` is the type of key and value: owned by default,
+/// or borrowed from a packed version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyVersion<B = Bytes> {
     /// The key.
@@ -17,7 +17,7 @@ pub struct KeyVersion<B = Bytes> {
     pub create_revision: Revision,
     /// Revision of this version.
     pub mod_revision: Revision,
-    /// 1 for the version that created the key; 0 for a tombstone.
+    /// The key's version number: 1 when it is created, 0 for a tombstone.
     pub version: u64,
     /// The session it is bound to.
     pub session: Option<SessionId>,
@@ -30,7 +30,7 @@ pub struct KeyVersion<B = Bytes> {
 }
 
 impl<B> KeyVersion<B> {
-    /// The same version with key and value in another form.
+    /// Returns the same version with another key and value type.
     pub(crate) fn with_bytes<C>(self, key: C, value: C) -> KeyVersion<C> {
         let Self { create_revision, mod_revision, version, session, wall_ms, claim, deleted, .. } = self;
         KeyVersion { key, value, create_revision, mod_revision, version, session, wall_ms, claim, deleted }

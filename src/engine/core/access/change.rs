@@ -13,7 +13,7 @@ use crate::outcome::Reply;
 use crate::refusal::Refusal;
 use crate::step::Step;
 
-/// What the digest says, beside the tags of the other rooms.
+/// The digest tag for access changes. It differs from the other modules' tags.
 const TAG_ACCESS: u8 = 50;
 
 impl AccessChange {
@@ -39,8 +39,8 @@ impl AccessChange {
 }
 
 impl Rules {
-    /// The rules after a change, in which all that is named exists. They have copies: a slice of a
-    /// message would keep the whole message in memory.
+    /// Returns the rules after a change, or refuses if it names an unknown user or role. The rules
+    /// store copies, because a slice of a message would keep the whole message in memory.
     pub fn changed(&self, change: &AccessChange) -> Result<Self, Refusal> {
         let mut rules = self.clone();
         rules.revision += 1;
@@ -77,8 +77,8 @@ impl Rules {
 }
 
 impl Step<'_> {
-    /// What would leave nobody who may change the rules is refused, and so is enforcing them by
-    /// somebody whom they would lock out.
+    /// Applies an access change. Refuses it if it would leave no admin under enforced rules, or if
+    /// a caller who isn't an admin turns enforcement on.
     pub fn change_access(&mut self, change: &AccessChange, by: Option<&Caller>) -> Result<Reply, Refusal> {
         let rules = self.state.rules.changed(change)?;
         let turns_on = rules.enforced && !self.state.rules.enforced;

@@ -1,4 +1,4 @@
-//! What one principal may do, put together from the rules of all its roles.
+//! A principal's permissions, merged from the rules of all its roles.
 
 use super::{Rights, Rules};
 use crate::command::Span;
@@ -7,13 +7,13 @@ use crate::refusal::Refusal;
 use crate::span::{Interval, IntervalSet};
 use crate::state::State;
 
-/// What a principal may do by the rules, enforced or not, until they change: for whoever asks it of
-/// each request.
+/// A principal's permissions, whether or not rules are enforced. They stay valid until the rules
+/// change, so callers can cache them across requests.
 #[derive(Clone, Debug, Default)]
 pub struct Grants {
     /// Revision of the rules, for [`super::Caller::rules`].
     pub rules: u64,
-    /// It is a user with a role.
+    /// The principal is a user with at least one role.
     pub known: bool,
     admin: bool,
     read: IntervalSet,
@@ -21,11 +21,11 @@ pub struct Grants {
     lock: IntervalSet,
 }
 
-/// What this principal may do. Answer: [`Grants`].
+/// Reads a principal's permissions. Answer: [`Grants`].
 #[derive(Clone, Debug)]
 pub struct GrantsOf<'a>(pub &'a str);
 
-/// Whether rules are enforced, and which. Answer: [`InForceAnswer`].
+/// Reads the rules' revision, and whether they are enforced. Answer: [`InForceAnswer`].
 #[derive(Clone, Copy, Debug)]
 pub struct InForce;
 
@@ -34,12 +34,13 @@ pub struct InForce;
 pub struct InForceAnswer {
     /// Revision of the rules; 0 if there never were any.
     pub rules: u64,
-    /// They are enforced.
+    /// Whether the rules are enforced.
     pub enforced: bool,
 }
 
 impl Grants {
-    /// It may do all this with all of these keys, by one rule or by several together.
+    /// Whether the principal has all these rights on all these keys, from one rule or several
+    /// combined.
     pub fn allow(&self, span: &Span, rights: Rights) -> bool {
         let Rights { read, write, lock, admin } = rights;
         let covers = |needed: bool, keys: &IntervalSet| {

@@ -39,13 +39,13 @@ pub struct Allowed {
 /// Answers [`Allowed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AllowedAnswer {
-    /// The principal has the rights, or rules aren't enforced.
+    /// Whether access is allowed: the principal has the rights, or rules aren't enforced.
     pub allowed: bool,
     /// Revision of the rules, for [`Caller::rules`].
     pub rules: u64,
 }
 
-/// One user. Refused with [`Refusal::UserUnknown`].
+/// Reads one user. Refused with [`Refusal::UserUnknown`].
 #[derive(Clone, Debug)]
 pub struct UserNamed(pub String);
 
@@ -56,7 +56,7 @@ pub struct Access;
 /// Answers [`Access`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessAnswer {
-    /// How often users, roles or rules were changed.
+    /// The revision of the rules: the number of changes to users, roles or rules.
     pub revision: u64,
     /// Rules are enforced.
     pub enforced: bool,

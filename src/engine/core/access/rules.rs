@@ -20,20 +20,21 @@ pub struct Caller {
 /// Permissions on keys, and on locks and elections with the same names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rights {
-    /// Read and watch.
+    /// The right to read and watch keys.
     pub read: bool,
-    /// Write and delete.
+    /// The right to write and delete keys.
     pub write: bool,
-    /// Claim and release.
+    /// The right to claim and release locks.
     pub lock: bool,
-    /// Everything else: members, rules, release by force. Counts in rules about all keys.
+    /// Manage members and rules, and force releases. Takes effect only in a rule that covers all
+    /// keys.
     pub admin: bool,
 }
 
 /// Grants rights on a set of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// The keys, and names.
+    /// The keys, and the lock and election names, that the rule covers.
     pub span: Span,
     /// The rights granted.
     pub rights: Rights,
@@ -70,7 +71,7 @@ pub enum AccessChange {
     PutRole(Role),
     /// Remove a role, also from all users.
     DeleteRole(String),
-    /// Enforce the rules, or don't.
+    /// Turn enforcement of the rules on or off.
     Enforce(bool),
 }
 

@@ -1,4 +1,5 @@
-//! Decides which callers may act for a session. Its id gives no right, since every reader sees it.
+//! Decides which callers may act for a session. Knowing its id grants nothing, since every reader
+//! sees it.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use crate::query::Query;
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// May this principal renew and close the session? Refused with [`Refusal::SessionUnknown`].
+/// Checks that a principal may renew and close a session. Refused with [`Refusal::SessionUnknown`].
 #[derive(Clone, Copy, Debug)]
 pub struct ActsFor<'a> {
     /// The caller's name.
@@ -35,9 +36,9 @@ pub struct SessionOwner(pub SessionId);
 /// Answers [`SessionOwner`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionOwnerAnswer {
-    /// Empty for nobody in particular.
+    /// The user's name; empty if anonymous.
     pub principal: Arc<str>,
-    /// Determines which callers may act for it.
+    /// The session's kind, which determines which callers may act for it.
     pub kind: SessionKind,
 }
 
@@ -54,7 +55,7 @@ impl State {
     /// Checks that the caller may act for the sessions that the request names.
     pub(crate) fn admit_principal(&self, request: &Request) -> Result<(), Refusal> {
         let Some(Caller { principal, .. }) = &request.by else {
-            // A member proposed it that doesn't know yet that rules are enforced.
+            // No caller: the proposing member may not have known yet that rules are enforced.
             let rules = self.rules.revision;
             return if is_members_own(&request.command) { Ok(()) } else { Err(Refusal::RulesChanged { rules }) };
         };
@@ -65,7 +66,7 @@ impl State {
         }
     }
 
-    /// The rules of now let it through.
+    /// Checks that the rules haven't changed since they authorized the request.
     pub(crate) fn admit_rules(&self, request: &Request) -> Result<(), Refusal> {
         let rules = self.rules.revision;
         if request.by.as_ref().is_none_or(|by| by.rules == rules) {
@@ -80,8 +81,8 @@ impl State {
         Err(Refusal::RulesChanged { rules })
     }
 
-    /// `lasts`: the caller decides how long the session lives, rather than only binding keys to it.
-    /// From level 3 on, both need the same right for another user's lease.
+    /// Whether a principal may act for a session. `lasts` means renewing or closing it, rather than
+    /// only binding keys to it. From level 3 on, both need the same right for another user's lease.
     fn acts_for(&self, principal: &str, id: SessionId, lasts: bool) -> bool {
         let Some(session) = self.sessions.get(id) else { return true };
         let is_foreign = self.level >= LEVEL_TREE && *session.principal != *principal;
@@ -99,11 +100,12 @@ impl State {
     }
 }
 
-/// Whether members send this command without a caller, for themselves or for the machine's token.
+/// Whether members send this command without a caller: on their own behalf, or for the machine
+/// token.
 fn is_members_own(command: &Command) -> bool {
     match command {
         Command::RaiseLevel { .. } | Command::SetInstance { .. } | Command::ChangeAccess(_) => true,
-        // A wait that was given up.
+        // The member withdraws an abandoned wait.
         Command::Release { which, .. } => matches!(which, Which::Attempt { .. }),
         _ => false,
     }

@@ -1,18 +1,16 @@
 //! The ordered, multi-version map.
 //!
-//! A version is either the newest of a living key or among the older ones, and each change of the
-//! history also stands in its revision, in the order in which they were made. Invariants:
+//! Each version is either live or in the history. The history also lists each revision's changes in
+//! order. Invariants:
 //!
-//! - Revisions only grow, and every change makes exactly the next one. Between changes some may be
-//!   passed over.
-//! - A revision holds each key at most once. It may delete a key and create it again: then there is
-//!   one version, which begins anew.
-//! - Older versions of a key are in the order of their revisions, and of a living key they are
-//!   older than the living one. A tombstone is the newest version of a key that isn't alive, or has
-//!   a version after it.
-//! - At or below the compacted revision there is at most one version of a key, and it is no
-//!   tombstone.
-//! - Every version above the compacted revision stands in its revision, and nothing else does.
+//! - Revisions only grow, and every change takes exactly the next one. Numbers may be skipped
+//!   between changes.
+//! - A revision holds each key at most once. If it deletes a key and creates it again, it holds one
+//!   version, a newly created one.
+//! - A key's past versions are ordered by revision, and are older than its live version. A
+//!   tombstone is either the newest version of a deleted key, or followed by another version.
+//! - At or below the compacted revision, a key has at most one version, and it is no tombstone.
+//! - The revisions list exactly the versions above the compacted revision.
 
 mod history;
 mod packed;
@@ -36,12 +34,12 @@ pub(crate) use history::PastVersion;
 use history::{History, RevisionVersions, Unreadable};
 pub(crate) use packed::PackedVersion;
 
-/// See the module.
+/// All keys, with their live versions and their history.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Keyspace {
     /// The newest revision.
     pub revision: Revision,
-    /// Changes up to here are gone.
+    /// The compacted revision: changes up to and including it are gone.
     pub compacted: Revision,
     /// Bytes of keys and values, all versions.
     pub bytes: u64,
@@ -49,12 +47,12 @@ pub(crate) struct Keyspace {
     pub live_memory: u64,
     live: OrdSet<PackedVersion>,
     history: History,
-    /// The oldest revision of the snapshot that this state came from. Only a mistake reads it.
+    /// The oldest revision of the snapshot that this state came from. Only a planted bug reads it.
     #[cfg(madsim)]
     pub restored_oldest: Option<Revision>,
 }
 
-/// The next revision while it is made.
+/// The next revision, while it is being built.
 #[derive(Debug)]
 pub(crate) struct Draft {
     pub revision: Revision,
@@ -76,12 +74,12 @@ pub(crate) struct KeyWrite<'a> {
     pub value: &'a [u8],
     pub session: Option<SessionId>,
     pub claim: bool,
-    /// Nothing is left of the version before.
+    /// Recreate the key, instead of continuing its create revision and version count.
     pub anew: bool,
 }
 
 impl Keyspace {
-    /// An empty one that stands at these revisions, for versions to be put back.
+    /// Creates an empty keyspace at these revisions, for restoring a snapshot.
     pub fn at(revision: Revision, compacted: Revision) -> Self {
         Self { revision, compacted, ..Self::default() }
     }
@@ -90,7 +88,7 @@ impl Keyspace {
         self.live.get(key)
     }
 
-    /// How many keys live.
+    /// The number of live keys.
     pub fn len(&self) -> usize {
         self.live.len()
     }
@@ -116,7 +114,7 @@ impl Keyspace {
         newest.cloned().map(PastVersion::from).or_else(|| self.history.at(key, revision).cloned())
     }
 
-    /// The first key of an interval that lived at a revision.
+    /// The first key of an interval that existed at a revision.
     pub fn first_at(&self, interval: &Interval, revision: Revision) -> Option<PastVersion> {
         let mut from = interval.start.clone();
         loop {
@@ -132,7 +130,7 @@ impl Keyspace {
         }
     }
 
-    /// The last key of an interval that lived at a revision.
+    /// The last key of an interval that existed at a revision.
     pub fn last_at(&self, interval: &Interval, revision: Revision) -> Option<PastVersion> {
         let mut end = interval.end.clone();
         loop {
@@ -159,7 +157,7 @@ impl Keyspace {
         Draft { revision: self.revision + 1, wall_ms, events: Vec::new() }
     }
 
-    /// Writes a key over the version that it has, if it lives.
+    /// Writes a key. `before` must be its live version, if it has one.
     pub fn put(&mut self, draft: &mut Draft, written: &KeyWrite<'_>, before: Option<&PackedVersion>) {
         let replaced = before.filter(|_| !written.anew).map(PackedVersion::fields);
         let version = PackedVersion::from(&KeyVersion {
@@ -182,7 +180,7 @@ impl Keyspace {
         self.record(draft, version, before.cloned());
     }
 
-    /// Deletes a key, and gives what it was.
+    /// Deletes a key, and returns its last version.
     pub fn delete(&mut self, draft: &mut Draft, key: &[u8]) -> Option<PackedVersion> {
         let before = self.live.remove(key)?;
         let version = PackedVersion::from(&KeyVersion {
@@ -210,13 +208,13 @@ impl Keyspace {
         draft.events.push(Event { version, before });
     }
 
-    /// Counts the newest version of a key in the place of the live one before it.
+    /// Updates the memory count for a version that replaces `before`.
     fn count_live(&mut self, version: &PackedVersion, before: Option<&PackedVersion>) {
         let after = if version.is_deleted() { 0 } else { version.memory() };
         self.live_memory = (self.live_memory + after).saturating_sub(before.map_or(0, PackedVersion::memory));
     }
 
-    /// Makes the revision, if anything was changed.
+    /// Commits the draft as the next revision, unless it is empty.
     pub fn commit(&mut self, draft: Draft) -> Option<Arc<Change>> {
         if draft.events.is_empty() {
             return None;
@@ -238,7 +236,8 @@ impl Keyspace {
         self.history.excess(bytes_max, revisions_max)
     }
 
-    /// Changes from a revision on, oldest first; with the versions before, if they are wanted.
+    /// Returns the changes starting at `from`, oldest first. `before` includes the previous
+    /// versions.
     pub fn changes(&self, from: Revision, before: bool) -> impl Iterator<Item = Result<Arc<Change>, Refusal>> + '_ {
         self.history.revisions_from(from).map(move |revision| {
             let events = revision.versions().iter().map(|version| self.event(version, before));
@@ -247,11 +246,11 @@ impl Keyspace {
         })
     }
 
-    /// The deletions of one revision, without the versions before.
+    /// Returns the deletions of one revision, without the previous versions.
     pub fn deletions(&self, revision: Revision) -> Change {
         let made = self.history.revisions_from(revision).next().filter(|made| made.revision() == revision);
         let deleted = made.into_iter().flat_map(RevisionVersions::versions).filter(|version| version.is_deleted());
-        // They have no values, so they are in memory.
+        // Tombstones have no values, so they are never spilled.
         let events = deleted.filter_map(|version| self.event(version, false).ok()).collect();
         Change { revision, events }
     }
@@ -262,15 +261,17 @@ impl Keyspace {
         Ok(Event { version: self.history.read(version)?, before })
     }
 
-    /// The whole of a version that was found for a reader of this revision.
+    /// Returns the complete version, for a read at the revision `requested`.
     ///
     /// # Errors
-    /// If it can't be read back: history is refused then as if it had been compacted.
+    /// If a spilled version can't be read back. The refusal is the same as for a compacted
+    /// revision.
     pub fn read(&self, version: &PastVersion, requested: Revision) -> Result<PackedVersion, Refusal> {
         self.history.read(version).map_err(|unreadable| unreadable.refusal(requested))
     }
 
-    /// Forgets what isn't the newest at `revision`. Takes time in proportion to what is forgotten.
+    /// Discards the versions replaced or deleted up to `revision`. Takes time proportional to their
+    /// number.
     pub fn compact(&mut self, revision: Revision) {
         self.bytes = self.bytes.saturating_sub(self.history.compact(revision));
         self.compacted = revision;
@@ -286,7 +287,7 @@ impl Keyspace {
         self.history.spill(batch, versions_max, self.compacted)
     }
 
-    /// By mistake: the counter is what the living keys say, as if it weren't in the snapshot.
+    /// Planted bug: derives the revision from the live keys, as if the snapshot lacked it.
     #[cfg(madsim)]
     pub fn forget_revision_by_mistake(&mut self) {
         if ringfence_probes::on(ringfence_probes::Bug::TokenResetBySnapshot) {
@@ -295,9 +296,9 @@ impl Keyspace {
         }
     }
 
-    /// Versions that history begins with, in the order of their keys.
+    /// Returns the versions at or below the compacted revision, in key order.
     pub fn base(&self) -> impl Iterator<Item = io::Result<KeyVersion>> + Send + '_ {
-        // A key has one at most, as the oldest of its versions.
+        // A key has at most one such version, its oldest.
         let mut living = self.live.iter().filter(|version| version.mod_revision() <= self.compacted).peekable();
         let oldest = self.history.keys().filter_map(|versions| versions.get(0));
         let mut older = oldest.filter(|version| version.mod_revision() <= self.compacted).peekable();
@@ -310,7 +311,7 @@ impl Keyspace {
         })
     }
 
-    /// All later versions, in the order in which they were made.
+    /// Returns the versions above the compacted revision, in the order in which they were written.
     pub fn later(&self) -> impl Iterator<Item = io::Result<KeyVersion>> + Send + '_ {
         let versions = self.history.revisions_from(0).flat_map(|revision| revision.versions());
         versions.map(|version| Ok(self.history.read(version)?.unpack()))
@@ -347,12 +348,12 @@ impl Keyspace {
     }
 }
 
-/// A key as people read it.
+/// Formats a key for error messages.
 pub(crate) fn name(key: &[u8]) -> String {
     String::from_utf8_lossy(key).into_owned()
 }
 
-/// The least key above this one.
+/// Returns the smallest key that is greater than this one.
 pub(crate) fn after(key: &[u8]) -> Bytes {
     let mut after = Vec::with_capacity(key.len() + 1);
     after.extend_from_slice(key);

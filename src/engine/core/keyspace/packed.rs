@@ -1,10 +1,10 @@
-//! One version of a key, all in one piece of memory: a state is made of millions of them, and what
-//! a piece costs beside its bytes counts for each.
+//! One version of a key, packed into a single allocation. A state holds millions of versions, so
+//! the overhead of each allocation matters.
 //!
-//! The layout: the key's length in four bytes, the key, a byte of flags, how many bytes the numbers
-//! take, then as varints the revision of the version, the distance to that of creation, the
-//! version's number, the wall clock, and the session if there is one; then the value. It is never
-//! written anywhere, so it may change.
+//! The layout is: the key's length in four bytes, the key, a byte of flags, a byte with the length
+//! of the numbers, the numbers, and the value. The numbers are varints: the mod revision, its
+//! distance from the create revision, the version, the wall clock, and the session if there is one.
+//! No snapshot or log stores this layout, so it may change.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -16,12 +16,12 @@ use crate::command::{Revision, SessionId};
 use crate::version::KeyVersion;
 
 const LENGTH_BYTES: usize = size_of::<u32>();
-/// All numbers of a version as varints, at their longest.
+/// The maximum length of a version's five varints.
 pub(super) const NUMBERS_BYTES_MAX: usize = 5 * 10;
-/// Versions up to this are put together without memory of their own for it.
+/// Versions up to this size are assembled on the stack.
 const SMALL_BYTES: usize = 512;
 
-/// Parts of [`PackedVersion::memory`] beside the bytes of keys and values.
+/// The overheads in [`PackedVersion::memory`]: per key, per binding to a session, and per claim.
 const KEY_BYTES: usize = 96;
 const BOND_BYTES: usize = 128;
 const CLAIM_BYTES: usize = 768;
@@ -32,7 +32,7 @@ mod flag {
     pub const DELETED: u8 = 4;
 }
 
-/// See the module. Equal and in order as its key is.
+/// A packed version. Equality and order compare only the key.
 #[derive(Clone, Debug)]
 pub(crate) struct PackedVersion(Arc<[u8]>);
 
@@ -49,7 +49,7 @@ impl<B: AsRef<[u8]>> From<&KeyVersion<B>> for PackedVersion {
         };
         let (before, numbers, left) = {
             let mut rest = &mut *bytes;
-            // Keys are bounded far below that.
+            // The limits keep keys far below 4 GiB.
             rest.put_u32_le(key.len() as u32);
             rest.put_slice(key);
             let flags = [
@@ -61,7 +61,8 @@ impl<B: AsRef<[u8]>> From<&KeyVersion<B>> for PackedVersion {
             let before = rest.len();
             rest.put_u8(0);
             put_varint(&mut rest, version.mod_revision);
-            // What a damaged snapshot says may be out of order, and is still read as it was said.
+            // Wrap around: a damaged snapshot's revisions may be out of order, and must read back
+            // unchanged.
             put_varint(&mut rest, version.mod_revision.wrapping_sub(version.create_revision));
             put_varint(&mut rest, version.version);
             put_varint(&mut rest, version.wall_ms);
@@ -78,12 +79,12 @@ impl<B: AsRef<[u8]>> From<&KeyVersion<B>> for PackedVersion {
 }
 
 impl PackedVersion {
-    /// What [`Self::as_ref`] gave.
+    /// Rebuilds a version from the bytes that [`Self::as_ref`] returned.
     pub(super) fn from_bytes(bytes: &[u8]) -> Self {
         Self(Arc::from(bytes))
     }
 
-    /// Where the key ends.
+    /// Returns the offset of the key's end.
     fn key_end(&self) -> usize {
         let length = self.0.first_chunk().map_or(0, |length| u32::from_le_bytes(*length));
         LENGTH_BYTES + length as usize
@@ -93,24 +94,24 @@ impl PackedVersion {
         &self.0[LENGTH_BYTES..self.key_end()]
     }
 
-    /// A copy of the key that keeps nothing else in memory.
+    /// Copies the key into its own allocation, so that it keeps nothing else in memory.
     pub fn own_key(&self) -> Bytes {
         Bytes::copy_from_slice(self.key())
     }
 
-    /// The key with its length, as the bytes begin.
+    /// Returns the leading bytes: the key with its length prefix.
     pub(super) fn key_part(&self) -> &[u8] {
         &self.0[..self.key_end()]
     }
 
-    /// The flags, the numbers and the value.
+    /// Splits the bytes after the key into the flags, the numbers and the value.
     pub(super) fn after_key(&self) -> (u8, &[u8], &[u8]) {
         let Some(([flags, length], rest)) = self.0[self.key_end()..].split_first_chunk() else { return (0, &[], &[]) };
         let (numbers, value) = rest.split_at(usize::from(*length));
         (*flags, numbers, value)
     }
 
-    /// All that it says.
+    /// Decodes all fields, borrowing key and value.
     pub fn fields(&self) -> KeyVersion<&[u8]> {
         let (flags, mut numbers, value) = self.after_key();
         let mod_revision = take_varint(&mut numbers);
@@ -144,7 +145,7 @@ impl PackedVersion {
     }
 
     pub fn session(&self) -> Option<SessionId> {
-        // Few keys have one.
+        // Check the flag before decoding, because few keys have a session.
         if self.after_key().0 & flag::SESSION == 0 { None } else { self.fields().session }
     }
 
@@ -161,22 +162,22 @@ impl PackedVersion {
         self.key().len() + self.value().len()
     }
 
-    /// About the memory that it takes as a live key, with its place in the order of keys, and in
-    /// what it is bound to: measured with the server's allocator.
+    /// Estimates the memory of this version as a live key, including its entries in the key index,
+    /// its session and its queue. The constants were measured with the server's allocator.
     pub fn memory(&self) -> u64 {
         let (flags, ..) = self.after_key();
         let bound = if flags & flag::SESSION == 0 { 0 } else { BOND_BYTES + self.key().len() };
         let claim = if flags & flag::CLAIM == 0 { 0 } else { CLAIM_BYTES + 2 * self.key().len() };
-        // The allocator rounds up, by as much as a fifth of what it gives.
+        // The allocator rounds sizes up, wasting up to a fifth of each block.
         (KEY_BYTES + self.size() / 4 * 5 + bound + claim) as u64
     }
 
-    /// The same piece of memory.
+    /// Whether both share the same allocation.
     pub fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// For whoever asked. Key and value share the memory of this version, and keep it.
+    /// Unpacks the version. The returned key and value share this allocation, and keep it alive.
     pub fn unpack(&self) -> KeyVersion {
         let fields = self.fields();
         let mut key = Bytes::from_owner(self.clone());
@@ -186,21 +187,21 @@ impl PackedVersion {
         fields.with_bytes(key, value)
     }
 
-    /// The same without the value, and without keeping it in memory.
+    /// Unpacks the version without its value, and without keeping the allocation alive.
     pub fn unpack_key(&self) -> KeyVersion {
         self.fields().with_bytes(self.own_key(), Bytes::new())
     }
 }
 
 impl AsRef<[u8]> for PackedVersion {
-    /// All of it; what [`Bytes`] that share it are pieces of.
+    /// Returns the packed bytes. Unpacked keys and values are [`Bytes`] slices of them.
     fn as_ref(&self) -> &[u8] {
         &self.0
     }
 }
 
 impl Borrow<[u8]> for PackedVersion {
-    /// Its key, by which it is looked up.
+    /// Borrows the key, for lookups in sets.
     fn borrow(&self) -> &[u8] {
         self.key()
     }
@@ -252,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_is_read_as_it_was_put() {
+    fn a_version_survives_packing_and_unpacking() {
         let numbers = [0, 1, 127, 128, 300, u64::from(u32::MAX), u64::MAX - 1, u64::MAX];
         for (nth, number) in numbers.into_iter().enumerate() {
             let other = numbers[(nth + 3) % numbers.len()];

@@ -7,10 +7,10 @@ use super::{Keyspace, PackedVersion, PastVersion, Unreadable, name};
 use crate::command::Revision;
 
 impl Keyspace {
-    /// Checks the invariants of the module. O(n log n).
+    /// Checks the module's invariants. O(n log n).
     ///
     /// # Errors
-    /// Which one is broken.
+    /// A description of the broken invariant.
     pub fn verify(&self) -> Result<(), String> {
         if self.compacted > self.revision {
             return Err(format!("compacted {} is above revision {}", self.compacted, self.revision));
@@ -83,7 +83,7 @@ impl Keyspace {
         let alive_before = before.filter(|before| !before.is_deleted()).map(read).transpose()?;
         let follows = match alive_before.as_ref().map(PackedVersion::fields) {
             alive if fields.deleted => alive.is_some(),
-            // It goes on, or begins anew.
+            // The version either continues the previous one, or recreates the key.
             Some(before) => {
                 let goes_on = (before.create_revision, before.version.saturating_add(1));
                 [goes_on, (revision, 1)].contains(&(fields.create_revision, fields.version))

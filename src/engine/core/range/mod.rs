@@ -21,12 +21,12 @@ use crate::state::State;
 use crate::version::KeyVersion;
 pub(crate) use sorted::check_sortable;
 
-/// The order of entries that are equal in what a descending range is sorted by.
+/// How a descending range orders entries with equal sort values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ties {
-    /// Ascending keys, as in an ascending range.
+    /// Ties are in ascending key order, as in an ascending range.
     Ascending,
-    /// Descending keys.
+    /// Ties are in descending key order.
     Descending,
 }
 
@@ -90,7 +90,7 @@ impl Query for LargerThan {
     }
 }
 
-/// Where to read: `None` for the newest revision.
+/// Validates a read's revision. Returns `None` for the newest one.
 fn revision(keyspace: &Keyspace, requested: Revision) -> Result<Option<Revision>, Refusal> {
     match requested {
         0 => Ok(None),
@@ -117,7 +117,7 @@ fn revision(keyspace: &Keyspace, requested: Revision) -> Result<Option<Revision>
 /// applied. That is why ties keep the order that feature levels 1 and 2 gave them.
 ///
 /// # Errors
-/// As [`fill`].
+/// As for [`fill`].
 pub(crate) fn read(state: &State, range: &Range, counts: bool, budget: &mut Budget) -> Result<RangeAnswer, Refusal> {
     let ties = if state.level > LEVEL_DOORS { Ties::Ascending } else { Ties::Descending };
     fill(state, range, counts, budget, ties)
@@ -127,7 +127,7 @@ pub(crate) fn read(state: &State, range: &Range, counts: bool, budget: &mut Budg
 /// fit.
 ///
 /// # Errors
-/// For a revision that can't be read, and for a range that must be told whole and has no room.
+/// If the revision can't be read, or if a `whole` range doesn't fit in the answer.
 fn fill(state: &State, range: &Range, counts: bool, budget: &mut Budget, ties: Ties) -> Result<RangeAnswer, Refusal> {
     let keyspace = &state.keyspace;
     let is_bounded = range.whole && budget.0 != Budget::unbounded().0;
@@ -150,7 +150,7 @@ fn fill(state: &State, range: &Range, counts: bool, budget: &mut Budget, ties: T
     Ok(answer)
 }
 
-/// The next key of an interval at an earlier revision; takes it off the interval.
+/// Removes the next key at a past revision from the interval `rest`, and returns it.
 fn next_at(keyspace: &Keyspace, rest: &mut Interval, revision: Revision, descending: bool) -> Option<PastVersion> {
     if descending {
         let found = keyspace.last_at(rest, revision)?;
@@ -163,10 +163,10 @@ fn next_at(keyspace: &Keyspace, rest: &mut Interval, revision: Revision, descend
     }
 }
 
-/// An answer while it is filled.
+/// Builds the answer to a range read.
 struct Filling<'a> {
     range: &'a Range,
-    /// Entries, at most.
+    /// Maximum number of entries.
     limit: usize,
     budget: &'a mut Budget,
     counts: bool,
@@ -181,7 +181,7 @@ impl Filling<'_> {
             Select::Span(Span::Prefix(prefix)) if self.range.count_only && prefix.is_empty() => {
                 self.answer.count = keyspace.len() as u64;
             }
-            // By far the most frequent one.
+            // Fast path for by far the most frequent read.
             Select::Span(Span::Key(key)) => {
                 if let Some(version) = keyspace.get(key) {
                     let _ = self.add(version);
@@ -241,7 +241,7 @@ impl Filling<'_> {
         Ok(())
     }
 
-    /// Breaks when nothing of what follows changes the answer.
+    /// Adds a version to the answer. Returns `Break` once further versions can't change it.
     fn add(&mut self, version: &PackedVersion) -> ControlFlow<()> {
         if !self.passes(version) {
             self.answer.count += u64::from(self.counts);
@@ -274,7 +274,7 @@ impl Filling<'_> {
         Ok(room.map_continue(drop))
     }
 
-    /// As [`Self::add`], for a path that isn't a key, but under which keys are.
+    /// As [`Self::add`], for a path that isn't a key itself but has keys below it.
     fn add_path(&mut self, path: &Bytes) -> ControlFlow<()> {
         if self.has_room(path, || path.len())? {
             self.answer.keys.push(KeyVersion { key: path.clone(), ..KeyVersion::default() });
@@ -290,7 +290,7 @@ impl Filling<'_> {
             return ControlFlow::Continue(false);
         }
         let bytes = if range.keys_only { key.len() } else { size() };
-        // A page of its own holds any one entry.
+        // A page always accepts its first entry, however large.
         let fits = bytes <= budget.0 || (!*counts && answer.keys.is_empty());
         if answer.keys.len() == *limit || !fits {
             answer.more = true;
@@ -309,7 +309,7 @@ fn below(path: &Bytes) -> Bytes {
 /// A direct child of a path.
 enum Child<V> {
     Key(V),
-    /// Only has keys below it.
+    /// A path that isn't a key itself, but has keys below it.
     Path(Bytes),
 }
 
@@ -352,12 +352,12 @@ fn children<V: Borrow<[u8]>>(
             found.push(Child::Path(child));
         }
     }
-    // Not sorted yet where "a-b" is between "a" and "a/b".
+    // The scan order isn't always the children's order: "a-b" sorts between "a" and "a/b".
     found.sort_by(|one, other| if descending { other.key().cmp(one.key()) } else { one.key().cmp(other.key()) });
     found
 }
 
-/// The path with one name after the prefix, if the key is below that.
+/// If the key is deeper than a direct child, returns the path of the child that contains it.
 fn parent_below(key: &[u8], prefix: usize) -> Option<Bytes> {
     let leading = usize::from(prefix == 0 && key.starts_with(b"/"));
     let from = prefix + leading;

@@ -1,4 +1,4 @@
-//! Ranges in another order than that of their keys, and filters.
+//! Filters, and ranges sorted by a field other than the key.
 
 use super::{Filling, Ties};
 use crate::check::check_limit;
@@ -22,9 +22,9 @@ pub(crate) fn check_sortable(state: &State, range: &Range) -> Result<(), Refusal
     check_limit("keys to sort", SORT_KEYS_MAX + usize::from(many), SORT_KEYS_MAX)
 }
 
-/// The queue whose claims are all that the range selects, if it wants them in the order of their
-/// creation: that is the queue's own. So whoever takes a lock by a transaction finds its owner, and
-/// the claim before their own, however many wait.
+/// Returns a queue if the range selects exactly its claims, sorted by create revision, which is the
+/// queue's own order. So a client that locks by transaction finds the owner and its predecessor
+/// cheaply, however long the queue is.
 fn queue<'a>(state: &'a State, range: &Range) -> Option<&'a Queue> {
     let Select::Span(span) = &range.select else { return None };
     let by_creation = range.sort == Sort::CreateRevision && range.filter.mod_revision == Filter::default().mod_revision;
@@ -95,7 +95,7 @@ impl Filling<'_> {
                 _ => one.cmp(other),
             })
         };
-        // One more than is told, to know that there is more. The rest needs no order.
+        // Keep one entry beyond the limit, to detect that more follow. The rest needn't be sorted.
         if self.limit < found.len() {
             found.select_nth_unstable_by(self.limit, order);
             found.truncate(self.limit + 1);
@@ -104,7 +104,7 @@ impl Filling<'_> {
         self.add_first(found.into_iter());
     }
 
-    /// Adds versions that are in order, up to the first that has no room.
+    /// Adds sorted versions until one doesn't fit.
     fn add_first<'a>(&mut self, versions: impl Iterator<Item = &'a PackedVersion>) {
         for version in versions {
             if self.range.count_only || self.add(version).is_break() || self.answer.more {

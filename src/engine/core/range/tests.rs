@@ -1,4 +1,4 @@
-//! Keys with equal values in descending lists.
+//! Tests the order of keys with equal values in descending ranges.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ fn apply(state: &mut State, command: Command) -> Reply {
     outcome.replies.into_iter().next().unwrap().unwrap()
 }
 
-/// At this level, with keys of which only `c` has a value of its own.
+/// Builds a state at this level, whose keys all have the same value except for `c`.
 fn state(level: u32) -> State {
     let mut state = State::default();
     apply(&mut state, Command::RaiseLevel { level });
@@ -42,7 +42,8 @@ fn reads_have_ties_in_the_order_of_keys() {
     assert_eq!(keys(&OpReply::Range(state.read(&earlier).unwrap())), "cab");
 }
 
-/// Members of released versions apply the same log, and keep the replies.
+/// Within a feature level, replies must not change: members of released versions apply the same
+/// log, and keep the replies.
 #[test]
 fn replies_to_writes_change_with_the_feature_level_alone() {
     for (level, expected) in [(2, ["cdba", "cd"]), (3, ["cabd", "ca"])] {

@@ -1,4 +1,4 @@
-//! What a new cluster begins with, out of a backup.
+//! Tests the first state of a cluster that is restored from a backup.
 
 use bytes::Bytes;
 use ringfence_core::backup::BadJump;
@@ -32,7 +32,8 @@ fn put(value: &'static str) -> Command {
     Command::Txn(Txn { then: vec![Op::Put(Put::new("key", value))], ..Txn::default() })
 }
 
-/// Session one owns `lock` since revision 3, two waits for it; both have spent 4 s of their TTL.
+/// Builds a state in which session 1 has owned `lock` since revision 3, and session 2 waits for it.
+/// Both have used 4 s of their TTL.
 fn backup() -> State {
     let mut state = State::default();
     let commands = vec![open(ONE), open(TWO), put("old"), put("new"), claim("lock", ONE), claim("lock", TWO)];
@@ -48,7 +49,7 @@ fn records(state: &State) -> Vec<Record> {
 fn restored() -> State {
     let state = State::restore(records(&backup())).unwrap().restored_from_backup(JUMP).unwrap();
     assert_eq!(state.verify_invariants(), Ok(()));
-    // It stands a snapshot.
+    // The restored state survives a snapshot.
     let again = State::restore(records(&state)).unwrap();
     assert_eq!(again.read(&Stats), state.read(&Stats));
     state
@@ -79,8 +80,8 @@ fn keys_stay_and_history_counts_as_compacted() {
     for requested in [1, 4, 6, newest - 1] {
         assert_eq!(value(&state, requested), Err(compacted(requested)));
     }
-    // A watch from any revision of the old cluster hears of it, and none from the next one on
-    // misses anything.
+    // A watch from any revision of the old cluster is refused as compacted. A watch from the next
+    // revision misses nothing.
     let changes = |state: &State, from| state.read(&Changes { from, bytes_max: usize::MAX, before: true });
     for from in [1, 5, 7, newest] {
         assert_eq!(changes(&state, from), Err(compacted(from)));
@@ -102,7 +103,7 @@ fn sessions_have_their_whole_ttl_and_owners_stay() {
 }
 
 #[test]
-fn a_session_that_was_over_stays_over() {
+fn an_expired_session_stays_expired() {
     let mut state = backup();
     apply(&mut state, 5500, vec![Command::RenewSessions { ids: vec![TWO] }]);
     let mut records = records(&state);
@@ -120,7 +121,7 @@ fn a_session_that_was_over_stays_over() {
 }
 
 #[test]
-fn who_waits_asks_again_and_gets_a_greater_token() {
+fn a_waiter_claims_again_and_gets_a_greater_token() {
     let mut state = restored();
     let newest = state.read(&Stats).unwrap().revision;
     let queue = |state: &State| state.read(&Queue { name: "lock".into(), limit: 10 }).unwrap();
@@ -132,7 +133,7 @@ fn who_waits_asks_again_and_gets_a_greater_token() {
 }
 
 #[test]
-fn a_jump_that_gives_tokens_out_again_or_leaves_no_room_is_refused() {
+fn a_zero_or_oversized_jump_is_refused() {
     assert_eq!(backup().restored_from_backup(0).err(), Some(BadJump::Zero));
     let revision = backup().read(&Stats).unwrap().revision;
     for jump in [i64::MAX as u64, u64::MAX] {
@@ -142,7 +143,7 @@ fn a_jump_that_gives_tokens_out_again_or_leaves_no_room_is_refused() {
     let mut state = backup().restored_from_backup(most).unwrap();
     assert_eq!(state.verify_invariants(), Ok(()));
     assert!(State::restore(records(&state)).is_ok());
-    // What is written next is in the next snapshot.
+    // Even after the largest jump, a new write survives a snapshot.
     apply(&mut state, 0, vec![claim("lock", TWO)]);
     assert_eq!(State::restore(records(&state)).unwrap().read(&Stats).unwrap().revision, revision + most + 1);
     assert!(backup().restored_from_backup(most + 1).is_err());

@@ -1,5 +1,5 @@
-//! What bounds the time of one `apply` where transactions stand in one another: each list may be as
-//! long as an outer one.
+//! Tests the limits on the work of one `apply` for nested transactions, whose inner lists may each
+//! be as long as the outer one.
 
 use bytes::Bytes;
 use ringfence_core::limits::{COMPARE_KEYS_MAX, SORT_KEYS_MAX, TXN_NESTED_MAX, TXN_OPS_MAX};
@@ -19,7 +19,7 @@ fn apply(state: &mut State, txn: Txn) -> Result<Reply, Refusal> {
     outcome.replies.into_iter().next().unwrap()
 }
 
-/// A state at level 2 with so many keys.
+/// Builds a state at level 2 with this many keys.
 fn state(keys: usize) -> State {
     let mut state = State::default();
     state.apply(&Entry { requests: vec![Command::RaiseLevel { level: 2 }.into()], ..Entry::default() });
@@ -30,7 +30,7 @@ fn state(keys: usize) -> State {
     state
 }
 
-/// Refuses it for this, and changes nothing.
+/// Asserts that the transaction exceeds the limit named `expected`, and changes nothing.
 fn refuses(state: &mut State, txn: Txn, expected: &str) {
     let before = state.read(&Stats).unwrap().revision;
     match apply(state, txn) {
@@ -41,7 +41,7 @@ fn refuses(state: &mut State, txn: Txn, expected: &str) {
 }
 
 #[test]
-fn all_lists_together_have_a_bound() {
+fn the_total_number_of_nested_operations_is_limited() {
     let mut state = state(0);
     let full = || Op::Txn(list(vec![Op::Range(Range::new(Select::Span(Span::Key("a".into())))); TXN_OPS_MAX]));
     let fitting = TXN_NESTED_MAX / (TXN_OPS_MAX + 1);
@@ -50,7 +50,7 @@ fn all_lists_together_have_a_bound() {
 }
 
 #[test]
-fn ranges_over_many_keys_are_as_few_as_in_one_list() {
+fn the_number_of_wide_ranges_is_limited_across_nested_lists() {
     let mut state = state(1);
     let half = || Op::Txn(list(vec![Op::Range(Range::new(Select::Span(all()))); TXN_OPS_MAX / 2]));
     assert!(apply(&mut state, list(vec![half(), half()])).is_ok());
@@ -59,7 +59,7 @@ fn ranges_over_many_keys_are_as_few_as_in_one_list() {
 }
 
 #[test]
-fn comparisons_look_at_so_many_keys() {
+fn the_number_of_compared_keys_is_limited() {
     let mut state = state(COMPARE_KEYS_MAX / 2 + 1);
     let exist = Compare { span: all(), ..Compare::new(Bytes::new(), Relation::Greater, Target::Version(0)) };
     let put = || vec![Op::Put(Put::new("0", ""))];
@@ -68,7 +68,7 @@ fn comparisons_look_at_so_many_keys() {
 }
 
 #[test]
-fn so_many_keys_are_sorted() {
+fn the_number_of_sorted_keys_is_limited() {
     let mut state = state(SORT_KEYS_MAX);
     let sorted = || Op::Range(Range { sort: Sort::Value, limit: 1, ..Range::new(Select::Span(all())) });
     assert!(apply(&mut state, list(vec![sorted()])).is_ok());

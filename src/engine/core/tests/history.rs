@@ -1,4 +1,4 @@
-//! Histories that are longer than what the lists of them keep in one piece.
+//! Tests histories that are long enough to span several chunks of the persistent lists.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use ringfence_core::{Command, Delete, Entry, Op, Put, Refusal, Request, Span, St
 
 const KEYS: u64 = 7;
 const WRITES: u64 = 6000;
-/// One write of so many is a deletion, of whatever key's turn it is.
+/// Every eleventh write deletes its key.
 const DELETES: u64 = 11;
 
 fn key(number: u64) -> Bytes {
     Bytes::from(format!("key/{}", number % KEYS))
 }
 
-/// What each write of the test writes; `None` deletes.
+/// Returns the key and value of a numbered write; `None` deletes the key.
 fn write(number: u64) -> (Bytes, Option<Bytes>) {
     (key(number), (!number.is_multiple_of(DELETES)).then(|| Bytes::from(number.to_string())))
 }
@@ -37,7 +37,7 @@ fn written() -> State {
             Some(value) => Op::Put(Put::new(key, value)),
             None => Op::Delete(Delete::new(Span::Key(key))),
         };
-        // A clone shares what is written next, as readers' states do.
+        // Hold a clone during the write, as readers do, so that the write must copy shared nodes.
         let _reader = state.clone();
         apply(&mut state, Command::Txn(Txn { then: vec![op], ..Txn::default() }));
     }
@@ -48,7 +48,7 @@ fn records(state: &State) -> Vec<Record> {
     state.records().map(Result::unwrap).collect()
 }
 
-/// All keys at a revision.
+/// Returns the expected keys and values at a revision.
 fn model(revision: u64) -> BTreeMap<Bytes, Bytes> {
     let mut keys = BTreeMap::new();
     for (key, value) in (1..=revision).map(write) {
@@ -66,7 +66,8 @@ fn at(state: &State, revision: u64) -> BTreeMap<Bytes, Bytes> {
     state.read(&range).unwrap().keys.into_iter().map(|view| (view.key, view.value)).collect()
 }
 
-/// Everything from a revision on is as it was written, and nothing before it is told.
+/// Checks that the history after `compacted` reads as it was written, and that earlier changes are
+/// refused.
 fn holds(state: &State, compacted: u64) {
     let froms = [compacted + 1, compacted + 2, WRITES / 2, WRITES - 65, WRITES - 64, WRITES, WRITES + 1];
     for (from, before) in froms.into_iter().filter(|from| *from > compacted).zip([true, false].into_iter().cycle()) {
@@ -92,7 +93,7 @@ fn holds(state: &State, compacted: u64) {
         let after = (1..=WRITES).rev().filter(|write| write % KEYS == number).take_while(|write| *write > compacted);
         let told = history.iter().map(|version| version.mod_revision);
         assert!(told.clone().filter(|revision| *revision > compacted).eq(after), "key {number}");
-        // Of what was compacted the newest is left, unless it was a deletion.
+        // Compaction keeps each key's newest version, unless it is a tombstone.
         let base = told.filter(|revision| *revision <= compacted).collect::<Vec<_>>();
         let newest = (1..=compacted).rev().find(|write| write % KEYS == number);
         assert_eq!(base, newest.filter(|write| write % DELETES != 0).into_iter().collect::<Vec<_>>(), "key {number}");
@@ -100,7 +101,7 @@ fn holds(state: &State, compacted: u64) {
 }
 
 #[test]
-fn long_histories_are_whole_before_and_after_compactions_and_snapshots() {
+fn long_histories_survive_compactions_and_snapshots() {
     let mut state = written();
     holds(&state, 0);
     for compacted in [1, 64, 65, 1000, 4097, WRITES - 70, WRITES - 1] {
@@ -115,7 +116,7 @@ fn long_histories_are_whole_before_and_after_compactions_and_snapshots() {
 }
 
 #[test]
-fn history_is_brought_within_its_bytes_a_step_at_a_time() {
+fn compaction_reaches_the_byte_limit_in_bounded_steps() {
     let mut state = written();
     let history = |state: &State| state.read(&Stats).unwrap().history_bytes;
     let (all, at_once) = (history(&state), 100);
@@ -128,19 +129,19 @@ fn history_is_brought_within_its_bytes_a_step_at_a_time() {
             compacted = revision;
         }
         holds(&state, compacted);
-        // No more is given up than has to be.
+        // Compaction drops no more than necessary.
         assert!(history(&state) <= bytes_max && history(&state) + 2 * (all / WRITES) > bytes_max, "{bytes_max}");
         assert_eq!(history(&State::restore(records(&state)).unwrap()), history(&state));
     }
 }
 
-/// Spills what was replaced up to a revision, some values at a time, and gives their bytes.
+/// Spills the versions replaced up to a revision, in small batches, and returns the bytes written.
 fn spill(state: &mut State, upto: u64) -> usize {
     let limits = SpillLimits { upto, revisions_max: 500, bytes_max: 5000, value_bytes_min: 3 };
     let mut bytes = 0;
     while let Some(replaced) = state.replaced(&limits) {
         bytes += replaced.bytes().len();
-        // What stands before them in the file isn't theirs.
+        // Put other data first in the file, to test the offset.
         let file = [b"another's", replaced.bytes()].concat();
         let mut spilled = replaced.written_to(Arc::new(file), 9);
         while state.spill(&mut spilled, 97) {}
@@ -150,7 +151,7 @@ fn spill(state: &mut State, upto: u64) -> usize {
 }
 
 #[test]
-fn spilled_histories_are_as_whole_as_others() {
+fn spilled_histories_read_like_those_in_memory() {
     let (mut state, before) = (written(), written());
     assert!(spill(&mut state, 1000) > 3000);
     holds(&state, 0);
@@ -167,7 +168,7 @@ fn spilled_histories_are_as_whole_as_others() {
 }
 
 #[test]
-fn what_cannot_be_read_back_is_refused_as_if_it_was_compacted() {
+fn unreadable_spilled_history_is_refused_as_compacted() {
     let mut state = written();
     let limits = SpillLimits { upto: 3000, revisions_max: 3000, bytes_max: usize::MAX, value_bytes_min: 3 };
     let replaced = state.replaced(&limits).unwrap();

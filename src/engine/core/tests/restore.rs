@@ -1,11 +1,11 @@
-//! What a snapshot must not be, and that the hash is the same on every machine.
+//! Tests that invalid snapshots are refused, and that the hash is the same on every machine.
 
 use bytes::Bytes;
 use ringfence_core::query::{Changes, Stats};
 use ringfence_core::snapshot::{FORMAT, Record};
 use ringfence_core::{Claim, Command, Entry, Mode, Op, OpenSession, Put, Request, RequestId, SessionId, State, Txn};
 
-/// A state with something of everything.
+/// Builds a state with sessions, claims, keys with history and a stored reply.
 fn state() -> State {
     let (one, two) = (SessionId(1), SessionId(2));
     let open = |id| Command::OpenSession(OpenSession::new(id, 5000, "app"));
@@ -37,14 +37,14 @@ fn records(state: &State) -> Vec<Record> {
     state.records().map(Result::unwrap).collect()
 }
 
-/// What restoring says about records that were changed.
+/// Changes the list of records, and returns the error from restoring it.
 fn damage(change: impl FnOnce(&mut Vec<Record>)) -> String {
     let mut records = records(&state());
     change(&mut records);
     State::restore(records).unwrap_err().to_string()
 }
 
-/// What restoring says if each record is changed so.
+/// Changes each record, and returns the error from restoring them.
 fn edit(change: impl FnMut(&mut Record)) -> String {
     damage(|records| records.iter_mut().for_each(change))
 }
@@ -60,7 +60,7 @@ fn a_newer_format_is_refused_by_its_number() {
 }
 
 #[test]
-fn what_was_cut_off_or_left_out_is_noticed() {
+fn truncated_or_missing_records_are_detected() {
     assert_eq!(damage(|records| drop(records.pop())), "snapshot is damaged: its end is missing");
     assert_eq!(damage(Vec::clear), "snapshot is damaged: its end is missing");
     assert_eq!(damage(|records| drop(records.remove(0))), "snapshot is damaged: record 0 is out of order");
@@ -105,8 +105,8 @@ fn records_that_contradict_each_other_are_refused() {
     assert_eq!(early, "snapshot is damaged: claim 2 waits and was granted");
 }
 
-/// If this fails, what is hashed has changed: replicas of two versions would take each other for
-/// diverged. Raise the format's version with it.
+/// If this fails, the hashed data has changed, and replicas of two versions would report each other
+/// as diverged. Raise the format's version along with such a change.
 #[test]
 fn the_hash_is_the_same_on_every_machine_and_in_every_version() {
     assert_eq!(state().read(&Stats).unwrap().hash, HASH);
@@ -114,8 +114,8 @@ fn the_hash_is_the_same_on_every_machine_and_in_every_version() {
 
 const HASH: u64 = 17_410_091_084_118_031_479;
 
-/// A restore from a backup makes the revision jump ahead, so that tokens given out after the backup
-/// are below all to come.
+/// A restore from a backup makes the revision jump ahead, so that new tokens exceed those issued
+/// after the backup.
 #[test]
 fn a_revision_may_jump_ahead() {
     let mut records = records(&state());

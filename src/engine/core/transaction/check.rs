@@ -1,5 +1,4 @@
-//! What can be checked of a transaction without a state: how much it is, how deep, and whether it
-//! writes a key twice.
+//! Stateless validation of a transaction: its size, its depth, and keys that it writes twice.
 
 use std::collections::BTreeSet;
 
@@ -23,13 +22,13 @@ pub(crate) fn check_txn(txn: &Txn, level: u32, only_reads: bool) -> Result<(), R
     check_limit("request bytes", checking.bytes, REQUEST_BYTES_MAX)
 }
 
-/// What was found of a transaction and of those in it.
+/// The running totals of a transaction, including nested ones.
 struct Checking {
     level: u32,
     only_reads: bool,
-    /// Comparisons and operations.
+    /// The number of comparisons and operations.
     parts: usize,
-    /// Of keys and values.
+    /// The bytes of keys and values.
     bytes: usize,
 }
 
@@ -52,7 +51,7 @@ impl Checking {
             if self.level < LEVEL_DOORS {
                 check_distinct(list)?;
             } else if depth == 1 && (list.len() > 1 || matches!(list[..], [Op::Txn(_)])) {
-                // With those of inner lists.
+                // This also covers the writes of nested transactions.
                 Writes::of_list(list)?;
             }
         }
@@ -93,7 +92,7 @@ impl Checking {
     }
 }
 
-/// Gives the bytes of key and value.
+/// Validates a comparison, and returns the bytes of its key and value.
 fn check_compare(compare: &Compare, level: u32) -> Result<usize, Refusal> {
     let bytes = span_bytes(&compare.span);
     match (&compare.target, &compare.span) {
@@ -143,8 +142,8 @@ fn check_put(put: &Put, level: u32) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// At levels without nested transactions: no key is written twice. Sequential keys aren't known
-/// yet, and are checked when they are.
+/// Checks that no key is written twice, at levels without nested transactions. Sequential keys
+/// aren't known yet, so the plan checks them later.
 fn check_distinct(list: &[Op]) -> Result<(), Refusal> {
     if list.len() < 2 {
         return Ok(());
@@ -168,9 +167,9 @@ fn check_distinct(list: &[Op]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// What operations write that may be done together. Deletions may meet, since the second finds
-/// nothing; a key that is put is written by nobody else. The two lists of one transaction may write
-/// the same keys, since only one of them is done.
+/// The keys written by operations that may run together. Deletions may overlap, since the second
+/// finds nothing. No other operation may write a key that is put. A transaction's two branches may
+/// write the same keys, since only one of them runs.
 #[derive(Default)]
 struct Writes {
     puts: BTreeSet<Bytes>,
@@ -201,7 +200,7 @@ impl Writes {
         self.puts.len() + self.deletes.len()
     }
 
-    /// A key that one puts and the other writes. Walks through the smaller one.
+    /// Finds a key that one side puts and the other writes. Iterates over the smaller side.
     fn conflict(&self, other: &Self) -> Option<Bytes> {
         let (small, large) = if self.len() < other.len() { (self, other) } else { (other, self) };
         let written = small.puts.iter().find(|key| large.puts.contains(*key) || large.deletes.contains(key));
@@ -209,7 +208,7 @@ impl Writes {
         written.or_else(deleted).cloned()
     }
 
-    /// What either writes. Walks through the smaller one.
+    /// Returns the union of both sides' writes. Iterates over the smaller side.
     fn joined(self, other: Self) -> Self {
         let (small, mut large) = if self.len() < other.len() { (self, other) } else { (other, self) };
         large.puts.extend(small.puts);

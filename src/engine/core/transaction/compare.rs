@@ -1,4 +1,4 @@
-//! Whether comparisons hold.
+//! Evaluates a transaction's comparisons.
 
 use crate::check::check_limit;
 use crate::command::{Compare, Relation, Span, Target};
@@ -8,10 +8,10 @@ use crate::refusal::Refusal;
 use crate::span::Interval;
 use crate::state::State;
 
-/// The comparisons of a transaction, and of those in it.
+/// Evaluates the comparisons of a transaction and its nested ones.
 pub(super) struct Comparing<'a> {
     state: &'a State,
-    /// Keys of ranges that were looked at.
+    /// The number of keys that range comparisons have visited.
     looked_at: usize,
 }
 
@@ -20,7 +20,7 @@ impl<'a> Comparing<'a> {
         Self { state, looked_at: 0 }
     }
 
-    /// Looks no further than to the first that doesn't hold.
+    /// Whether all comparisons hold. Stops at the first that fails.
     pub fn all_hold(&mut self, list: &[Compare]) -> Result<bool, Refusal> {
         for compare in list {
             if !self.holds(compare)? {
@@ -78,7 +78,7 @@ fn satisfies(state: &State, version: Option<&PackedVersion>, compare: &Compare) 
             relates(relation, &version.and_then(|version| state.ends.get(version.key())).unwrap_or(0), end_ms)
         }
         Target::Clock(clock_ms) => relates(relation, &state.clock_ms, clock_ms),
-        // Of a range: it was refused.
+        // Unreachable: validation refuses `Holds` on a range.
         Target::Holds(_) => false,
     }
 }

@@ -1,11 +1,10 @@
-//! Transactions: compare, then do one list of operations or the other, all in one revision or not
-//! at all.
+//! Transactions: compare, then run one branch or the other, in one revision or not at all.
 //!
-//! A transaction may have others in it. All comparisons see the state before any write, so the
-//! lists that are done are known first, and are one list from then on ([`Choice`]). All that can
-//! refuse is found by a [`Plan`] before anything is written. That works because no key is put and
-//! written again: what a plan finds out about a key still holds when its operation comes. The
-//! results are put together as the operations stood in one another.
+//! Transactions may be nested. All comparisons see the state before any write, so the branches are
+//! chosen first and flattened into one list ([`Choice`]). A [`Plan`] then finds every refusal
+//! before anything is written. That works because no key that is put is written again, so the
+//! plan's facts about a key still hold when its operation runs. Finally, the results are nested
+//! like the operations.
 
 mod check;
 mod compare;
@@ -31,7 +30,7 @@ use plan::{Plan, Planned, PlannedPut};
 /// A tag that identifies a part of the digest, in addition to those of [`Step`] itself.
 const TAG_SEQUENTIAL: u8 = 40;
 
-/// The lists that are done of a transaction and of those in it.
+/// The chosen branches of a transaction and its nested ones.
 #[derive(Debug, Default)]
 struct Choice<'a> {
     /// For each transaction, in the order in which they begin: whether its comparisons held.
@@ -59,13 +58,13 @@ impl<'a> Choice<'a> {
         Ok(())
     }
 
-    /// The answer, out of the results of the operations.
+    /// Nests the operations' results into the transaction's reply.
     fn reply(&self, txn: &Txn, revision: Revision, results: Vec<OpReply>) -> TxnReply {
         fold(txn, revision, &mut self.succeeded.iter().copied(), &mut results.into_iter())
     }
 }
 
-/// Whether the comparisons of a transaction hold, and the list that is done then.
+/// Evaluates a transaction's comparisons. Returns whether they hold, and the branch to run.
 fn chosen<'a>(comparing: &mut Comparing<'_>, txn: &'a Txn) -> Result<(bool, &'a [Op]), Refusal> {
     let succeeded = comparing.all_hold(&txn.compare)?;
     Ok((succeeded, if succeeded { &txn.then } else { &txn.otherwise }))
@@ -96,28 +95,28 @@ impl Step<'_> {
             let (revision, results) = self.do_all(choice.ops.iter().copied())?;
             return Ok(Reply::Txn(choice.reply(txn, revision, results)));
         }
-        // By far the most frequent ones: their list is there already, and so is the form of the
-        // answer.
+        // Fast path for the usual transaction without nesting: neither list nor reply needs
+        // reshaping.
         let (succeeded, list) = chosen(&mut Comparing::new(self.state), txn)?;
         let (revision, results) = self.do_all(list.iter())?;
         Ok(Reply::Txn(TxnReply { succeeded, revision, results }))
     }
 
-    /// Does operations that aren't transactions, or none.
+    /// Runs a flat list of operations: all of them, or none.
     fn do_all<'a>(
         &mut self,
         ops: impl ExactSizeIterator<Item = &'a Op> + Clone,
     ) -> Result<(Revision, Vec<OpReply>), Refusal> {
         let plan = Plan::of(self.state, ops)?;
         if plan.may_leave_out(self.state) {
-            // Only doing it shows what its ranges find. A clone costs nothing but the copies of
-            // what is written.
+            // Do a dry run to see whether the ranges fit. The clone copies only the parts that are
+            // written.
             Step::new(&mut self.state.clone(), self.wall_ms).carry_out(&plan)?;
         }
         self.carry_out(&plan)
     }
 
-    /// Does what was planned. Refuses only where a range must be told whole and can't be.
+    /// Executes the plan. Refuses only if a `whole` range doesn't fit in the reply.
     fn carry_out(&mut self, plan: &Plan<'_>) -> Result<(Revision, Vec<OpReply>), Refusal> {
         if plan.sequential != self.state.sequential {
             self.state.sequential = plan.sequential;
@@ -126,7 +125,7 @@ impl Step<'_> {
         let mut budget = Budget(plan.range_bytes_max);
         let mut draft = self.draft();
         let mut results = Vec::with_capacity(plan.ops.len());
-        // Queues that claims left or joined: who owns them is settled once, when all is done.
+        // The queues that claims left or joined. Each is settled once, after all operations.
         let mut queues = BTreeSet::new();
         for op in &plan.ops {
             results.push(match op {
@@ -169,8 +168,8 @@ impl Step<'_> {
             PutEnd::Keep => {}
             PutEnd::AfterMs(after_ms) => self.set_end(key, Some(after_ms)),
         }
-        // A copy of its own: the reply may be remembered, and the request's key keeps its whole
-        // entry in memory.
+        // Copy the key: the retry table may keep the reply, and the request's key would keep its
+        // whole entry in memory.
         let key = draft.last_key().unwrap_or_else(|| key.clone());
         if let Some(session) = session.filter(|_| joins) {
             queues.extend(self.join_by_put(&key, session, draft.revision));

@@ -1,4 +1,4 @@
-//! Finds out whether all of a list of operations can be done, and what each will do.
+//! Checks that all operations in a list can succeed, and works out their effects.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,13 +18,13 @@ use crate::span::{Interval, IntervalSet};
 use crate::state::State;
 use crate::tree::path::ROOT_KEY;
 
-/// Operations that can be done.
+/// Operations that have passed all checks.
 #[derive(Debug)]
 pub(super) struct Plan<'a> {
     pub ops: Vec<Planned<'a>>,
-    /// The last sequential number, once all is done.
+    /// The sequential counter after the operations.
     pub sequential: u64,
-    /// What is left of the answer's bytes for ranges.
+    /// The bytes of the reply that remain for ranges.
     pub range_bytes_max: usize,
 }
 
@@ -39,31 +39,32 @@ pub(super) enum Planned<'a> {
 #[derive(Debug)]
 pub(super) struct PlannedPut<'a> {
     pub put: &'a Put,
-    /// With its number, if it is a sequential one.
+    /// The key to write, including the number of a sequential put.
     pub key: Bytes,
-    /// That the key will be bound to.
+    /// The session that the key will be bound to.
     pub session: Option<SessionId>,
     pub before: Option<PackedVersion>,
-    /// It becomes a claim.
+    /// The put creates a claim.
     pub joins: bool,
 }
 
-/// What a plan knows after some of its operations.
+/// The planner's state while it goes through the operations.
 struct Planning<'s, 'a, I> {
     state: &'s State,
     sequential: u64,
     list: I,
-    /// Keys that are put, and intervals that are deleted: a sequential key must not be among them.
-    /// Gathered for the first such key.
+    /// The keys that are put and the intervals that are deleted, which a sequential key must avoid.
+    /// Collected at the first sequential put.
     written: Option<(BTreeSet<&'a Bytes>, Vec<Interval>)>,
-    /// How many keys of each session come and go.
+    /// The net change in each session's number of keys.
     bonds: BTreeMap<SessionId, i64>,
     deleted: usize,
-    /// What deletions before covered: a later one finds nothing there.
+    /// The spans of earlier deletions, in which a later deletion finds nothing.
     deleted_spans: IntervalSet,
-    /// Queues that get a claim. One each, since claims are known by their revision.
+    /// The queues that get a claim. Each may get only one, because the revision identifies the
+    /// claim.
     joined: BTreeSet<Bytes>,
-    /// Bytes of the versions before that the answer will hold.
+    /// Bytes of the previous versions that the reply will hold.
     prev_bytes: u64,
 }
 
@@ -80,7 +81,7 @@ impl<'a> Plan<'a> {
             joined: BTreeSet::new(),
             prev_bytes: 0,
         };
-        // Each may look at every key.
+        // Limit the number of ranges, because each may visit every key.
         let is_wide = |op: &&Op| matches!(op, Op::Range(range) if !matches!(range.select, Select::Span(Span::Key(_))));
         check_limit("ranges", list.clone().filter(is_wide).count(), TXN_OPS_MAX)?;
         let mut ops = Vec::with_capacity(list.len());
@@ -96,7 +97,7 @@ impl<'a> Plan<'a> {
                     check_may_end(state, &end.key)?;
                     Planned::End(end)
                 }
-                // Its operations are in the list themselves.
+                // The list already holds a nested transaction's operations.
                 Op::Txn(_) => continue,
             });
         }
@@ -113,15 +114,15 @@ impl<'a> Plan<'a> {
 }
 
 impl Plan<'_> {
-    /// A range that must be told whole might not fit into the answer. Looks at no more keys than an
-    /// answer can hold.
+    /// Whether a `whole` range might not fit in the reply. Visits no more keys than a reply can
+    /// hold.
     pub fn may_leave_out(&self, state: &State) -> bool {
         let ranges =
             || self.ops.iter().filter_map(|op| if let Planned::Range(range) = op { Some(*range) } else { None });
         if !ranges().any(|range| range.whole) {
             return false;
         }
-        // Nodes have the longest keys and values.
+        // Tree nodes have the longest keys and values, so their limits bound an entry's size.
         let limits = limits::at(state.level);
         let largest = ROOT_KEY.len() + limits.path_bytes_max + limits.node_data_bytes_max;
         let put = self.ops.iter().filter_map(|op| if let Planned::Put(put) = op { Some(put) } else { None });
@@ -145,7 +146,7 @@ impl Plan<'_> {
 }
 
 impl PlannedPut<'_> {
-    /// That the key will have.
+    /// Returns the value that the key will have.
     pub fn value(&self) -> &[u8] {
         self.before.as_ref().filter(|_| self.put.keep_value).map_or(&self.put.value, PackedVersion::value)
     }
@@ -196,7 +197,7 @@ impl<'a, I: Iterator<Item = &'a Op> + Clone> Planning<'_, 'a, I> {
         Ok(PlannedPut { put, key, session, before, joins })
     }
 
-    /// The key will be a claim.
+    /// Checks a put that creates a claim.
     fn join(&mut self, put: &Put) -> Result<(), Refusal> {
         check_limit("claim value bytes", put.value.len(), CLAIM_VALUE_BYTES_MAX)?;
         let name = split_claim_key(&put.key).map_or(&[][..], |(name, _)| name);
@@ -209,8 +210,8 @@ impl<'a, I: Iterator<Item = &'a Op> + Clone> Planning<'_, 'a, I> {
         )))
     }
 
-    /// The next number, whatever stands at the key: it isn't looked for a free one, since the
-    /// counter alone makes keys differ.
+    /// Builds the next sequential key. It doesn't search for a free number, since the counter alone
+    /// keeps sequential keys distinct.
     fn next_sequential(&mut self, prefix: &[u8]) -> Result<Bytes, Refusal> {
         let spent = || Refusal::LimitExceeded { what: "sequential puts".to_owned(), limit: u64::MAX, actual: u64::MAX };
         self.sequential = self.sequential.checked_add(1).ok_or_else(spent)?;
@@ -228,7 +229,7 @@ impl<'a, I: Iterator<Item = &'a Op> + Clone> Planning<'_, 'a, I> {
         Ok(key)
     }
 
-    /// Gives the keys that will go.
+    /// Returns the keys that the deletion will remove.
     fn delete(&mut self, delete: &Delete) -> Result<Vec<Bytes>, Refusal> {
         let mut keys = Vec::new();
         for interval in self.deleted_spans.add(&Interval::from(&delete.span)) {
@@ -271,7 +272,7 @@ fn ends_with_session(key: &[u8]) -> Refusal {
     Refusal::InvalidArgument(format!("key {} ends with its session, and can't have an end of its own", readable(key)))
 }
 
-/// Whether a put may write over a key, if one of the two is a claim.
+/// Checks that a put may overwrite a key, if the key is a claim or the put wants to create one.
 fn check_claim_before(put: &Put, session: Option<SessionId>, before: &PackedVersion) -> Result<(), Refusal> {
     match (before.is_claim(), put.claim) {
         (true, PutClaim::Refuse) => refuse_claim(before),

@@ -19,7 +19,7 @@ pub mod permission {
     pub const DELETE: u32 = 8;
     /// Set the node's ACL.
     pub const ADMIN: u32 = 16;
-    /// All of them.
+    /// All permissions.
     pub const ALL: u32 = 31;
 }
 
@@ -64,7 +64,7 @@ impl Identity {
 pub struct AclEntry {
     /// Bits of [`permission`].
     pub permissions: u32,
-    /// The callers that have them.
+    /// The callers that get these permissions.
     pub identity: Identity,
 }
 
@@ -86,7 +86,7 @@ impl Acl {
         self.0.as_deref().unwrap_or(&OPEN)
     }
 
-    /// Whether this is the default.
+    /// Whether this is the open ACL, which is the default.
     pub fn is_open(&self) -> bool {
         self.0.is_none()
     }
@@ -104,7 +104,8 @@ impl Acl {
     }
 }
 
-/// The ACLs around a change of one node. They decide who may hear of it, and count in quotas.
+/// The ACLs before and after a change of one node. They decide who may be notified, and count in
+/// quotas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeChange {
     /// The revision that created, set or deleted the node, or set its ACL.

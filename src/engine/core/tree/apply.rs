@@ -1,4 +1,4 @@
-//! Writes a plan's net effect, and keeps the tree whole when other commands touch its keys.
+//! Writes a plan's net effect, and keeps the tree consistent when other commands touch its keys.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ impl Step<'_> {
         self.commit(draft);
         // Without a revision, a client couldn't tell whether a member has applied its write.
         self.advance_revision(revision);
-        // Records come last, since deletions change those of parents.
+        // Write the nodes' records last, because a deletion changes the parent's record.
         for Planned { key, node, written_by, restarts_end, acl_before, parent_acl } in nodes {
             let Some(node) = node else { continue };
             if written_by.is_some() || node.acl != acl_before {
@@ -117,7 +117,7 @@ impl Step<'_> {
 }
 
 impl State {
-    /// Refuses a put, claim or end at a key that is reserved for a node.
+    /// Refuses a put, claim or expiry time at a key that is reserved for a node.
     #[inline]
     pub(crate) fn refuse_node(&self, key: &[u8]) -> Result<(), Refusal> {
         if self.nodes.reserves(key) { Err(reserved(key)) } else { Ok(()) }

@@ -17,7 +17,8 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// Whether an admin passes the ACLs. A superuser among the tree's own clients has a session.
+    /// Whether this is an admin's repair, which bypasses the ACLs. Unlike the admin, a superuser
+    /// among the tree's own clients has a session.
     pub fn is_repair(&self) -> bool {
         self.session.is_none() && self.ids.contains(&Identity::Superuser)
     }
@@ -43,7 +44,7 @@ pub struct TreeOp {
 /// A change to a node. Data of `None` is null, which clients distinguish from empty data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Creates the root, `/`. Fails with [`NodeError::Exists`] if the tree is founded, and with
+    /// Creates the root, `/`. Fails with [`NodeError::Exists`] if the root exists, and with
     /// [`NodeError::HasChildren`] if ordinary keys are in its place.
     Found,
     /// Creates a node. Needs CREATE on the parent.
@@ -52,9 +53,10 @@ pub enum Action {
         data: Option<Bytes>,
         /// Its ACL.
         acl: Acl,
-        /// How it ends.
+        /// When the node is deleted automatically.
         lifetime: Lifetime,
-        /// Append the parent's number of creates, with at least ten digits.
+        /// Whether to append a sequence number to the path: the parent's count of created children,
+        /// with at least ten digits.
         sequential: bool,
     },
     /// Deletes a node without children. Needs DELETE on the parent.
@@ -96,7 +98,7 @@ impl Action {
         }
     }
 
-    /// Returns how the node that the action creates ends.
+    /// Returns the lifetime of the node that the action creates.
     pub(crate) fn lifetime(&self) -> Option<Lifetime> {
         match self {
             Self::Create { lifetime, .. } => Some(*lifetime),
@@ -115,30 +117,30 @@ impl Action {
     }
 }
 
-/// How a node ends, unless a caller deletes it.
+/// When a node is deleted automatically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Lifetime {
-    /// Never.
+    /// The node is never deleted automatically.
     #[default]
     Persistent,
-    /// With [`Tree::session`]. It can't have children.
+    /// When [`Tree::session`] ends. The node can't have children.
     Ephemeral,
-    /// [`crate::limits::CONTAINER_END_MS`] after its last child.
+    /// [`crate::limits::CONTAINER_END_MS`] after its last child is deleted.
     Container,
-    /// So many milliseconds after its last child.
+    /// This many milliseconds after its last child is deleted.
     ContainerMs(u64),
-    /// After so many milliseconds without children and without new data.
+    /// After this many milliseconds without children and without new data.
     TtlMs(u64),
 }
 
-/// A node of another system. See [`Stat`] for the counters and times.
+/// A node imported from another system. See [`Stat`] for the counters and times.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Imported {
     /// Its data.
     pub data: Option<Bytes>,
     /// Its ACL.
     pub acl: Acl,
-    /// Not ephemeral: sessions can't be imported.
+    /// The node's lifetime. It can't be ephemeral, because sessions can't be imported.
     pub lifetime: Lifetime,
     /// The data's version.
     pub version: u32,
@@ -163,7 +165,7 @@ pub struct Stat {
     pub children_revision: Revision,
     /// The leader's wall clock at its creation, in milliseconds since 1970.
     pub created_wall_ms: u64,
-    /// The same when its data was last set.
+    /// The leader's wall clock when its data was last set.
     pub modified_wall_ms: u64,
     /// How often its data was set. Wraps around.
     pub version: u32,
@@ -210,22 +212,23 @@ pub struct Failure {
 /// Why an operation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
-    /// See [`super::is_valid_path`]. Also a path that is too long, and the root for a deletion.
+    /// The path is invalid (see [`super::is_valid_path`]) or too long, or a deletion names the
+    /// root.
     #[error("the path is invalid or too long")]
     BadPath,
-    /// Every node is missing until the tree is founded.
+    /// The node or its parent doesn't exist. No node exists until the root has been created.
     #[error("the node or its parent doesn't exist")]
     Missing,
-    /// See [`Action`] for the permissions.
+    /// The ACL doesn't grant the needed permission. See [`Action`].
     #[error("the ACL forbids it")]
     Forbidden,
     /// The operation expected another version.
     #[error("the version doesn't match")]
     BadVersion,
-    /// An import fails so on an ephemeral node.
+    /// The node exists. An import gets this only if the existing node is ephemeral.
     #[error("the node exists")]
     Exists,
-    /// The node can't be deleted, or the tree can't be founded.
+    /// The node to delete has children, or ordinary keys occupy the place of a new root.
     #[error("the node has children")]
     HasChildren,
     /// Ephemeral nodes can't have children.

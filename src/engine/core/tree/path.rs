@@ -25,7 +25,7 @@ pub fn parent_of(path: &[u8]) -> Option<&[u8]> {
     Some(if parent.is_empty() { b"/" } else { parent })
 }
 
-/// For a node's key, this is its parent's key.
+/// Returns the part before the last slash. For a node's key, this is its parent's key.
 pub(crate) fn before_last_slash(key: &[u8]) -> Option<&[u8]> {
     key.iter().rposition(|&byte| byte == b'/').map(|slash| &key[..slash])
 }

@@ -15,15 +15,15 @@ use crate::limits;
 use crate::span::below;
 use crate::state::State;
 
-/// A node as the operations so far leave it.
+/// A node's state after the operations planned so far.
 pub(super) struct Planned {
     pub key: Bytes,
     /// `None` if it doesn't exist.
     pub node: Option<NodeView>,
-    /// The index of the operation that places the node's event among the others: its last creation
+    /// The index of the operation that orders the node's event among the others: its last creation
     /// or deletion, or else the first change of its data. `None` if the key stays as it is.
     pub written_by: Option<usize>,
-    /// The time until a container or TTL node ends starts again.
+    /// Whether to restart the expiry timer of a container or TTL node.
     pub restarts_end: bool,
     /// The node's ACL in the state.
     pub acl_before: Acl,

@@ -24,7 +24,7 @@ pub struct NodeView {
     pub stat: Stat,
     /// Its ACL.
     pub acl: Acl,
-    /// How it ends.
+    /// When the node is deleted automatically.
     pub lifetime: Lifetime,
 }
 
@@ -105,7 +105,7 @@ impl Query for Children<'_> {
     }
 }
 
-/// Counts all nodes below this path. Visits each of them, unless the path is the root.
+/// Counts all nodes below this path. It visits each of them, unless the path is the root.
 #[derive(Clone, Copy, Debug)]
 pub struct Descendants<'a>(pub &'a [u8]);
 
@@ -120,7 +120,7 @@ impl Query for Descendants<'_> {
     }
 }
 
-/// Counts all nodes with the root; 0 until the tree is founded.
+/// Counts all nodes, including the root; 0 until the root has been created.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeCount;
 

@@ -1,4 +1,4 @@
-//! Stores the parts of nodes that their keys can't.
+//! Stores the metadata of nodes that doesn't fit in their keys' versions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::limits::CONTAINER_END_MS;
 use crate::span::below;
 use crate::version::KeyVersion;
 
-/// Approximate memory of a record, or of a shared ACL, beside its key or entries.
+/// Approximate memory of a record or a shared ACL, excluding its key or entries.
 const RECORD_BYTES: usize = 192;
 
 /// The parts of a node that its key doesn't store. See [`super::Stat`].
@@ -25,17 +25,17 @@ pub struct NodeRecord {
     pub creates: u64,
     /// The revision that last created or deleted a child.
     pub children_revision: Revision,
-    /// The time of its creation. The key has only that of its last change.
+    /// The node's creation time. Its key only stores the time of the last change.
     pub created_wall_ms: u64,
-    /// The time at which imported data was set in its source; 0 if the key's time holds.
+    /// For imported data, the time at which it was set in its source; 0 if the key's time applies.
     pub imported_wall_ms: u64,
-    /// How much more often the data was set than the key was overwritten. Wraps around.
+    /// The node's data version minus the number of times its key was overwritten. Wraps around.
     pub version_ahead: u32,
     /// How often the ACL was set.
     pub acl_version: u32,
     /// The ACL.
     pub acl: Acl,
-    /// How the node ends.
+    /// When the node is deleted automatically.
     pub lifetime: Lifetime,
     /// The data is null.
     pub is_null: bool,
@@ -75,7 +75,7 @@ pub(crate) struct Records {
     by_key: OrdMap<Bytes, Arc<Counted>>,
     /// Equal ACLs share memory. The number says how many records have each.
     acls: OrdMap<Acl, u64>,
-    /// All nodes but the root.
+    /// The number of nodes, excluding the root.
     pub descendants: u64,
     /// Approximate bytes. A shared ACL counts for each record, since snapshots repeat it.
     pub memory: u64,
@@ -183,7 +183,7 @@ impl Records {
         parents.into_keys().next().map_or(Ok(recounted), |key| wrong(key, "has no record"))
     }
 
-    /// Checks the invariants of the tree, except for ends.
+    /// Checks the tree's invariants, except those about nodes' expiry times.
     pub fn verify(&self, keyspace: &Keyspace) -> Result<(), String> {
         let Self { by_key, acls, descendants, memory } = self.recounted(keyspace)?;
         let is_same = by_key.iter().eq(&self.by_key) && acls.iter().eq(&self.acls);

@@ -1,8 +1,7 @@
-//! What the keyspace was before: versions that are not the newest of a living key, and what each
-//! revision changed.
+//! The keyspace's history: replaced versions, tombstones, and the changes of each revision.
 //!
-//! A reader gets a [`PastVersion`], and its value from [`History::read`]. Only this folder knows
-//! that versions may be in files.
+//! A reader gets a [`PastVersion`], and its value from [`History::read`]. Only this module knows
+//! that versions may have been spilled to files.
 
 mod past_version;
 mod spills;
@@ -20,21 +19,21 @@ use spills::Spills;
 pub(super) use spills::Unreadable;
 use versions::Versions;
 
-/// See the module. Cloning shares structure.
+/// Past versions, indexed by key and by revision. Clones share structure.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
-    /// Replaced versions and tombstones, the oldest of a key first. Each key's are shared as a
-    /// whole: a node of the map is copied for each of its keys that is written after a clone.
+    /// Each key's replaced versions and tombstones, oldest first. The lists are behind an `Arc`,
+    /// because the first write after a clone copies a whole map node, with the lists of all its
+    /// keys.
     by_key: OrdMap<Bytes, Arc<Versions>>,
-    /// Above the compacted revision, oldest first.
+    /// The revisions after the compacted one, oldest first.
     revisions: Vector<RevisionVersions>,
-    /// What these revisions take; see [`RevisionVersions::cost`].
+    /// The total size of these revisions; see [`RevisionVersions::cost`].
     pub bytes: u64,
     spills: Spills,
 }
 
-/// What a version takes in memory beside its key and value, in the history of a key that is often
-/// written.
+/// Bytes of memory per version in a frequently written key's history, excluding key and value.
 const VERSION_BYTES: u64 = 128;
 
 /// The versions that one revision made, tombstones included.
@@ -70,15 +69,15 @@ impl RevisionVersions {
         self.versions().first().map_or(0, PastVersion::mod_revision)
     }
 
-    /// About the bytes that it takes, as long as all of its versions were replaced since.
+    /// Approximate bytes that this revision takes once all its versions have been replaced.
     fn cost(&self) -> u64 {
         self.versions().iter().map(|version| VERSION_BYTES + version.size() as u64).sum()
     }
 }
 
 impl History {
-    /// Adds a version that was replaced, or a tombstone; it is newer than all that are here of its
-    /// key.
+    /// Appends a replaced version or a tombstone. It must be newer than the key's other past
+    /// versions.
     pub fn push(&mut self, version: PastVersion) {
         match self.by_key.get_mut(version.key()) {
             Some(versions) => Arc::make_mut(versions).push(version),
@@ -86,20 +85,20 @@ impl History {
         }
     }
 
-    /// Adds what the newest revision made.
+    /// Appends the versions that the newest revision wrote.
     pub fn push_revision(&mut self, versions: impl ExactSizeIterator<Item = PastVersion>) {
         let revision = RevisionVersions::of(versions);
         self.bytes = self.bytes.saturating_add(revision.cost());
         self.revisions.push_back(revision);
     }
 
-    /// The newest version of a key that is here.
+    /// Returns a key's newest past version.
     pub fn newest(&self, key: &[u8]) -> Option<&PastVersion> {
         let versions = self.by_key.get(key)?;
         versions.get(versions.len().checked_sub(1)?)
     }
 
-    /// The newest of a key at a revision.
+    /// Returns a key's newest past version at or before a revision.
     pub fn at(&self, key: &[u8], revision: Revision) -> Option<&PastVersion> {
         let versions = self.by_key.get(key)?;
         match versions.find(revision) {
@@ -108,22 +107,22 @@ impl History {
         }
     }
 
-    /// All of a key, the oldest first.
+    /// Returns all past versions of a key, oldest first.
     pub fn of(&self, key: &[u8]) -> impl DoubleEndedIterator<Item = &PastVersion> + use<'_> {
         self.by_key.get(key).into_iter().flat_map(|versions| versions.iter())
     }
 
-    /// All, in the order of their keys, the oldest of a key first.
+    /// Returns each key's list of past versions, in key order.
     pub fn keys(&self) -> impl Iterator<Item = &Versions> + Send + '_ {
         self.by_key.values().map(|versions| &**versions)
     }
 
-    /// The first key from this one on.
+    /// Returns the first key at or after `from`.
     pub fn key_from(&self, from: &[u8]) -> Option<&[u8]> {
         self.by_key.get_next(from).map(|(key, _)| &key[..])
     }
 
-    /// The last key below the end.
+    /// Returns the last key before the bound `end`.
     pub fn key_below(&self, end: Bound<&[u8]>) -> Option<&[u8]> {
         self.by_key.range::<_, [u8]>((Bound::Unbounded, end)).next_back().map(|(key, _)| &key[..])
     }
@@ -133,15 +132,15 @@ impl History {
         self.revisions.last().map(RevisionVersions::revision)
     }
 
-    /// What each revision made, from one on.
+    /// Returns the versions that each revision wrote, starting at `from`.
     pub fn revisions_from(&self, from: Revision) -> impl Iterator<Item = &RevisionVersions> + Send {
         let (Ok(first) | Err(first)) = self.find_revision(from);
         self.revisions.focus().narrow(first..).into_iter()
     }
 
-    /// Where a revision is listed, or would be.
+    /// Returns a revision's index in the list, or else its insertion point.
     fn find_revision(&self, revision: Revision) -> Result<usize, usize> {
-        // They follow one another, unless a snapshot said otherwise.
+        // Revisions are usually consecutive, so try the direct offset first.
         let after = revision.saturating_sub(self.revisions.front().map_or(0, RevisionVersions::revision));
         let guess = usize::try_from(after).unwrap_or(usize::MAX);
         match self.revisions.get(guess).filter(|found| found.revision() == revision) {
@@ -150,8 +149,8 @@ impl History {
         }
     }
 
-    /// The revision up to which to compact so that the changes after it take no more than so many
-    /// bytes. At most so many revisions are given up.
+    /// Returns the revision to compact to, so that later changes take at most `bytes_max`. It drops
+    /// at most `revisions_max` revisions.
     pub fn excess(&self, bytes_max: u64, revisions_max: usize) -> Option<Revision> {
         let mut left = self.bytes;
         let too_many = self.revisions.iter().take(revisions_max).take_while(|revision| {
@@ -162,8 +161,8 @@ impl History {
         too_many.last().map(RevisionVersions::revision)
     }
 
-    /// Forgets what isn't the newest at `revision`, and gives the bytes of the keys and values.
-    /// Takes time in proportion to what is forgotten.
+    /// Discards the versions replaced or deleted up to `revision`, and returns the bytes of their
+    /// keys and values. Takes time proportional to their number.
     pub fn compact(&mut self, revision: Revision) -> u64 {
         let mut forgotten = 0;
         while self.revisions.front().is_some_and(|oldest| oldest.revision() <= revision)
@@ -171,7 +170,7 @@ impl History {
         {
             self.bytes = self.bytes.saturating_sub(oldest.cost());
             for version in oldest.versions() {
-                // What stands before it, and a tombstone itself.
+                // Discard the key's earlier versions, and this one too if it is a tombstone.
                 let upto = oldest.revision() - u64::from(!version.is_deleted());
                 forgotten += self.forget(version.key(), upto);
             }
@@ -180,7 +179,7 @@ impl History {
         forgotten
     }
 
-    /// Forgets versions of a key up to a revision, and gives the bytes of their keys and values.
+    /// Discards a key's versions up to a revision, and returns the bytes of their keys and values.
     fn forget(&mut self, key: &[u8], upto: Revision) -> u64 {
         let Some(versions) = self.by_key.get_mut(key) else { return 0 };
         let is_old = |version: &PastVersion| version.mod_revision() <= upto;

@@ -1,8 +1,7 @@
-//! A version as history has it: all of it, or what is left of it in memory once it was
-//! [spilled](crate::spill).
+//! A version in the history: either complete, or a stub for one that was [spilled](crate::spill).
 //!
-//! What is left begins as every packed version does, with the key, the flags and the revision; then
-//! comes the place of all of it.
+//! A stub begins like any packed version, with the key, the flags and the revision. The location of
+//! the complete version follows.
 
 use std::borrow::Borrow;
 
@@ -11,23 +10,23 @@ use bytes::Bytes;
 use crate::command::Revision;
 use crate::keyspace::packed::{NUMBERS_BYTES_MAX, PackedVersion, put_varint, take_varint};
 
-/// Beside the flags of packed versions.
+/// Marks a stub. It shares the flags byte of packed versions.
 const FLAG_SPILLED: u8 = 8;
 
-/// See the module.
+/// A complete version, or the stub of a spilled one.
 #[derive(Clone, Debug)]
 pub(crate) struct PastVersion(PackedVersion);
 
-/// Where a version stands that isn't in memory.
+/// The location of a spilled version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SpillLocation {
-    /// Number of the spill.
+    /// The spill's number.
     pub spill: u64,
-    /// Where it begins there.
+    /// The version's offset in the spill.
     pub offset: u64,
-    /// Its bytes, as they were in memory.
+    /// The length of the packed version.
     pub bytes: u64,
-    /// As [`PackedVersion::size`].
+    /// The length of key and value, as in [`PackedVersion::size`].
     pub size: u64,
 }
 
@@ -38,7 +37,7 @@ impl From<PackedVersion> for PastVersion {
 }
 
 impl Borrow<[u8]> for PastVersion {
-    /// Its key.
+    /// Borrows the key.
     fn borrow(&self) -> &[u8] {
         self.key()
     }
@@ -62,22 +61,22 @@ impl PastVersion {
         self.0.is_deleted()
     }
 
-    /// Bytes of key and value, wherever they are.
+    /// Bytes of key and value, whether in memory or spilled.
     pub fn size(&self) -> usize {
         self.location().map_or_else(|| self.0.size(), |location| location.size as usize)
     }
 
-    /// The same piece of memory.
+    /// Whether both share the same allocation.
     pub fn is(&self, other: &Self) -> bool {
         self.0.is(&other.0)
     }
 
-    /// The whole version, or where it is.
+    /// Returns the complete version, or else its location in a spill.
     pub(super) fn in_memory(&self) -> Result<&PackedVersion, SpillLocation> {
         self.location().map_or(Ok(&self.0), Err)
     }
 
-    /// What is left of a version that stands there now.
+    /// Builds the stub for a version that was spilled to `location`.
     pub(super) fn spilled(version: &PackedVersion, location: SpillLocation) -> Self {
         let key = version.key_part();
         let mut bytes = Vec::with_capacity(key.len() + 2 + NUMBERS_BYTES_MAX);

@@ -13,36 +13,35 @@ use crate::keyspace::packed::PackedVersion;
 use crate::refusal::Refusal;
 use crate::spill::{Spill, SpillBatch, SpillLimits, SpilledBatch};
 
-/// Stands before each version, so that nothing else is taken for it.
+/// A checksum precedes each spilled version, so that wrong bytes are never mistaken for it.
 const CHECKSUM_BYTES: usize = size_of::<u64>();
 
 /// Spills that are still needed, the oldest first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Spills {
     needed: Vector<NeededSpill>,
-    /// What was replaced up to here was looked at.
+    /// Versions replaced up to this revision have already been considered for spilling.
     until: Revision,
 }
 
 #[derive(Clone, Debug)]
 struct NeededSpill {
     number: u64,
-    /// Everything in it was replaced up to here: it is needed for what was before that, and for
-    /// nothing else.
+    /// All versions in the spill were replaced by this revision, so only earlier revisions need it.
     until: Revision,
     spill: Arc<dyn Spill>,
 }
 
-/// A version can't be read back.
+/// The error when a spilled version can't be read back.
 #[derive(Debug)]
 pub(in crate::keyspace) struct Unreadable {
-    /// What needs no revision before this one doesn't need it.
+    /// Reads at this revision or later don't need the version.
     until: Revision,
     error: io::Error,
 }
 
 impl Unreadable {
-    /// What is refused for want of it.
+    /// Returns the refusal for a read that needs the version: as if its revision were compacted.
     pub fn refusal(&self, requested: Revision) -> Refusal {
         Refusal::RevisionCompacted { requested, compacted: self.until }
     }
@@ -56,8 +55,8 @@ impl From<Unreadable> for io::Error {
 }
 
 impl Spills {
-    /// Number of a spill, which is the newest from now on, and holds what was replaced up to this
-    /// revision.
+    /// Registers the newest spill, which holds versions replaced up to `until`, and returns its
+    /// number.
     fn number(&mut self, spill: &Arc<dyn Spill>, until: Revision) -> u64 {
         let newest = self.needed.last().map(|needed| (needed.number, Arc::ptr_eq(&needed.spill, spill)));
         let number = match newest {
@@ -72,7 +71,7 @@ impl Spills {
         number
     }
 
-    /// Lets those go that only compacted revisions needed.
+    /// Drops the spills that only compacted revisions needed.
     pub fn forget(&mut self, compacted: Revision) {
         while self.needed.front().is_some_and(|needed| needed.until <= compacted) {
             self.needed.pop_front();
@@ -105,7 +104,7 @@ fn checksum(version: &PastVersion, packed: &[u8]) -> [u8; CHECKSUM_BYTES] {
 }
 
 impl History {
-    /// A whole version, wherever it stands.
+    /// Returns the complete version, reading it from its spill if necessary.
     pub fn read(&self, version: &PastVersion) -> Result<PackedVersion, Unreadable> {
         match version.in_memory() {
             Ok(packed) => Ok(packed.clone()),
@@ -127,7 +126,7 @@ impl History {
                 break;
             }
             batch.until = revision.revision();
-            // What stood there before each.
+            // Find the versions that this revision replaced.
             let replaced = revision.versions().iter().filter_map(|version| self.at(version.key(), batch.until - 1));
             for (version, packed) in replaced.filter_map(|version| Some((version, version.in_memory().ok()?))) {
                 if packed.value().len() >= limits.value_bytes_min {
@@ -142,7 +141,7 @@ impl History {
 
     /// See [`crate::State::spill`].
     pub fn spill(&mut self, batch: &mut SpilledBatch, versions_max: usize, compacted: Revision) -> bool {
-        // Otherwise it is another state's.
+        // Ignore a batch that was gathered from another state.
         if ![batch.after, batch.until].contains(&self.spills.until) {
             return false;
         }
@@ -152,18 +151,18 @@ impl History {
         }
         let spill = self.spills.number(&batch.spill, batch.until);
         for version in batch.versions.by_ref().take(versions_max) {
-            // Nothing else was gathered.
+            // A batch holds only versions that are in memory.
             let Ok(packed) = version.in_memory() else { continue };
             let bytes = packed.as_ref().len() as u64;
             let location = SpillLocation { spill, offset: batch.offset, bytes, size: packed.size() as u64 };
             batch.offset += CHECKSUM_BYTES as u64 + bytes;
-            // Unless it was compacted meanwhile.
+            // This does nothing if the version was compacted meanwhile.
             self.replace(&version, &PastVersion::spilled(packed, location));
         }
         batch.versions.len() > 0
     }
 
-    /// Puts another form of a version in its places, where it still is.
+    /// Replaces a version with `other` in both indexes, where it is still present.
     fn replace(&mut self, version: &PastVersion, other: &PastVersion) {
         let revision = version.mod_revision();
         if let Some(versions) = self.by_key.get_mut(version.key())

@@ -1,8 +1,8 @@
-//! The older versions of one key, the oldest first.
+//! The past versions of one key, oldest first.
 //!
-//! Most keys have few of them, and one that is written all the time has a hundred thousand. A list
-//! that shares its parts with its clones takes kibibytes however short it is, and one that doesn't
-//! is copied as a whole: so the short ones are the latter.
+//! Most keys have few versions, but a hot key may have a hundred thousand. A persistent vector
+//! takes kibibytes even when short, and a plain one must be copied whole after a clone. So short
+//! lists are plain, and long ones persistent.
 
 use std::collections::VecDeque;
 
@@ -11,10 +11,10 @@ use imbl::Vector;
 use super::PastVersion;
 use crate::command::Revision;
 
-/// A longer list shares its parts: copying this one takes a microsecond.
+/// The longest plain list. Copying it takes a microsecond.
 const SHORT_MAX: usize = 256;
 
-/// See the module.
+/// One key's past versions, in a plain or a persistent list.
 #[derive(Clone, Debug)]
 pub(in crate::keyspace) enum Versions {
     Short(VecDeque<PastVersion>),
@@ -53,7 +53,7 @@ impl Versions {
         (0..self.len()).filter_map(|index| self.get(index))
     }
 
-    /// Where the version of a revision is, or would be.
+    /// Returns the index of the version with this revision, or else its insertion point.
     pub fn find(&self, revision: Revision) -> Result<usize, usize> {
         match self {
             Self::Short(versions) => versions.binary_search_by_key(&revision, PastVersion::mod_revision),

@@ -1,6 +1,6 @@
-//! Work for `apply` that is counted in instructions, which are the same on every machine: see
-//! `scripts/instructions`. What it is called with: `put`, `get`, `lock` or `txn`, and among how
-//! many neighbours: keys, or claims that wait for the same lock.
+//! Workloads for counting the instructions of `apply`, which are the same on every machine; see
+//! `scripts/instructions`. The arguments are the workload (`put`, `get`, `lock` or `txn`) and the
+//! number of neighbours: existing keys, or waiters for the same lock.
 
 use std::hint::black_box;
 
@@ -10,9 +10,9 @@ use ringfence_core::{
     Which,
 };
 
-/// Entries that are counted, of one request each.
+/// The number of measured entries.
 const ENTRIES: u64 = 1000;
-/// Operations of each transaction.
+/// The number of operations in each transaction.
 const TXN_OPS: u64 = 128;
 
 fn entry(commands: Vec<Command>) -> Entry {
@@ -35,7 +35,7 @@ fn exists(number: u64) -> Compare {
     Compare::new(key(number).into(), Relation::Greater, Target::Version(0))
 }
 
-/// As clients draw them: most have all sixteen hex digits.
+/// Returns a realistic session id: most random ids have all sixteen hex digits.
 fn session_id(number: u64) -> SessionId {
     SessionId(1 << 62 | number)
 }
@@ -60,7 +60,7 @@ fn claim(session: u64) -> Command {
     })
 }
 
-/// The only thing that is counted.
+/// Applies the entries. Only instructions inside this function are counted.
 #[inline(never)]
 fn counted_entries(state: &mut State, entries: &[Entry]) {
     for entry in entries {
@@ -68,7 +68,7 @@ fn counted_entries(state: &mut State, entries: &[Entry]) {
     }
 }
 
-/// As [`counted_entries`].
+/// Like [`counted_entries`], for reads.
 #[inline(never)]
 fn counted_reads(state: &State, reads: &[Range]) {
     for read in reads {
@@ -101,7 +101,7 @@ fn main() {
     match work.as_str() {
         "put" => counted_entries(&mut state, &entries(&|turn| vec![txn(vec![put(spread(turn))])])),
         "get" => counted_reads(&state, &(0..ENTRIES).map(|turn| get(spread(turn))).collect::<Vec<_>>()),
-        // The owner gives the lock up, which grants it to the next, and claims it again.
+        // The owner releases the lock, which goes to the next waiter, and then claims it again.
         "lock" => {
             let turns = |turn| {
                 let session = turn % (neighbours + 1) + 1;

@@ -1,4 +1,4 @@
-//! Whether a principal may do something with a range, found once more by looking at single keys.
+//! Compares the permission check for a range with a model that checks single keys.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -26,7 +26,7 @@ fn rule() -> impl Strategy<Value = Rule> {
     (span(), rights).prop_map(|(span, rights)| Rule { span, rights })
 }
 
-/// The first key, and the first one behind, if there is one.
+/// Returns a span's start and its exclusive end, if it has one.
 fn edges(span: &Span) -> (Bytes, Option<Bytes>) {
     match span {
         Span::Key(key) => (key.clone(), Some([key, &b"\0"[..]].concat().into())),
@@ -67,7 +67,7 @@ proptest! {
         let may = |key: &Bytes| {
             rules.iter().any(|rule| contains(&rule.span, key) && if write { rule.rights.write } else { rule.rights.read })
         };
-        // What isn't allowed begins where the range begins, or where a rule ends.
+        // A forbidden stretch can only begin where the range begins, or where a rule ends.
         let mut keys: Vec<Bytes> = rules.iter().filter_map(|rule| edges(&rule.span).1).collect();
         keys.push(edges(&asked).0);
         let expected = keys.iter().filter(|key| contains(&asked, key)).all(may);

@@ -1,4 +1,4 @@
-//! Random commands of feature level 2, among those that there were before.
+//! Generates random commands of feature level 2, mixed with those of level 1.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -12,7 +12,7 @@ use ringfence_core::{
 
 use crate::generate::{self, number};
 
-/// Keys that meet, some of them below names that are locks in [`generate`], too.
+/// Keys that overlap as prefixes. Some are below names that [`generate`] uses as locks.
 const KEYS: [&str; 8] = ["a", "a-b", "a/b", "b", "lock/1", "lock/2", "lock/x/1", "/n//2"];
 
 fn key() -> impl Strategy<Value = Bytes> {
@@ -57,7 +57,7 @@ fn put() -> impl Strategy<Value = Put> {
         |(key, value, session, claim, (keep_value, keep_session, anew), prev, sequential)| {
             let value = if keep_value { Bytes::new() } else { value };
             let session = session.filter(|_| !keep_session);
-            // Mostly what can be: one in a while is wrong.
+            // Keep most puts valid, but let an occasional invalid one through.
             let may_join = session.is_some() && key.contains(&b'/') && !sequential && !prev;
             let claim = if claim == PutClaim::Join && !may_join { PutClaim::Change } else { claim };
             let claim = if sequential { PutClaim::Refuse } else { claim };
@@ -94,7 +94,7 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// Up to three deep.
+/// Generates transactions nested up to three deep.
 pub fn txn() -> impl Strategy<Value = Txn> {
     let lists = |op: BoxedStrategy<Op>| {
         let lists = (vec(compare(), 0..2), vec(op.clone(), 0..4), vec(op, 0..3));
@@ -146,7 +146,7 @@ pub fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// A log at level 2.
+/// Generates a log that raises the feature level to 2.
 pub fn entries(length: std::ops::Range<usize>) -> impl Strategy<Value = Vec<Entry>> {
     let over = prop::option::weighted(0.2, (1..3_u64, 1..6_u64));
     let new =

@@ -1,5 +1,5 @@
-//! Random entries over a universe so small that things meet: a few sessions, keys and names, times
-//! about the length of a TTL. One number in a while is wild, because a log can hold anything.
+//! Generates random entries over so few sessions, keys and names that they collide, with times near
+//! a TTL. An occasional number is arbitrary, because a log can hold anything.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -24,7 +24,7 @@ const KEYS: [&str; 9] = [
 ];
 const NAMES: [&str; 3] = ["lock", "n", "a"];
 
-/// Small, and rarely anything at all.
+/// Generates a number up to `small`, and rarely an arbitrary one.
 pub fn number(small: u64) -> impl Strategy<Value = u64> {
     prop_oneof![60 => 0..=small, 1 => any::<u64>()]
 }
@@ -149,7 +149,7 @@ fn request() -> impl Strategy<Value = Request> {
     })
 }
 
-/// Steps of the clock, mostly forward, and once in a while to anywhere.
+/// Generates clock changes: mostly steps forward, and occasionally a jump to any time.
 fn clock_steps() -> impl Strategy<Value = (u64, bool)> {
     prop_oneof![
         200 => (0..400_u64).prop_map(|step| (step, false)),
@@ -158,7 +158,7 @@ fn clock_steps() -> impl Strategy<Value = (u64, bool)> {
     ]
 }
 
-/// A log.
+/// Generates a log.
 pub fn entries(length: std::ops::Range<usize>) -> impl Strategy<Value = Vec<Entry>> {
     let entry = (clock_steps(), number(1_000_000), vec(request(), 0..4));
     vec(entry, length).prop_map(|entries| {
@@ -168,7 +168,7 @@ pub fn entries(length: std::ops::Range<usize>) -> impl Strategy<Value = Vec<Entr
             Entry { clock_ms, wall_ms, requests }
         });
         let mut stamped: Vec<_> = stamped.collect();
-        // A session from the start on, so that something comes of the rest.
+        // Open sessions first, so that the later commands can succeed.
         let open = |id| Request::from(Command::OpenSession(OpenSession::new(SessionId(id), 1400, "app")));
         stamped.insert(0, Entry { clock_ms: 0, wall_ms: 1, requests: (1..=3).map(open).collect() });
         stamped

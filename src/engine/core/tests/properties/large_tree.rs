@@ -1,4 +1,4 @@
-//! The tree's limits at level 4, and sessions that end in parts.
+//! Tests the tree's limits at level 4, and sessions that end over several entries.
 
 use bytes::Bytes;
 use ringfence_core::limits::{self, DELETE_KEY_BYTES, DELETE_KEYS_MAX};

@@ -27,7 +27,7 @@ pub struct Model {
 }
 
 impl Model {
-    /// Follows one entry's outcome, and compares what came of it.
+    /// Applies one entry's outcome to the model, and compares the state with it.
     pub fn follow(&mut self, state: &State, outcome: &Outcome) {
         if self.maps.is_empty() {
             self.maps.insert(0, Map::new());
@@ -102,7 +102,7 @@ impl Model {
             let queue = state.read(&Queue { name: name.clone(), limit: usize::MAX }).unwrap();
             let claims: Vec<_> = queue.owners.iter().chain(&queue.waiters).cloned().collect();
             let compatible = compatible_prefix(&claims, queue.permits);
-            // Permits that are made fewer leave owners above them.
+            // After permits are lowered, there may be more owners than permits.
             let above = queue.permits.is_some() && queue.owners.len() > compatible;
             assert!(queue.owners.len() == compatible || above, "the owners are the longest compatible prefix");
             assert!(!above || queue.owners.iter().all(|claim| matches!(claim.mode, Mode::Semaphore(_))));
@@ -121,7 +121,7 @@ impl Model {
         self.owners = owners;
     }
 
-    /// Each claim is its key.
+    /// Checks that each claim matches its key.
     fn compare_claims(&self, claims: &[ClaimView]) {
         for claim in claims {
             let key = &self.newest()[&claim.key];
@@ -167,7 +167,7 @@ impl Model {
         assert_eq!(changes(state), later);
     }
 
-    /// A range of any form, at any revision, gives what a walk over the whole map finds.
+    /// Checks that a range read at each revision matches a scan of the model's map.
     pub fn compare_range(&self, state: &State, range: &Range) {
         if range.check(stats(state).level).is_err() {
             assert!(state.read(range).is_err());
@@ -215,7 +215,7 @@ fn a_release_leaves_another_claim_of_the_same_transaction() {
     assert_eq!(model.owners, BTreeMap::from([("b".into(), vec![token])]));
 }
 
-/// How many claims from the beginning on can own together.
+/// Returns the number of claims at the front of the queue that can be owners together.
 fn compatible_prefix(claims: &[ClaimView], set: Option<u32>) -> usize {
     match claims.first().map(|claim| claim.mode) {
         None => 0,

@@ -1,4 +1,4 @@
-//! Writes of one connection, however they come.
+//! Tests that a connection's writes are applied in sequence, whatever their order of arrival.
 
 use bytes::Bytes;
 use proptest::collection::vec;

@@ -1,4 +1,4 @@
-//! What a transaction does, done once more to a plain map.
+//! Compares transactions with a model that runs them on a plain map.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,8 @@ fn holds(map: &Map, compare: &Compare) -> bool {
     })
 }
 
-/// `level`: the state's, on which the order of equal entries of a descending range depends.
+/// Checks a range's reply against the map. The state's `level` decides the order of ties in a
+/// descending range.
 fn range(map: &Map, range: &Range, reply: &OpReply, level: u32) {
     let OpReply::Range(answer) = reply else { panic!("{reply:?}") };
     let Select::Span(span) = &range.select else { panic!("none is drawn") };
@@ -92,7 +93,7 @@ fn range(map: &Map, range: &Range, reply: &OpReply, level: u32) {
     assert_eq!(answer.keys, expected, "{range:?}");
 }
 
-/// Follows a transaction that was done, whose comparisons see `before`.
+/// Replays a successful transaction on `map`, and checks its reply. Comparisons see `before`.
 fn follow(before: &Map, map: &mut Map, txn: &Txn, reply: &TxnReply, (wall_ms, level): (u64, u32)) {
     let succeeded = txn.compare.iter().all(|compare| holds(before, compare));
     assert_eq!(reply.succeeded, succeeded, "{:?}", txn.compare);
@@ -147,13 +148,13 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_transaction_does_what_it_does_to_a_map(entries in doors::entries(1..20), txns in prop::collection::vec(doors::txn(), 1..6)) {
+    fn transactions_match_the_map_model(entries in doors::entries(1..20), txns in prop::collection::vec(doors::txn(), 1..6)) {
         let mut state = State::default();
         for entry in &entries {
             state.apply(entry);
         }
         for txn in txns {
-            // What is over goes first.
+            // Let due sessions expire first.
             state.apply(&Entry::default());
             let (before, revision) = (map(&state), stats(&state).revision);
             let read = state.read(&ReadTxn(txn.clone()));

@@ -23,7 +23,7 @@ const PATHS: [&str; 8] = ["/", "/a", "/a", "/a-b", "/a/b", "/a/b", "/a/c", "/a/b
 #[derive(Clone, Default)]
 struct Model {
     nodes: BTreeMap<String, NodeView>,
-    /// The time of each node's last change that postpones its end.
+    /// The time of each node's last change that postpones its expiry.
     touched_ms: BTreeMap<String, u64>,
     revision: u64,
     clock_ms: u64,
@@ -284,7 +284,7 @@ fn a_full_session_ends_in_one_revision_under_one_parent_or_many() {
         let before = stats(&state).revision;
         apply(&mut state, 0, Command::CloseSession { id: SESSION }).unwrap();
         assert_eq!((stats(&state).revision, stats(&state).ends), (before + 1, parents as u64));
-        // One end more than an entry may expire.
+        // Make one more node expire than a single entry may delete.
         apply(&mut state, 0, open()).unwrap();
         create(&mut state, 1, Lifetime::TtlMs(1), |_| "/more".to_owned()).unwrap();
         state.apply(&Entry { clock_ms: CONTAINER_END_MS, ..Entry::default() });

@@ -1,4 +1,4 @@
-//! From a script's line to a request or a question.
+//! Parses a script's line into a request or a query.
 
 use std::error::Error;
 
@@ -16,7 +16,7 @@ use ringfence_core::{
 use crate::tree;
 use crate::words::{Parsed, Words, bytes, flags, key_number, number, span, word};
 
-/// What one line asks for.
+/// The meaning of one script line.
 pub enum Input {
     Requests(Vec<Request>),
     Ask(Question),
@@ -28,7 +28,7 @@ pub enum Input {
     Snapshot,
 }
 
-/// What can be read.
+/// The queries that scripts can make.
 pub enum Question {
     Range(Range),
     History(KeyHistory),
@@ -71,7 +71,7 @@ pub fn parse(line: &goldenscript::Command) -> Parsed<Input> {
     Ok(parsed)
 }
 
-/// One request, or as many sessions to open as `count` says, with one id after the other.
+/// Repeats a request `count` times. Requests that open sessions get consecutive ids.
 fn requests(first: &Request, args: &mut Words<'_>) -> Parsed<Vec<Request>> {
     let count = key_number(args, "count")?.unwrap_or(1);
     let mut requests = vec![first.clone(); count as usize];
@@ -83,13 +83,13 @@ fn requests(first: &Request, args: &mut Words<'_>) -> Parsed<Vec<Request>> {
     Ok(requests)
 }
 
-/// `principal/revision of the rules`
+/// Parses `<principal>/<revision of the rules>`.
 fn caller(text: &str) -> Parsed<Caller> {
     let (principal, rules) = text.rsplit_once('/').ok_or("who asks is <principal>/<revision of the rules>")?;
     Ok(Caller { principal: principal.to_owned(), rules: rules.parse()? })
 }
 
-/// `read,write`
+/// Parses a list of rights, such as `read,write`.
 fn rights(text: &str) -> Rights {
     let has = |right| text.split(',').any(|word| word == right);
     Rights { read: has("read"), write: has("write"), lock: has("lock"), admin: has("admin") }
@@ -114,7 +114,7 @@ fn access_change(name: &str, args: &mut Words<'_>) -> Parsed<AccessChange> {
     })
 }
 
-/// `session/sequence`
+/// Parses `<session>/<sequence>`.
 fn request_id(text: &str) -> Parsed<RequestId> {
     let (session, sequence) = text.split_once('/').ok_or("a request is <session>/<sequence>")?;
     Ok(RequestId { session: SessionId(session.parse()?), sequence: sequence.parse()? })
@@ -245,7 +245,7 @@ fn txn(args: &mut Words<'_>) -> Parsed<Txn> {
     txn_parts(std::iter::from_fn(|| args.next_pos()))
 }
 
-/// A transaction in another one: `{if version a = 1; then put a 1; else get a}`.
+/// Parses a nested transaction: `{if version a = 1; then put a 1; else get a}`.
 fn inner_txn(text: &str) -> Parsed<Txn> {
     let inner =
         text.strip_prefix('{').and_then(|text| text.strip_suffix('}')).ok_or("a transaction stands in braces")?;
@@ -271,8 +271,8 @@ fn txn_parts<'a>(parts: impl Iterator<Item = &'a str>) -> Parsed<Txn> {
     Ok(txn)
 }
 
-/// `version a = 1`, with `required` behind it if the value must exist, and for holds `lock holds
-/// 1`.
+/// Parses a comparison such as `version a = 1` or `lock holds 1`. The suffix `required` means that
+/// the value must exist.
 fn compare(text: &str) -> Parsed<Compare> {
     let required = text.strip_suffix(" required");
     let words: Vec<_> = required.unwrap_or(text).split(' ').collect();
@@ -358,7 +358,7 @@ fn question(name: &str, args: &mut Words<'_>) -> Parsed<Option<Question>> {
     }))
 }
 
-/// `MIN..MAX`, either of which may be left out.
+/// Parses `MIN..MAX`. Either bound may be omitted.
 fn bounds(args: &mut Words<'_>, key: &str) -> Parsed<(u64, u64)> {
     let Some(text) = args.take_key(key) else { return Ok((0, u64::MAX)) };
     let (min, max) = text.split_once("..").ok_or("bounds are MIN..MAX")?;

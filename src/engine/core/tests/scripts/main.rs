@@ -1,4 +1,4 @@
-//! Runs the scripts under `testscripts/`: commands, one a line, and below them what came of it.
+//! Runs the scripts under `testscripts/`: one command per line, followed by the expected output.
 //!
 //! After a change that is meant to change outputs, run `UPDATE_GOLDENFILES=1 cargo test -p
 //! ringfence-core --test scripts` and read every line that differs before it is committed. The
@@ -23,16 +23,16 @@ use ringfence_core::{Entry, Request, State};
 
 use crate::input::{Input, Question};
 
-/// The leader's wall clock is this much ahead of the state's clock, so that the two can't be
-/// mistaken.
+/// The leader's wall clock runs this far ahead of the state's clock, so that outputs can't confuse
+/// the two.
 const WALL_AHEAD_MS: u64 = 1_000_000;
 
-/// One script's state, and how its commands reach it.
+/// Runs one script's commands against its own state.
 #[derive(Default)]
 struct Runner {
     state: State,
     clock_ms: u64,
-    /// Requests of an entry that is gathered by `begin`.
+    /// The requests collected since `begin`, which form one entry.
     gathered: Option<Vec<Request>>,
     show_changes: bool,
 }
@@ -79,7 +79,7 @@ impl Runner {
         answer.unwrap_or_else(|refusal| output::refused(&refusal))
     }
 
-    /// Writes the state out, reads it back, and goes on with what was read.
+    /// Takes a snapshot, restores it, and continues with the restored state.
     fn snapshot(&mut self) -> Result<String, Box<dyn Error>> {
         let records = self.state.records().collect::<Result<Vec<_>, _>>()?;
         let restored = State::restore(records.clone())?;
@@ -123,7 +123,7 @@ impl goldenscript::Runner for Runner {
     }
 }
 
-/// Runs one script, and says what is wrong with it.
+/// Runs one script, and returns the first difference from the expected output.
 fn run(path: &Path) -> Result<(), String> {
     let expected = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
     let actual = goldenscript::generate(&mut Runner::default(), &expected).map_err(|error| error.to_string())?;
@@ -157,7 +157,7 @@ fn scripts(folder: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn every_script_gives_what_it_says() {
+fn every_script_produces_its_expected_output() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testscripts");
     let mut wrong = Vec::new();
     for path in scripts(&folder) {

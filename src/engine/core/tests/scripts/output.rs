@@ -1,4 +1,4 @@
-//! From outcomes and answers to lines that people read.
+//! Formats outcomes and answers as script output.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use ringfence_core::{
     SessionId, SessionKind, Span, Txn, TxnReply,
 };
 
-/// Replies to an entry's requests, then what happened besides.
+/// Formats the replies to an entry's requests, then its other effects.
 pub fn outcome(entry: &Entry, outcome: &Outcome, show_changes: bool) -> String {
     let mut out = String::new();
     for (request, reply) in entry.requests.iter().zip(&outcome.replies) {
@@ -54,7 +54,7 @@ pub fn refused(refusal: &Refusal) -> String {
     format!("refused, {}: {refusal}", variant(refusal))
 }
 
-/// The name of the variant, as the service's reasons are called.
+/// Returns the variant's name, which matches the service's name for the reason.
 fn variant(refusal: &Refusal) -> String {
     let debug = format!("{refusal:?}");
     debug.split(|character: char| !character.is_alphanumeric()).next().unwrap_or_default().to_owned()
@@ -145,7 +145,7 @@ fn op_result(op: &Op, result: &OpReply, revision: u64) -> String {
     }
 }
 
-/// Bytes as text; long runs of one character are said to be so.
+/// Formats bytes as text, or as their length if they are long.
 pub fn text(bytes: &[u8]) -> String {
     if bytes.is_empty() {
         return "\"\"".to_owned();
@@ -200,7 +200,7 @@ pub fn history(answer: &HistoryAnswer) -> String {
     if out.is_empty() { "nothing".to_owned() } else { out }
 }
 
-/// The user that may act for a session, if it is restricted.
+/// Formats a session's principal and kind.
 pub fn guard(principal: &str, kind: SessionKind, connection: u64) -> String {
     let principal = if principal.is_empty() { String::new() } else { format!("; of {principal}") };
     match kind {
@@ -221,7 +221,7 @@ pub fn sessions(views: &[SessionView]) -> String {
     if out.is_empty() { "nothing".to_owned() } else { out }
 }
 
-/// One claim.
+/// Formats one claim.
 fn claim(view: &ClaimView) -> String {
     let mode = match view.mode {
         Mode::Exclusive => String::new(),
@@ -295,7 +295,7 @@ pub fn allowed(answer: AllowedAnswer) -> String {
     format!("{}, by revision {}", if answer.allowed { "yes" } else { "no" }, answer.rules)
 }
 
-/// A user without its password's hash.
+/// Formats a user, without its password hash.
 pub fn user(user: &User) -> String {
     let password = if user.password.is_empty() { "" } else { ", with a password" };
     format!("user {}: [{}]{password}", text(user.name.as_bytes()), user.roles.join(" "))

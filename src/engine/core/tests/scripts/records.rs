@@ -1,4 +1,4 @@
-//! From a snapshot's records to lines that people read.
+//! Formats a snapshot's records as script output.
 
 use ringfence_core::snapshot::Record;
 

@@ -72,7 +72,7 @@ pub fn key_number(args: &mut Words<'_>, key: &str) -> Parsed<Option<u64>> {
     Ok(args.take_key(key).map(str::parse).transpose()?)
 }
 
-/// `<text>`, or `<count>*<character>` for a long one as in `4097*x`.
+/// Parses `<text>`, or `<count>*<character>` for a long value such as `4097*x`.
 pub fn bytes(text: &str) -> Bytes {
     if let Some((count, fill)) = text.split_once('*')
         && let Ok(count) = count.parse()
@@ -82,7 +82,7 @@ pub fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-/// `key`, `from..to`, `from..`, `prefix*`.
+/// Parses `key`, `from..to`, `from..` or `prefix*`.
 pub fn span(text: &str) -> Span {
     if let Some((start, end)) = text.split_once("..") {
         if end.is_empty() {
@@ -96,7 +96,7 @@ pub fn span(text: &str) -> Span {
     }
 }
 
-/// Words that may follow in any order.
+/// Parses the remaining words as flags, in any order.
 pub fn flags<const N: usize>(args: &mut Words<'_>, names: [&str; N]) -> Parsed<[bool; N]> {
     let mut found = [false; N];
     while let Some(word) = args.next_pos() {
