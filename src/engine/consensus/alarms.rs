@@ -13,10 +13,10 @@ pub struct Alarm {
     pub since: SystemTime,
 }
 
-/// The kinds of [`Alarm`], the gravest first.
+/// The kinds of [`Alarm`], the most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AlarmKind {
-    /// This member's state differs from the majority's, so it serves nothing and takes no part.
+    /// This member's state differs from the majority's, so it serves no requests and doesn't vote.
     Quarantined,
     /// This member's state differs from the leader's, and no majority decides between them. The
     /// member refuses fresh reads, and keeps voting.

@@ -1,4 +1,4 @@
-//! What this member's node does for the service.
+//! The operations that the service needs from the consensus layer.
 
 use std::time::Duration;
 
@@ -13,25 +13,25 @@ use crate::{
 /// A log that a majority agrees on.
 #[async_trait]
 pub trait Consensus: Send + Sync + 'static {
-    /// Puts an entry into the log and waits until it is applied here. Only on the leader. Dropping
-    /// the future doesn't take the entry back.
+    /// Appends an entry to the log, and waits until this member has applied it. Works only on the
+    /// leader. Dropping the future doesn't cancel the entry.
     ///
     /// # Errors
-    /// See [`ProposeError`], which says whether the entry may be applied all the same.
+    /// See [`ProposeError`], which says whether the entry may still be applied.
     async fn propose(&self, entry: Entry) -> Result<Proposed, ProposeError>;
 
-    /// An index such that a read after it is applied sees everything acknowledged before this call.
-    /// Only on the leader; a quorum is asked. Cancel safe.
+    /// Returns a read index: once it is applied, a read sees every write acknowledged before this
+    /// call. Works only on the leader, which confirms its leadership with a quorum. Cancel safe.
     ///
     /// # Errors
     /// See [`ReadIndexError`].
     async fn read_index(&self) -> Result<u64, ReadIndexError>;
 
-    /// Has another member propose these requests, in these traces; see
+    /// Forwards requests, with their trace contexts, for another member to propose; see
     /// [`crate::Forwards::propose`].
     ///
     /// # Errors
-    /// See [`ForwardError`], which says whether they may be done all the same.
+    /// See [`ForwardError`], which says whether the requests may still be applied.
     async fn forward_propose(
         &self,
         to: u64,
@@ -46,65 +46,67 @@ pub trait Consensus: Send + Sync + 'static {
     /// See [`ForwardError`].
     async fn forward_read_index(&self, to: u64, deadline: Duration) -> Result<u64, ForwardError>;
 
-    /// The leader, as far as this member knows now. It doesn't itself if its disk is full or
-    /// stalls, or no majority answers it.
+    /// Returns this member's current view of the leader. The member doesn't count itself as leader
+    /// while its disk is full or stalled, or no majority answers it.
     fn leadership(&self) -> Leadership;
 
-    /// Waits until that differs from what was seen; for ever, if this member stops. Cancel safe.
+    /// Waits until the leadership differs from `seen`. Never returns if this member stops. Cancel
+    /// safe.
     async fn leadership_changed(&self, seen: &Leadership) -> Leadership;
 
-    /// This member doesn't take part: the cluster isn't founded, or the member lost its disk.
+    /// Whether this member doesn't take part in raft: the cluster isn't founded, or the member lost
+    /// its disk.
     fn is_apart(&self) -> bool {
         false
     }
 
-    /// Waits until this member takes part, if that may come in a moment. Cancel safe.
+    /// Waits until this member takes part in raft, if that is likely to happen soon. Cancel safe.
     ///
     /// # Errors
-    /// What the member waits for, in a sentence.
+    /// A sentence that says what the member waits for.
     async fn takes_part(&self) -> Result<(), String> {
         Ok(())
     }
 
-    /// This member's state differs from the leader's, so it gets no read index.
+    /// Whether this member's state differs from the leader's. It then gets no read index.
     fn differs(&self) -> bool {
         false
     }
 
-    /// Waits until this member can't learn what is committed. Cancel safe.
+    /// Waits until a full or stalled disk keeps this member from applying entries. Cancel safe.
     async fn held_up(&self) {
         std::future::pending().await
     }
 }
 
-/// The cluster's members, as this one knows them.
+/// The cluster's membership, status and administration, as seen from this member.
 #[async_trait]
 pub trait Membership: Consensus {
-    /// Figures about this member's part.
+    /// Returns this member's raft status.
     fn status(&self) -> NodeStatus;
 
     /// The members, voters and learners.
     fn members(&self) -> Vec<Member>;
 
-    /// The members that this one's settings list. With an empty disk it knows no others.
+    /// The initial members from this member's settings. With an empty disk it knows no others.
     fn founders(&self) -> Vec<Member>;
 
     /// The newest [feature level](ringfence_core::levels) that this member understands.
     fn level(&self) -> u32;
 
-    /// Changes the members, or who leads. Only on the leader.
+    /// Changes the membership or transfers leadership. Works only on the leader.
     ///
     /// # Errors
-    /// See [`AdminError`], which says whether it may be done all the same.
+    /// See [`AdminError`], which says whether the change may still take effect.
     async fn admin(&self, admin: Admin) -> Result<AdminDone, AdminError>;
 
-    /// Has another member do [`Membership::admin`].
+    /// Forwards a [`Membership::admin`] request to another member.
     ///
     /// # Errors
     /// See [`AdminError`].
     async fn forward_admin(&self, to: u64, admin: Admin, deadline: Duration) -> Result<AdminDone, AdminError>;
 
-    /// Asks another member for its account of itself; see [`crate::Forwards::status`]. Cancel safe.
+    /// Asks another member for its status; see [`crate::Forwards::status`]. Cancel safe.
     ///
     /// # Errors
     /// See [`ForwardError`].

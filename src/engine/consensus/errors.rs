@@ -1,18 +1,18 @@
-//! What can go wrong with what was asked of consensus, sorted by what the caller can do about it.
+//! The errors of the consensus layer, grouped by how the caller can react.
 
 /// Why an entry may not have been applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// This node doesn't lead. The entry is surely not in the log.
+    /// This node isn't the leader. The entry is certainly not in the log.
     #[error("this node doesn't lead")]
     NotLeader {
         /// The leader, if it is known.
         leader: Option<u64>,
     },
-    /// The entry may be applied, now or later, or never.
+    /// The outcome is unknown: the entry may have been applied, or may still be.
     #[error("it is not known whether the write was done")]
     Unknown,
-    /// The node is stopping or has failed. The entry is surely not in the log.
+    /// The node is stopping or has failed. The entry is certainly not in the log.
     #[error("the node has stopped")]
     Stopped,
 }
@@ -37,22 +37,23 @@ pub enum ReadIndexError {
 /// Why a request to another member got no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ForwardError {
-    /// That member doesn't lead. Surely nothing was done.
+    /// The other member isn't the leader. The request certainly had no effect.
     #[error("the member doesn't lead")]
     NotLeader {
         /// The leader, as far as that member knows.
         leader: Option<u64>,
     },
-    /// The member can't be reached, isn't known, or refuses this cluster. Surely nothing was done.
+    /// The member is unreachable or unknown, or refuses this cluster. The request certainly had no
+    /// effect.
     #[error("the member can't be reached: {0}")]
     Unreachable(String),
-    /// The request was sent and may be done, now or later, or never.
+    /// The request was sent, but its outcome is unknown.
     #[error("no answer came, and it is not known whether it was done: {0}")]
     Unknown(String),
 }
 
 impl ForwardError {
-    /// What stood in the way, without what it means for the request.
+    /// Returns the cause alone, without its consequence for the request.
     pub fn reason(&self) -> String {
         match self {
             Self::NotLeader { .. } => self.to_string(),
@@ -61,7 +62,7 @@ impl ForwardError {
     }
 }
 
-/// Why the members don't change.
+/// Why a membership change or leadership transfer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
     /// This node doesn't lead. Nothing was done.
@@ -70,7 +71,7 @@ pub enum AdminError {
         /// The leader, if it is known.
         leader: Option<u64>,
     },
-    /// The id is a member's already.
+    /// A member with this id already exists.
     #[error(
         "node {0} is a member already; a learner that was added with wrong addresses can be removed and added again"
     )]
@@ -78,7 +79,7 @@ pub enum AdminError {
     /// No such member.
     #[error("node {0} is not a member")]
     MemberUnknown(u64),
-    /// An address or an id that can't be one.
+    /// The address or id is invalid.
     #[error("not usable: {0}")]
     InvalidAddress(String),
     /// The learner is too far behind to vote, or doesn't answer.
@@ -89,14 +90,14 @@ pub enum AdminError {
     LearnerLags {
         /// The learner.
         id: u64,
-        /// How many entries it lacks.
+        /// The number of entries that the learner lacks.
         behind: u64,
-        /// How many it may lack.
+        /// The largest lag that allows a promotion.
         limit: u64,
-        /// It doesn't answer.
+        /// The learner doesn't answer.
         silent: bool,
     },
-    /// Without this voter those left could not decide. Nothing was done.
+    /// Removing this voter would leave no live majority. Nothing was changed.
     #[error(
         "without node {id} the cluster would stand still: {needed} of the voters left must answer, and {reachable} do; no answer from \
          node {}", listed(.silent)
@@ -104,30 +105,30 @@ pub enum AdminError {
     QuorumAtRisk {
         /// The voter that was to be removed.
         id: u64,
-        /// How many of the voters left answer.
+        /// The number of remaining voters that answer.
         reachable: u64,
-        /// How many of them are a majority.
+        /// The size of a majority of the remaining voters.
         needed: u64,
-        /// Those that don't.
+        /// The remaining voters that don't answer.
         silent: Vec<u64>,
     },
-    /// Without this voter nobody could vote.
+    /// The last voter can't be removed.
     #[error("node {0} is the last voter")]
     LastVoter(u64),
     /// Only voters can lead.
     #[error("node {0} is not a voter")]
     NotAVoter(u64),
-    /// None of the voters that were asked can take leadership over; at least one was. Nothing was
-    /// done.
+    /// None of the candidates, of which there was at least one, can take over leadership. Nothing
+    /// was changed.
     #[error("{}", .0.iter().map(Ineligible::to_string).collect::<Vec<_>>().join("; "))]
     CannotLead(Vec<Ineligible>),
     /// Another change is under way. Nothing was done.
     #[error("another change of the members is under way")]
     Busy,
-    /// It may be done, now or later, or never: look at the members.
+    /// The outcome is unknown. List the members to find out.
     #[error("it is not known whether it was done: {0}")]
     Unknown(String),
-    /// The member that leads can't be reached. Nothing was done.
+    /// The leader is unreachable. Nothing was changed.
     #[error("the member can't be reached: {0}")]
     Unreachable(String),
     /// The node is stopping or has failed. Nothing was done.
@@ -141,7 +142,7 @@ pub enum AdminError {
 pub struct Ineligible {
     /// The voter.
     pub id: u64,
-    /// Why.
+    /// The reason.
     pub why: Ineligibility,
 }
 
@@ -165,7 +166,7 @@ pub enum Ineligibility {
     DiskStalls,
 }
 
-/// Node ids, for people and for metadata.
+/// Joins node ids with commas, for messages and metadata.
 pub fn listed(ids: &[u64]) -> String {
     ids.iter().map(u64::to_string).collect::<Vec<_>>().join(",")
 }

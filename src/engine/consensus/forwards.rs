@@ -1,19 +1,19 @@
-//! What a member does for other members, beyond the log.
+//! The requests that a member serves for other members, besides raft's own messages.
 
 use ringfence_core::{Refusal, Reply, Request};
 use ringfence_proto::{peer::Report, v1};
 
 use crate::{ProposeError, ReadIndexError};
 
-/// Writes and reads that another member forwards here because this one leads, and what members tell
-/// each other of themselves.
+/// Handles the writes and reads that followers forward to the leader, and other members' status
+/// requests.
 #[async_trait::async_trait]
 pub trait Forwards: Send + Sync + 'static {
-    /// Proposes these requests as this node's own. One reply for each, in order. `traces` are those
-    /// of whoever waits, as `traceparent` headers have them.
+    /// Proposes forwarded requests, and returns one reply for each, in order. `traces` holds the
+    /// waiting callers' `traceparent` headers.
     ///
     /// # Errors
-    /// As [`crate::Consensus::propose`].
+    /// As for [`crate::Consensus::propose`].
     async fn propose(
         &self,
         requests: Vec<Request>,
@@ -26,11 +26,11 @@ pub trait Forwards: Send + Sync + 'static {
     /// As [`crate::Consensus::read_index`].
     async fn read_index(&self) -> Result<u64, ReadIndexError>;
 
-    /// This member's account of itself. The message is the record that members exchange, so that
-    /// nothing is lost between versions; `Cluster.Status` shows it as it is.
+    /// Returns this member's status. Members exchange this public message, so that nothing is lost
+    /// between versions, and `Cluster.Status` returns it unchanged.
     async fn status(&self) -> v1::MemberStatus;
 
-    /// Takes another member's figures for the operators' page, and returns this member's.
+    /// Receives another member's statistics for the operators' page, and returns this member's.
     fn exchange(&self, _from: u64, _report: Report) -> Report {
         Report::default()
     }

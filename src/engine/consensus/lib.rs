@@ -1,11 +1,11 @@
-//! What the service asks of consensus, and consensus of it, without saying how a majority agrees.
+//! The interface between the service and the consensus layer, independent of Raft.
 //!
-//! [`Consensus`] takes entries and says how far reads must wait; [`Membership`] adds the cluster's
-//! members, its figures and its administration. `ringfence-raft` is both. [`Forwards`] is the way
-//! back: what other members ask of this one because it leads.
+//! [`Consensus`] accepts entries and provides read indexes. [`Membership`] adds the cluster's
+//! members, status and administration. `ringfence-raft` implements both. [`Forwards`] goes the
+//! other way: the service implements it, to handle requests from other members.
 //!
-//! A crate of its own, so that the service is built and tested without openraft, its log or a disk,
-//! and knows neither.
+//! This is a separate crate, so that the service builds and is tested without openraft, a log or a
+//! disk.
 
 mod alarms;
 mod consensus;

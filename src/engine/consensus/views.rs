@@ -1,4 +1,4 @@
-//! How the cluster looks from this node.
+//! This node's view of the cluster.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use ringfence_core::{Refusal, Reply};
 
 use crate::Alarm;
 
-/// What a member says of itself once the cluster has removed it.
+/// The message of a member that was removed from its cluster.
 pub const REMOVED: &str = "this member was removed from its cluster: stop it, and take it out of clients' endpoints";
 
 /// A member of the cluster.
@@ -18,7 +18,7 @@ pub struct Member {
     pub client_address: String,
     /// `host:port` for members.
     pub peer_address: String,
-    /// It votes; otherwise it is a learner, which only receives the log.
+    /// True for a voter; false for a learner, which only receives the log.
     pub voter: bool,
 }
 
@@ -37,7 +37,7 @@ pub struct Leadership {
     pub cut_off: bool,
 }
 
-/// Figures about this node's part in raft. Indexes are 0 where there is nothing yet.
+/// This node's raft status. Indexes are 0 where there is nothing yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeStatus {
     /// This node's id.
@@ -60,17 +60,16 @@ pub struct NodeStatus {
     pub disk_bytes: u64,
     /// Bytes free on the disk, for this node's user.
     pub disk_free_bytes: u64,
-    /// There is less room on the disk than the reserve: nothing more is taken, and this node
-    /// doesn't lead.
+    /// Free disk space is below the reserve, so this node accepts no more entries and doesn't lead.
     pub disk_full: bool,
     /// The disk stalls, or did a moment ago: this node doesn't stand for election.
     pub disk_stalled: bool,
-    /// Why this node doesn't take part yet, in a sentence: the cluster isn't founded, or the node
-    /// lost its disk and is sent everything first.
+    /// A sentence that says why this node doesn't take part yet: the cluster isn't founded, or the
+    /// node lost its disk and must catch up first.
     pub waits_for: Option<String>,
     /// On the leader: how many entries of its log each other member lacks, by node id.
     pub lags: BTreeMap<u64, u64>,
-    /// The conditions that need an operator, the gravest first.
+    /// The conditions that need an operator, the most severe first.
     pub alarms: Vec<Alarm>,
     /// The cluster has removed this node.
     pub removed: bool,
@@ -78,21 +77,21 @@ pub struct NodeStatus {
     pub unreached: Vec<u64>,
 }
 
-/// An entry that was applied on this node after a quorum had it.
+/// A proposed entry that was committed, and applied on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposed {
     /// Its index in the log.
     pub index: u64,
     /// The term in which it was proposed.
     pub term: u64,
-    /// One for each request of the entry, in order.
+    /// One result for each request of the entry, in order.
     pub replies: Vec<Result<Reply, Refusal>>,
-    /// How many callers it unblocks, also those of earlier entries; see
+    /// The number of callers that the entry unblocks, including those of earlier entries; see
     /// [`ringfence_core::Outcome::unblocked_callers`].
     pub unblocked: usize,
 }
 
-/// A change of the members, or of who leads.
+/// A membership change or leadership transfer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admin {
     /// Adds a member that receives the log and doesn't vote.
@@ -101,27 +100,27 @@ pub enum Admin {
     Promote {
         /// The learner.
         id: u64,
-        /// Even if it lags.
+        /// Promote the learner even if it lags or doesn't answer.
         force: bool,
     },
-    /// Takes a member out.
+    /// Removes a member.
     Remove {
         /// The member.
         id: u64,
-        /// Even if the voters left are no majority of themselves, as far as they answer.
+        /// Remove the member even if no majority of the remaining voters answers.
         force: bool,
     },
     /// Hands leadership to a voter.
     TransferLeader {
-        /// The voter; 0: whoever is best up to date.
+        /// The target voter; 0 for the first eligible one that has caught up.
         id: u64,
     },
 }
 
-/// A change that is done.
+/// The result of a completed admin request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AdminDone {
-    /// After a transfer of leadership: who leads, as the member that led before learned it. `None`
-    /// after every other change, and from a member of an earlier version.
+    /// After a leadership transfer, the new leader as the old one saw it. `None` after other
+    /// changes, and from an older member.
     pub leader: Option<u64>,
 }
