@@ -23,23 +23,23 @@ const DELAY_FOR_MANY: Duration = Duration::from_millis(3);
 const DELAY_MAX: Duration = Duration::from_millis(10);
 /// The smallest batch that is delayed. A single client has no others to wait for.
 const BATCH_MIN: usize = 2;
-/// After a delay that didn't pay, this many batches leave without one. The number doubles each
-/// time, up to the maximum.
+/// After a delay that didn't pay off, this many batches are sent without a delay. The number
+/// doubles each time, up to the maximum.
 const PAUSE_MIN: u32 = 1;
 const PAUSE_MAX: u32 = 1024;
 /// From this size on, a batch counts as complete even if some of its requests are missing.
 pub const MANY: usize = 16;
-/// After this many delays in a row that paid, the pause returns to its minimum. One is enough for a
-/// batch of [`MANY`].
+/// After this many delays in a row that paid off, the pause returns to its minimum. One is enough
+/// for a batch of [`MANY`].
 const PROVEN: u32 = 4;
 
 /// Decides whether to delay the next batch, from the results of earlier delays.
 #[derive(Debug)]
 pub struct BatchDelay {
     delay: Duration,
-    /// What the next batch waits for.
+    /// The batch that the current delay waits for.
     target: Option<Target>,
-    /// Delays in a row that paid.
+    /// The number of consecutive delays that paid off.
     paid: u32,
     /// The last delay was repeated at once, with a larger target.
     repeated: bool,
@@ -54,14 +54,14 @@ pub struct BatchDelay {
 struct Target {
     /// The number of requests to wait for.
     requests: usize,
-    /// The number that was queued when the delay began.
+    /// The number of requests that were queued when the delay began.
     queued_before: usize,
     begun: Instant,
-    /// The number that was queued at the last check.
+    /// The number of requests that were queued at the last check.
     queued: usize,
-    /// The delay ends then, unless more have arrived.
+    /// The end of the delay, unless more requests arrive.
     until: Instant,
-    /// When the batch left.
+    /// The time at which the batch was sent.
     left: Option<Instant>,
 }
 
@@ -72,7 +72,7 @@ impl Default for BatchDelay {
 }
 
 impl BatchDelay {
-    /// Uses this delay after the last arrival.
+    /// Creates a policy that waits for `delay` after the last request's arrival.
     pub fn new(delay: Duration) -> Self {
         Self { delay, target: None, paid: 0, repeated: false, pausing: 0, pause: PAUSE_MIN }
     }
@@ -83,8 +83,8 @@ impl BatchDelay {
         let clients = unblocked + queued;
         let target = self.target.take();
         let paid = target.is_some_and(|target| target.paid(answered, queued, now));
-        // The target was met, but more requests followed. Their clients may have been in flight
-        // when the target was set, so try once more.
+        // The batch reached its target size, but more requests followed. Their clients may have
+        // been waiting for replies when the target was set, so delay once more.
         let repeat = !paid && !self.repeated && target.is_some_and(|target| answered >= most(target.requests));
         self.repeated = repeat;
         if !paid {
@@ -142,8 +142,8 @@ impl BatchDelay {
 }
 
 impl Target {
-    /// Whether the delay paid for the batch that is answered now: few requests arrived while it was
-    /// in flight, and at a lower rate than during the delay.
+    /// Whether the delay paid off for the batch that is answered now: few requests arrived while it
+    /// was in flight, and at a lower rate than during the delay.
     fn paid(&self, batch: usize, arrived_since: usize, now: Instant) -> bool {
         let left = self.left.unwrap_or(self.begun);
         let (delayed, on_its_way) = (left - self.begun, now - left);
@@ -157,7 +157,7 @@ fn times(requests: usize) -> u32 {
     u32::try_from(requests).unwrap_or(u32::MAX)
 }
 
-/// How many requests make a batch of this target complete.
+/// Returns the number of requests at which a batch with this target counts as complete.
 fn most(requests: usize) -> usize {
     if requests < MANY { requests } else { requests - requests / 4 }
 }
@@ -171,7 +171,7 @@ mod tests {
     /// flight, and again during a useless delay.
     fn entries(back: usize, others: usize) -> Vec<(usize, bool)> {
         let (mut delay, now) = (BatchDelay::default(), Instant::now());
-        // They begin in two halves.
+        // The clients start as two groups of equal size.
         let (mut carried, mut waiting) = (back / 2 + others, back - back / 2 + others);
         let mut all = Vec::new();
         for _ in 0..1000 {
@@ -183,7 +183,8 @@ mod tests {
                 Some(wanted) => wanted.min(regulars + others),
                 None => waiting,
             };
-            // A caller that is back, and misses this batch, waits for the next one.
+            // A caller that has sent its next write, but misses this batch, waits for the next
+            // batch.
             waiting = (back - back.min(came)) + others;
             carried = came;
             all.push((came, wanted.is_some()));
@@ -213,8 +214,8 @@ mod tests {
         let (mut delay, now) = (BatchDelay::default(), Instant::now());
         let (mut in_vain, mut carried) = (0, 4);
         for entry in 0..1000 {
-            // Four clients always come back at once. Every third time a fifth writes, and doesn't
-            // come back.
+            // Four clients always write again at once. Every third time a fifth client writes, and
+            // doesn't write again.
             let fifth = usize::from(entry % 3 == 0);
             delay.answered(carried, carried, fifth, now);
             let (wanted, _) = delay.target(now).unwrap_or((0, now));
@@ -227,14 +228,14 @@ mod tests {
     #[test]
     fn clients_that_were_in_flight_join_the_next_target() {
         let (mut delay, now) = (BatchDelay::default(), Instant::now());
-        // 22 clients always come back at once, and ten of them are in flight.
+        // 22 clients always write again at once, and ten of them are in flight.
         delay.answered(3, 3, 9, now);
         assert_eq!(delay.target(now).map(|(wanted, _)| wanted), Some(12));
         delay.answered(12, 12, 10, now);
         assert_eq!(delay.target(now).map(|(wanted, _)| wanted), Some(21));
         delay.answered(21, 21, 1, now);
         assert_eq!(delay.target(now).map(|(wanted, _)| wanted), Some(21));
-        // But not a third time.
+        // The delay isn't repeated a second time.
         delay.answered(21, 21, 20, now);
         assert!(delay.target(now).is_some());
         delay.answered(40, 40, 40, now);
@@ -285,8 +286,8 @@ mod tests {
             delay.answered(80, 80, 10, at(15));
             delay.target(at(15)).is_some()
         };
-        // Ten arrive each millisecond, regardless of answers. The delay is retried once, but not
-        // twice.
+        // Ten requests arrive each millisecond, regardless of answers. The delay is retried once,
+        // but not twice.
         assert!(!is_waited_for_again([6, 7]));
         // Nearly all arrivals are clients that were just answered.
         assert!(is_waited_for_again([1, 1]));

@@ -26,7 +26,7 @@ use crate::Waits;
 pub trait Observer: Send + Sync {
     /// The entry with this index was applied.
     fn applied(&self, index: u64, outcome: &Outcome);
-    /// The same, for observers that need the entry's requests, and the leader that wrote it.
+    /// Like `applied`, for observers that need the entry's requests and the leader that wrote it.
     fn decided(&self, _leader: u64, _index: u64, _entry: &Entry, _outcome: &Outcome) {}
     /// The whole state was replaced by a snapshot that covers the log up to this index.
     fn installed(&self, index: u64, state: &State);
@@ -39,7 +39,7 @@ pub struct Replica {
     index: AtomicU64,
     /// A copy of the feature level that is read without the lock.
     level: AtomicU32,
-    /// The same of the instance id.
+    /// A copy of the instance id that is read without the lock.
     instance: AtomicU64,
     /// The revision of the access rules, with their enforcement in the lowest bit. Every request
     /// reads it, so it needs no lock.
@@ -148,7 +148,7 @@ impl Replica {
         InForceAnswer { rules: rules >> 1, enforced: rules & 1 == 1 }
     }
 
-    /// A planted mistake: installs a snapshot's index and revision before its state.
+    /// Planted bug: installs a snapshot's index and revision before its state.
     #[cfg(madsim)]
     pub fn install_numbers(&self, index: u64, revision: Revision) {
         let mut applied = self.applied.write();
@@ -159,7 +159,7 @@ impl Replica {
         self.revisions.reached(revision);
     }
 
-    /// A planted mistake: shows observers an entry's effect before it is committed.
+    /// Planted bug: shows observers an entry's effect before it is committed.
     #[cfg(madsim)]
     pub fn foresee(&self, entry: &Entry) {
         if ringfence_probes::on(ringfence_probes::Bug::UncommittedEvent) {
@@ -172,7 +172,7 @@ impl Replica {
         }
     }
 
-    /// A planted mistake: restamps the entry with this node's own clock.
+    /// Planted bug: restamps the entry with this node's own clock.
     #[cfg(madsim)]
     fn by_own_clock(entry: &Entry) -> Entry {
         let mut entry = entry.clone();
@@ -201,7 +201,7 @@ impl Replica {
         self.applied.write().state.spill(spilled, versions_max)
     }
 
-    /// About how much memory the state takes.
+    /// Estimates the state's memory use.
     pub fn memory(&self) -> MemoryAnswer {
         self.applied.read().state.read(&Memory).unwrap_or_default()
     }

@@ -17,7 +17,7 @@ pub struct Waits {
 
 #[derive(Default)]
 struct Waiting {
-    /// Makes keys unique and keeps equals in their order.
+    /// A counter that makes keys unique, and orders waiters for the same number by arrival.
     tickets: u64,
     by_number: BTreeMap<(u64, u64), oneshot::Sender<()>>,
 }
@@ -29,7 +29,7 @@ impl Waits {
     pub async fn wait(&self, number: u64, now: impl Fn() -> u64) {
         while now() < number {
             let (ticket, woken) = self.enter(number);
-            // A dropped waiter leaves nothing behind.
+            // The guard unregisters the waiter if this future is dropped.
             let _place = Place { waits: self, key: (number, ticket) };
             // The number may have been reached between the check and the registration.
             if now() >= number {
