@@ -1,4 +1,4 @@
-//! Users, roles and rules.
+//! Encodes and decodes users, roles and rules.
 
 use ringfence_core::{
     Caller,

@@ -1,4 +1,4 @@
-//! Backup files: the layout of [`ringfence_proto::backup`], with a state in it.
+//! Writes and reads backup files, in the layout of [`ringfence_proto::backup`].
 
 use std::io::{self, Read};
 
@@ -13,23 +13,23 @@ use ringfence_proto::{
 use crate::records;
 pub use crate::records::{Gathered, gathered};
 
-/// The member that makes a backup, and the time.
+/// Which member made a backup, and when.
 #[derive(Clone, Debug)]
 pub struct Origin {
     /// The cluster's id.
     pub cluster: u64,
-    /// Its name.
+    /// The cluster's name.
     pub cluster_name: String,
-    /// The member.
+    /// The member's id.
     pub node: u64,
-    /// The wall clock, for people.
+    /// The wall clock in milliseconds since 1970, for display.
     pub taken_wall_ms: u64,
 }
 
-/// Begins a backup of this state. What is gathered of it is to follow, and the end.
+/// Starts a backup by writing its header. The caller must add the records and the end marker.
 ///
 /// # Errors
-/// If it can't be compressed.
+/// If the header can't be compressed.
 pub fn begin(origin: Origin, state: &State) -> io::Result<FrameWriter<Vec<u8>>> {
     let stats = state.read(&Stats).map_err(io::Error::other)?;
     let header = BackupHeader {
@@ -49,12 +49,11 @@ pub fn begin(origin: Origin, state: &State) -> io::Result<FrameWriter<Vec<u8>>> 
     Ok(frames)
 }
 
-/// Reads a whole backup, and refuses it unless all of it is right.
+/// Reads and validates a whole backup.
 ///
 /// # Errors
-/// [`io::ErrorKind::Unsupported`] for a format that isn't known here;
-/// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if it can't be right; else
-/// what the disk says.
+/// [`io::ErrorKind::Unsupported`] for an unknown format, [`io::ErrorKind::InvalidData`] or
+/// [`io::ErrorKind::UnexpectedEof`] for a damaged file, or any I/O error.
 pub fn read(input: impl Read) -> io::Result<(BackupHeader, State)> {
     let mut reader = BackupReader::new(input)?;
     let state = records::restore(|| reader.next_record())?;
@@ -64,7 +63,7 @@ pub fn read(input: impl Read) -> io::Result<(BackupHeader, State)> {
     Ok((header, state))
 }
 
-/// Checks that a header tells of this state.
+/// Checks that the header's revision and counts match the state.
 pub(crate) fn check(header: &BackupHeader, state: &State) -> io::Result<()> {
     let stats = state.read(&Stats).map_err(io::Error::other)?;
     let said = (header.revision, header.keys, header.sessions, header.queues);

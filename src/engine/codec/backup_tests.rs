@@ -15,7 +15,7 @@ use ringfence_proto::{
 
 use super::{Origin, begin, gathered, read};
 
-/// A backup in the first format, of [`state`].
+/// A backup of [`state`] in format 1.
 const GOLDEN: &[u8] = include_bytes!("../../../tests/data/golden/format-1.backup");
 
 fn state() -> State {
@@ -44,7 +44,7 @@ fn written(state: &State) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_written_is_read_and_counted() {
+fn a_backup_reads_back_with_the_same_state_and_counts() {
     let state = state();
     let bytes = written(&state);
     let (header, read) = read(bytes.as_slice()).unwrap();
@@ -57,7 +57,7 @@ fn what_is_written_is_read_and_counted() {
 }
 
 #[test]
-fn what_tools_for_etcd_saved_is_read_with_what_they_want_behind_it() {
+fn a_backup_with_etcds_padding_and_digest_is_readable() {
     let state = state();
     let mut bytes = written(&state);
     bytes.resize(bytes.len().next_multiple_of(512), 0);
@@ -89,7 +89,7 @@ fn torn_and_changed_files_are_refused() {
 }
 
 #[test]
-fn the_first_format_is_read_for_ever() {
+fn format_1_stays_readable() {
     let (header, state) = read(GOLDEN).unwrap();
     assert_eq!(header.format, 1);
     assert_eq!(state.verify_invariants(), Ok(()));

@@ -1,4 +1,4 @@
-//! Requests and commands.
+//! Encodes and decodes requests and commands.
 
 use bytes::Bytes;
 use ringfence_core::{
@@ -11,7 +11,7 @@ use ringfence_proto::storage as pb;
 
 use super::{DecodeError, access, all, tree};
 
-/// A request as a message.
+/// Encodes a request.
 pub fn request_to(request: &Request) -> pb::Request {
     pb::Request {
         id: request.id.map(|id| pb::RequestId { session: id.session.0, sequence: id.sequence }),
@@ -21,10 +21,10 @@ pub fn request_to(request: &Request) -> pb::Request {
     }
 }
 
-/// A request from a message.
+/// Decodes a request.
 ///
 /// # Errors
-/// If the message isn't one.
+/// If a field is missing, out of range, or from a newer version.
 pub fn request_from(message: pb::Request) -> Result<Request, DecodeError> {
     Ok(Request {
         id: message.id.map(|id| RequestId { session: SessionId(id.session), sequence: id.sequence }),
@@ -331,7 +331,7 @@ fn op_from(message: pb::Op) -> Result<Op, DecodeError> {
     })
 }
 
-/// Ids begin with 1; 0 says that there is none.
+/// Decodes an optional session id. Ids start at 1, so 0 means none.
 pub(super) fn session_from(id: u64) -> Option<SessionId> {
     (id != 0).then_some(SessionId(id))
 }

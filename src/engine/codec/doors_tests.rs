@@ -1,5 +1,5 @@
-//! What feature level 2 added to the log, to replies and to snapshots. That older bytes are read as
-//! before is shown by the golden files.
+//! Tests the additions of feature level 2 to the log, replies and snapshots. The golden files show
+//! that older data still reads as before.
 
 use bytes::Bytes;
 use prost::Message;
@@ -16,7 +16,7 @@ use super::{
 };
 
 #[test]
-fn entries_come_back_whole() {
+fn entries_survive_a_round_trip() {
     let requests = requests();
     assert!(requests.iter().all(|request| request.level() == 2), "older members can't read them");
     let entry = Entry { clock_ms: 1, wall_ms: 2, requests };
@@ -24,14 +24,14 @@ fn entries_come_back_whole() {
 }
 
 #[test]
-fn results_come_back() {
+fn results_survive_a_round_trip() {
     for result in results() {
         assert_eq!(result_from(result_to(&result)).unwrap(), result);
     }
 }
 
 #[test]
-fn records_come_back() {
+fn records_survive_a_round_trip() {
     let session = Session {
         id: SessionId(1),
         owner: "app".to_owned(),
@@ -81,7 +81,7 @@ fn records_come_back() {
 }
 
 #[test]
-fn the_state_keeps_nothing_of_the_buffer_of_an_entry() {
+fn the_state_keeps_no_reference_to_an_entrys_buffer() {
     let (id, put) = (SessionId(7), |put| Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() }));
     let attached = OpenSession {
         kind: SessionKind::Attached,
@@ -107,8 +107,8 @@ fn the_state_keeps_nothing_of_the_buffer_of_an_entry() {
     }
 }
 
-/// A field that only a newer version knows says something that this one would leave out: its state
-/// would part from that of others.
+/// If this version ignored a newer version's field, its state would diverge from the other
+/// members'.
 #[test]
 fn an_entry_with_an_unknown_field_is_refused() {
     let put = Command::Txn(Txn { then: vec![Op::Put(Put::new("k", "v"))], ..Txn::default() });

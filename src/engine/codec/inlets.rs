@@ -1,6 +1,6 @@
-//! What is read of files and entries, as functions that take any bytes: for fuzzers
-//! (`scripts/fuzz`), and for the test that goes on trying what they have found. None may panic,
-//! whatever it is given; what it makes of it must hold together.
+//! Fuzz targets: feed arbitrary bytes to the decoders for files and entries. The fuzzers
+//! (`scripts/fuzz`) call them, and so does the test that replays their findings. No input may cause
+//! a panic, and every decoded state must keep its invariants.
 
 use std::io;
 
@@ -16,12 +16,12 @@ use sha2::{Digest, Sha256};
 
 use crate::{backup, backup_etcd, entry_from, records};
 
-/// Messages, each with its length before it, as far as there are any.
+/// Decodes length-prefixed messages, up to the first invalid one.
 pub fn messages<M: Message + Default>(mut bytes: &[u8]) -> impl Iterator<Item = M> {
     std::iter::from_fn(move || if bytes.is_empty() { None } else { M::decode_length_delimited(&mut bytes).ok() })
 }
 
-/// Entries as they stand in the log, applied one after another.
+/// Decodes the bytes as log entries, and applies them in order.
 pub fn log_entries(bytes: &[u8]) {
     let mut state = State::default();
     for message in messages::<pb::Entry>(bytes) {
@@ -32,8 +32,8 @@ pub fn log_entries(bytes: &[u8]) {
     survives_a_snapshot(&state);
 }
 
-/// Backup files: the bytes as a file, as the records of one, whose frames are right, and as the
-/// database of an etcd.
+/// Decodes the bytes as a backup file, as the records inside a correctly framed one, and as an etcd
+/// database.
 pub fn backups(bytes: &[u8]) {
     let _ = (backup::read(bytes), inspect(bytes));
     let header = pb::BackupHeader { format: layout::FORMAT, ..pb::BackupHeader::default() };
@@ -52,7 +52,7 @@ pub fn backups(bytes: &[u8]) {
     }
 }
 
-/// A file whose frames are right.
+/// Wraps a header and records in valid frames.
 pub fn framed(magic: &[u8; 8], header: &[u8], records: &[u8]) -> Vec<u8> {
     let written = FrameWriter::new(Vec::new(), magic).and_then(|mut frames| {
         frames.write(header)?;
@@ -63,14 +63,14 @@ pub fn framed(magic: &[u8; 8], header: &[u8], records: &[u8]) -> Vec<u8> {
     written.unwrap_or_default()
 }
 
-/// Applies an entry, and looks whether the state still holds together.
+/// Applies an entry, and checks the state's invariants.
 pub fn apply(state: &mut State, entry: &Entry) {
     let outcome = state.apply(entry);
     assert_eq!(outcome.replies.len(), entry.requests.len(), "one reply a request");
     assert_eq!(state.verify_invariants(), Ok(()));
 }
 
-/// A state that was built from anything comes back from its own snapshot.
+/// Checks that a state survives a round trip through its own snapshot.
 pub fn survives_a_snapshot(state: &State) {
     let mut written: Vec<pb::StateRecord> = Vec::new();
     for gathered in records::in_frames(state.records()).flatten() {

@@ -1,5 +1,5 @@
-//! What feature level 2 brought: one of each command, field, reply and refusal, for tests of what
-//! is stored and sent; raft's include this file, too.
+//! Samples of each command, field, reply and refusal that feature level 2 added, for tests of the
+//! storage and wire formats. raft's tests include this file too.
 
 use bytes::Bytes;
 use ringfence_core::{
@@ -77,12 +77,12 @@ fn commands() -> Vec<Command> {
     ]
 }
 
-/// Each command, and each that says who asks or over which connection.
+/// Returns a request for each command, and requests with a caller or a connection.
 pub fn requests() -> Vec<Request> {
     let mut requests: Vec<Request> = commands().into_iter().map(Request::from).collect();
     let compact = Command::Compact { revision: 1 };
     requests.push(Request { connection: u64::MAX, ..compact.clone().into() });
-    // Nobody in particular is somebody, too.
+    // An anonymous caller must stay distinct from no caller.
     requests.push(Request { by: Some(Caller::default()), ..compact.clone().into() });
     let by = Some(Caller { principal: "alice".to_owned(), rules: 3 });
     requests.push(Request { by, ..compact.into() });

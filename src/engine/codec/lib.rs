@@ -1,13 +1,11 @@
-//! The core's words as protobuf, and back.
+//! Converts the state machine's types to and from protobuf.
 //!
-//! The same messages stand in the log, in snapshots and in what one member passes on to another.
-//! Encoding can't fail. Decoding trusts nothing: it answers [`DecodeError`], and never guesses a
-//! case that it doesn't know.
+//! The log, snapshots and forwarded requests all use the same messages. Encoding can't fail.
+//! Decoding trusts nothing: it returns [`DecodeError`] rather than guess at an unknown case.
 //!
-//! What is decoded of snapshots and replies owns its bytes: a slice of the message would keep a
-//! whole buffer of the network alive for as long as the state keeps one small key. Requests are
-//! slices of the entry that they stand in, which lives as long as they: of what they say, the state
-//! copies what it keeps.
+//! Decoded snapshots and replies own their bytes, because a slice would keep a whole network buffer
+//! alive for as long as the state keeps one small key. Decoded requests are slices of their entry,
+//! which lives as long as they do. The state copies the parts that it keeps.
 
 use bytes::Bytes;
 use prost::Message;
@@ -28,22 +26,21 @@ mod tree;
 pub use command::{request_from, request_to};
 pub use record::{record_from, record_to};
 
-/// What was read can't be what was written.
+/// The data is damaged, or was written by a newer version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// Not protobuf of this type.
+    /// The bytes aren't a protobuf message of this type.
     #[error("not a {what}: {error}")]
     Protobuf {
         /// The message's type.
         what: &'static str,
-        /// What prost says.
+        /// prost's error.
         error: prost::DecodeError,
     },
-    /// A field that is always written isn't there, or says something that this version doesn't
-    /// know.
+    /// A required field is missing, or has a value that this version doesn't know.
     #[error("{0} is missing or of a newer version")]
     Missing(&'static str),
-    /// A number that can't be one.
+    /// A number is out of range.
     #[error("{0} is out of range")]
     Range(&'static str),
 }
@@ -54,15 +51,15 @@ impl From<DecodeError> for std::io::Error {
     }
 }
 
-/// Reads one message.
+/// Decodes one message. `what` names its type in errors.
 ///
 /// # Errors
-/// If the bytes aren't one.
+/// If the bytes aren't a valid message.
 pub fn decode<M: Message + Default>(what: &'static str, bytes: &[u8]) -> Result<M, DecodeError> {
     M::decode(bytes).map_err(|error| DecodeError::Protobuf { what, error })
 }
 
-/// An entry as it stands in the log.
+/// Encodes an entry for the log.
 pub fn entry_to(entry: &Entry) -> Bytes {
     let message = pb::Entry {
         clock_ms: entry.clock_ms,
@@ -72,22 +69,22 @@ pub fn entry_to(entry: &Entry) -> Bytes {
     message.encode_to_vec().into()
 }
 
-/// An entry from the log.
+/// Decodes an entry from the log.
 ///
 /// # Errors
-/// If the bytes aren't one.
+/// If the bytes are invalid, or have fields from a newer version.
 pub fn entry_from(bytes: &Bytes) -> Result<Entry, DecodeError> {
     let message =
         pb::Entry::decode(bytes.clone()).map_err(|error| DecodeError::Protobuf { what: "log entry", error })?;
-    // Unknown fields are passed over in silence. What they ask for would be done by others, and not
-    // here.
+    // prost skips unknown fields silently, so detect them by length. Newer members would act on
+    // them, and this one would diverge.
     if message.encoded_len() != bytes.len() {
         return Err(DecodeError::Missing("a field of a log entry"));
     }
     Ok(Entry { clock_ms: message.clock_ms, wall_ms: message.wall_ms, requests: all(message.requests, request_from)? })
 }
 
-/// The answer to one request.
+/// Encodes a request's reply or refusal.
 pub fn result_to(result: &Result<Reply, Refusal>) -> pb::Result {
     let result = match result {
         Ok(reply) => pb::result::Result::Reply(reply::reply_to(reply)),
@@ -96,10 +93,10 @@ pub fn result_to(result: &Result<Reply, Refusal>) -> pb::Result {
     pb::Result { result: Some(result) }
 }
 
-/// The answer to one request.
+/// Decodes a request's reply or refusal.
 ///
 /// # Errors
-/// If the message isn't one.
+/// If the message is invalid.
 pub fn result_from(result: pb::Result) -> Result<Result<Reply, Refusal>, DecodeError> {
     match result.result.ok_or(DecodeError::Missing("result"))? {
         pb::result::Result::Reply(reply) => reply::reply_from(reply).map(Ok),
@@ -107,8 +104,8 @@ pub fn result_from(result: pb::Result) -> Result<Result<Reply, Refusal>, DecodeE
     }
 }
 
-/// All of a list, in as much room as they need. Collected in place they would keep that of the
-/// messages, which is several times more, for as long as the entry stands in the log's cache.
+/// Converts a list into a vector of exactly the right capacity. `collect` would reuse the messages'
+/// allocation, which is several times larger, and the log's cache would keep it alive.
 fn all<M, T>(messages: Vec<M>, from: impl Fn(M) -> Result<T, DecodeError>) -> Result<Vec<T>, DecodeError> {
     let mut all = Vec::with_capacity(messages.len());
     for message in messages {
@@ -117,7 +114,7 @@ fn all<M, T>(messages: Vec<M>, from: impl Fn(M) -> Result<T, DecodeError>) -> Re
     Ok(all)
 }
 
-/// A copy that shares nothing with the message that it came in.
+/// Copies bytes, so that they don't keep their message's buffer alive.
 fn own(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }

@@ -1,4 +1,4 @@
-//! Records of a snapshot.
+//! Encodes and decodes the records of a snapshot.
 
 use ringfence_core::{
     KeyVersion, SessionId,
@@ -12,7 +12,7 @@ use super::{
     own, result_from, result_to, tree,
 };
 
-/// A record as a message.
+/// Encodes a snapshot record.
 pub fn record_to(record: Record) -> pb::StateRecord {
     use pb::state_record::Record as Message;
     let record = match record {
@@ -80,10 +80,10 @@ pub fn record_to(record: Record) -> pb::StateRecord {
     pb::StateRecord { record: Some(record) }
 }
 
-/// A record from a message.
+/// Decodes a snapshot record.
 ///
 /// # Errors
-/// If the message isn't one.
+/// If the message is invalid.
 pub fn record_from(message: pb::StateRecord) -> Result<Record, DecodeError> {
     use pb::state_record::Record as Message;
     Ok(match message.record.ok_or(DecodeError::Missing("snapshot record"))? {

@@ -1,4 +1,4 @@
-//! The state's records in frames: the larger part of a snapshot, and of a backup.
+//! Packs the state's records into frames, which form the body of snapshots and backups.
 
 use std::{
     io::{self, Read, Write},
@@ -15,21 +15,21 @@ use ringfence_proto::{
 
 use crate::{record_from, record_to};
 
-/// Bytes of records that a frame gathers before it is closed: enough to compress well.
+/// A frame is closed once its records reach this size, which is enough to compress well.
 const FRAME_BYTES: usize = 256 << 10;
 
-/// With so many more the last record of a frame fits, too, unless it is a large one.
+/// Spare capacity, so that a frame's last record usually fits without reallocation.
 const LAST_BYTES: usize = 4 << 10;
 
-/// What one frame holds.
+/// The content of one frame.
 pub struct Gathered {
-    /// Records, each behind its length.
+    /// The records, each with a length prefix.
     pub raw: Vec<u8>,
-    /// How many.
+    /// The number of records.
     pub records: u64,
 }
 
-/// The records of a backup of this state, gathered for one frame after the other.
+/// Returns the records of a backup of this state, one frame at a time.
 ///
 /// # Errors
 /// See [`State::records`].
@@ -47,7 +47,7 @@ pub(crate) fn in_frames(
                 Ok(record) => record,
                 Err(error) => return Some(Err(error)),
             };
-            // A vector always has room.
+            // Writing to a vector can't fail.
             let _ = record_to(record).encode_length_delimited(&mut raw);
             records += 1;
             if raw.len() >= FRAME_BYTES {
@@ -58,10 +58,10 @@ pub(crate) fn in_frames(
     })
 }
 
-/// Writes all records, and the end of the file.
+/// Writes all records, and the end marker.
 ///
 /// # Errors
-/// What the disk says, also of history that was spilled.
+/// Any I/O error, from writing or from reading spilled history.
 pub fn write<W: Write>(frames: &mut FrameWriter<W>, state: &State) -> io::Result<()> {
     for gathered in in_frames(state.records()) {
         frames.write(&gathered?.raw)?;
@@ -69,11 +69,11 @@ pub fn write<W: Write>(frames: &mut FrameWriter<W>, state: &State) -> io::Result
     frames.end()
 }
 
-/// Reads all records to the end of the file, and the state that they say.
+/// Reads all records up to the end of the file, and restores the state from them.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if they can't be right; else
-/// what the disk says.
+/// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] for a damaged file, or any
+/// I/O error.
 pub fn read<R: Read>(frames: &mut FrameReader<R>) -> io::Result<State> {
     let mut frame = Bytes::new();
     restore(|| {
@@ -95,10 +95,10 @@ pub fn read<R: Read>(frames: &mut FrameReader<R>) -> io::Result<State> {
     })
 }
 
-/// The state that these records say.
+/// Restores a state from the records that `next` returns.
 ///
 /// # Errors
-/// As [`read`].
+/// As for [`read`].
 pub fn restore(mut next: impl FnMut() -> io::Result<Option<pb::StateRecord>>) -> io::Result<State> {
     let mut error = None;
     let records = iter::from_fn(|| {
@@ -108,9 +108,9 @@ pub fn restore(mut next: impl FnMut() -> io::Result<Option<pb::StateRecord>>) ->
             None
         })
     });
-    // After its last record the state asks for one more, to be told that there is none.
+    // Fuse the iterator: `restore` asks for another record after the trailer, to check for the end.
     let state = State::restore(records.fuse());
-    // What failed here is the cause of what the state then finds missing.
+    // Prefer the read error, which is the cause of any missing records.
     match error {
         Some(error) => Err(error),
         None => state.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)),

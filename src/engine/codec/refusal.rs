@@ -1,4 +1,4 @@
-//! Refusals.
+//! Encodes and decodes refusals.
 
 use ringfence_core::{Refusal, SessionId};
 use ringfence_proto::storage as pb;

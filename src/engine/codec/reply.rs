@@ -1,4 +1,4 @@
-//! Replies.
+//! Encodes and decodes replies.
 
 use ringfence_core::{ClaimView, KeyVersion, OpReply, Reply, SessionId, TxnReply, query::RangeAnswer};
 use ringfence_proto::storage as pb;
@@ -16,7 +16,7 @@ pub(super) fn reply_to(reply: &Reply) -> pb::Reply {
         Reply::Tree(reply) => Message::Tree(tree::reply_to(reply)),
         Reply::Compacted => Message::Compacted(pb::Blank {}),
         Reply::SessionOpened { id, ttl_ms } => Message::SessionOpened(pb::SessionOpened { id: id.0, ttl_ms: *ttl_ms }),
-        // A TTL is never 0, which says here that the session isn't alive.
+        // A real TTL is never 0, so 0 encodes a session that isn't alive.
         Reply::SessionsRenewed(ttls) => {
             Message::SessionsRenewed(pb::SessionsRenewed { ttl_ms: ttls.iter().map(|ttl| ttl.unwrap_or(0)).collect() })
         }
@@ -125,7 +125,7 @@ fn key_from(message: &pb::KeyView) -> KeyVersion {
         session: session_from(message.session),
         wall_ms: message.wall_ms,
         claim: message.claim,
-        // Replies tell of versions that lived.
+        // Replies never contain tombstones.
         deleted: false,
     }
 }

@@ -1,5 +1,5 @@
-//! One of each command, reply and refusal, for tests of what is stored and sent; raft's include
-//! this file, too.
+//! Samples of each command, reply and refusal, for tests of the storage and wire formats. raft's
+//! tests include this file too.
 
 use bytes::Bytes;
 use ringfence_core::{

@@ -11,7 +11,7 @@ use ringfence_core::{
 use super::{entry_from, entry_to, record_from, record_to, result_from, result_to, samples::*};
 
 #[test]
-fn entries_come_back() {
+fn entries_survive_a_round_trip() {
     let id = Some(RequestId { session: SessionId(3), sequence: 4 });
     let mut requests: Vec<Request> = commands().into_iter().map(Request::from).collect();
     requests.extend(commands().into_iter().map(|command| Request { id, ..command.into() }));
@@ -22,7 +22,7 @@ fn entries_come_back() {
 }
 
 #[test]
-fn the_superuser_and_a_containers_own_time_come_back() {
+fn the_superuser_and_container_lifetimes_survive_a_round_trip() {
     let lifetime = Lifetime::ContainerMs(50);
     let action = Action::Create { data: None, acl: Acl::default(), lifetime, sequential: false };
     let tree = Tree { session: None, ids: vec![Identity::Superuser], ops: vec![TreeOp { path: bytes("/c"), action }] };
@@ -33,14 +33,14 @@ fn the_superuser_and_a_containers_own_time_come_back() {
 }
 
 #[test]
-fn results_come_back() {
+fn results_survive_a_round_trip() {
     for result in results() {
         assert_eq!(result_from(result_to(&result)).unwrap(), result);
     }
 }
 
 #[test]
-fn records_come_back() {
+fn records_survive_a_round_trip() {
     let mut records = vec![
         Record::Header(snapshot::Header {
             format: 1,
@@ -100,7 +100,7 @@ fn records_come_back() {
     }
 }
 
-/// One command after another of each kind that leaves something in the state.
+/// Returns a sequence with each kind of command that stores data in the state.
 fn leaving() -> Vec<Command> {
     let (one, two) = (SessionId(1), SessionId(2));
     let open = |id| Command::OpenSession(OpenSession::new(id, 5000, "app"));
@@ -132,10 +132,10 @@ fn leaving() -> Vec<Command> {
 }
 
 #[test]
-fn the_state_keeps_nothing_of_the_buffer_of_an_entry() {
+fn the_state_keeps_no_reference_to_an_entrys_buffer() {
     let mut state = State::default();
     for (sequence, command) in (1..).zip(leaving()) {
-        // So that the reply is remembered.
+        // Number the transactions, so that the retry table stores their replies.
         let id = matches!(command, Command::Txn(_)).then_some(RequestId { session: SessionId(1), sequence });
         let request = Request { id, ..command.into() };
         let encoded = entry_to(&Entry { clock_ms: 1, wall_ms: 1, requests: vec![request.clone()] });

@@ -1,4 +1,4 @@
-//! The tree's command, reply and record.
+//! Encodes and decodes the tree's commands, replies and records.
 
 use std::net::IpAddr;
 

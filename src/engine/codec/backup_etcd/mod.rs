@@ -1,16 +1,15 @@
-//! Snapshots in etcd's own format: etcd's tools check them and make an etcd of them.
+//! Snapshots in etcd's own format, which etcd's tools can verify and restore.
 //!
-//! A snapshot is a [database](ringfence_bolt) with the buckets that etcd has. `key` has the keys by
-//! the revisions in which they were written, `lease` the leases, `auth…` users and roles. Its sizes
-//! are multiples of 512 bytes, and its SHA-256 stands behind it.
+//! A snapshot is a [bbolt database](ringfence_bolt) with etcd's buckets: `key` holds the keys by
+//! mod revision, `lease` the leases, and `auth…` users and roles. The file is padded to a multiple
+//! of 512 bytes, followed by its SHA-256.
 //!
-//! Some of the state has no place in etcd: how locks are shared, the owners of sessions, answers
-//! for retries, password hashes of our kind. These records stand behind the database, as in a
-//! [backup](crate::backup). etcd passes over them and writes over them later, and a restore finds
-//! them as long as nobody has changed the database. Other snapshots were made by an etcd, and are
-//! restored from the buckets alone.
+//! etcd can't represent some of the state: lock modes, session owners, retry tables, and our
+//! password hashes. These records follow the database, in the format of a [backup](crate::backup).
+//! etcd ignores them and later overwrites them. A restore uses them if the database is unchanged.
+//! Any other snapshot comes from an etcd, and is restored from the buckets alone.
 //!
-//! [`Snapshot`] writes, [`read()`] reads, and `schema` says how etcd stores each thing.
+//! [`Snapshot`] writes, [`read()`] reads, and `schema` describes how etcd stores each item.
 
 mod read;
 mod schema;

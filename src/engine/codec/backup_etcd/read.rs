@@ -1,4 +1,4 @@
-//! Makes a state of a snapshot, whoever gave it.
+//! Restores a state from an etcd-format snapshot, written by either etcd or Ringfence.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -24,25 +24,24 @@ use ringfence_proto::{
 use super::schema::{self, KeyValue, ROOT, StoredRole, bucket};
 use crate::{backup, record_from};
 
-/// Bytes of a key that a message shows.
+/// Maximum bytes of a key in an error message.
 const SHOWN_BYTES_MAX: usize = 200;
 
-/// A state out of a snapshot.
+/// The result of reading a snapshot.
 pub struct Restored {
-    /// What the snapshot says of itself. That of an etcd names no cluster.
+    /// The snapshot's metadata. A snapshot from etcd names no cluster.
     pub header: BackupHeader,
-    /// All that was in it.
+    /// The restored state.
     pub state: State,
-    /// Users who had a password in etcd, and have none here.
+    /// The users whose etcd password couldn't be carried over.
     pub without_password: Vec<String>,
 }
 
-/// Reads a whole snapshot, and refuses it unless all of it is right.
+/// Reads and validates a whole snapshot.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if it can't be right;
-/// [`io::ErrorKind::InvalidInput`] if something in it is larger than may be here; else what the
-/// disk says.
+/// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] for a damaged file,
+/// [`io::ErrorKind::InvalidInput`] if its content exceeds Ringfence's limits, or any I/O error.
 pub fn read(mut input: impl Read + Seek) -> io::Result<Restored> {
     let mut digested = Digested::new(BufReader::with_capacity(1 << 20, &mut input));
     io::copy(&mut digested, &mut io::sink())?;
@@ -66,7 +65,7 @@ pub fn read(mut input: impl Read + Seek) -> io::Result<Restored> {
     Ok(Restored { header, state, without_password: Vec::new() })
 }
 
-/// The living keys, and the newest revision.
+/// The live keys, and the newest revision.
 #[derive(Default)]
 struct Keys {
     living: BTreeMap<Bytes, KeyValue>,
@@ -80,7 +79,7 @@ impl Keys {
             let (revision, is_deletion) = schema::revision(place).ok_or_else(|| damaged("a revision isn't one"))?;
             let version = KeyValue::decode(value).map_err(|error| damaged(&format!("a key isn't one: {error}")))?;
             keys.revision = keys.revision.max(revision);
-            // Without a key it only says that the revision was reached.
+            // A record without a key only marks that the revision was reached.
             if is_deletion {
                 keys.living.remove(&version.key);
             } else if !version.key.is_empty() {
@@ -99,7 +98,7 @@ impl Keys {
         Ok(keys)
     }
 
-    /// The state that keys and all other records say together. There is no history in a snapshot.
+    /// Builds a state from these keys and the other records. The state has no history.
     fn with(self, records: Vec<Record>, wall_ms: u64) -> io::Result<State> {
         let claim = |record: &Record| if let Record::Claim(claim) = record { Some(claim.own_key()) } else { None };
         let claims: HashSet<Bytes> = records.iter().filter_map(claim).collect();
@@ -129,7 +128,8 @@ impl Keys {
         State::restore(all).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
-    /// Refuses keys that can't be here, since a restore leaves nothing out.
+    /// Refuses the snapshot if a key exceeds Ringfence's limits, since a restore must not drop
+    /// data.
     fn check(&self) -> io::Result<()> {
         let value_bytes_max = limits::at(LEVEL_DOORS).value_bytes_max;
         let what_is_wrong = |stored: &KeyValue| match (stored.key.len(), stored.value.len()) {
@@ -149,8 +149,8 @@ impl Keys {
         Err(io::Error::new(io::ErrorKind::InvalidInput, what))
     }
 
-    /// The claims of etcd's clients on locks and elections. A claim is the key `NAME/LEASE`, bound
-    /// to that lease, and its place in the queue is the revision that created it.
+    /// Finds the lock and election keys of etcd clients, and returns them as claims. Such a key is
+    /// `NAME/LEASE`, bound to that lease. Its create revision is its position in the queue.
     fn claims(&self, wall_ms: u64) -> Vec<Record> {
         let mut claims = BTreeMap::new();
         for stored in self.living.values().filter(|stored| stored.lease > 0) {
@@ -160,7 +160,7 @@ impl Keys {
                 Command::ForceRelease { name: name.clone(), token: 1, reason: String::new() }.check(LEVEL_DOORS).is_ok()
             };
             if stored.key[slash + 1..] == *format!("{:x}", stored.lease).as_bytes() && is_name() {
-                // Two claims of one name differ in their revisions. What doesn't is no claim.
+                // Claims on one name need distinct revisions. A duplicate stays an ordinary key.
                 claims.entry((name, stored.create_revision)).or_insert(stored);
             }
         }
@@ -183,10 +183,10 @@ impl Keys {
     }
 }
 
-/// Reads the rest of a snapshot that an etcd gave.
+/// Reads leases, users and roles from a snapshot that etcd wrote, and builds the state.
 fn of_etcd(database: &mut Database<impl Read + Seek>, mut keys: Keys) -> io::Result<Restored> {
     keys.check()?;
-    // It doesn't say when it was taken.
+    // etcd's snapshot has no timestamp, so use the current time.
     let wall_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as u64);
     let mut leases = BTreeMap::new();
     database.for_each(bucket::LEASE, |_, lease| {
@@ -194,7 +194,7 @@ fn of_etcd(database: &mut Database<impl Read + Seek>, mut keys: Keys) -> io::Res
         leases.insert(id, ttl.max(1).unsigned_abs().saturating_mul(1000));
         Ok(())
     })?;
-    // etcd, too, unbinds keys whose lease isn't there when it starts.
+    // Unbind keys whose lease is missing, as etcd does at startup.
     for stored in keys.living.values_mut().filter(|stored| !leases.contains_key(&stored.lease)) {
         stored.lease = 0;
     }
@@ -233,7 +233,7 @@ fn of_etcd(database: &mut Database<impl Read + Seek>, mut keys: Keys) -> io::Res
     Ok(Restored { header, state, without_password: access.without_password })
 }
 
-/// Users and roles of an etcd.
+/// The users and roles in an etcd snapshot.
 #[derive(Default)]
 struct Access {
     enforced: bool,
@@ -255,7 +255,7 @@ impl Access {
             }
             Ok(())
         })?;
-        // etcd doesn't store this one.
+        // etcd doesn't store the root role.
         let mut roles =
             BTreeMap::from([(ROOT.to_owned(), StoredRole { name: ROOT.to_owned(), ..StoredRole::default() })]);
         database.for_each(bucket::ROLES, |_, role| {

@@ -23,21 +23,21 @@ pub mod bucket {
 
 /// In `auth`: one byte, 1 while rules are enforced.
 pub const IS_ENFORCED: &[u8] = b"authEnabled";
-/// In `auth`: how often users and roles were changed.
+/// In `auth`: the number of changes to users and roles.
 pub const AUTH_REVISION: &[u8] = b"authRevision";
-/// In `meta`: the revision up to which history is gone.
+/// In `meta`: the compacted revision.
 pub const COMPACTED: &[u8] = b"finishedCompactRev";
-/// In `meta`: the same while etcd is still at it.
+/// In `meta`: the target revision of a compaction that may still be running.
 pub const COMPACTING: &[u8] = b"scheduledCompactRev";
 
-/// The role that may do everything. etcd knows it by its name.
+/// The role that may do everything. etcd recognises it by name.
 pub const ROOT: &str = "root";
 
-/// Bytes of a place in the history.
+/// The length of a key in the `key` bucket.
 pub const PLACE_BYTES: usize = 17;
 const TOMBSTONE: u8 = b't';
 
-/// The place of a change in the history: its revision, and its number within that.
+/// Builds a change's key in the `key` bucket: its revision, and its index within the revision.
 pub fn place(revision: Revision, number: u64) -> [u8; PLACE_BYTES] {
     let mut place = [b'_'; PLACE_BYTES];
     place[..8].copy_from_slice(&revision.to_be_bytes());
@@ -45,12 +45,12 @@ pub fn place(revision: Revision, number: u64) -> [u8; PLACE_BYTES] {
     place
 }
 
-/// The place of a deletion.
+/// Builds the bucket key of a deletion.
 pub fn tombstone(revision: Revision) -> Vec<u8> {
     [&place(revision, 0)[..], &[TOMBSTONE]].concat()
 }
 
-/// The revision of a place, and whether that is a deletion.
+/// Parses a bucket key into its revision, and whether it marks a deletion.
 pub fn revision(place: &[u8]) -> Option<(Revision, bool)> {
     let is_deletion = match place.get(PLACE_BYTES..)? {
         [] => false,
@@ -78,7 +78,8 @@ pub struct KeyValue {
     pub lease: i64,
 }
 
-/// Gives a version as an encoded [`KeyValue`], piece by piece, so that nobody copies large values.
+/// Encodes a version as a [`KeyValue`]. Passes it to `give` in pieces, to avoid copying large
+/// values.
 pub fn encode(version: &KeyVersion<&[u8]>, mut give: impl FnMut(&[u8])) {
     const KEY: u8 = 1 << 3 | 2;
     const VALUE: u8 = 5 << 3 | 2;
@@ -98,11 +99,11 @@ pub fn encode(version: &KeyVersion<&[u8]>, mut give: impl FnMut(&[u8])) {
     give(&fields);
 }
 
-/// A number, or the length of what follows. Protobuf leaves out what is 0.
+/// Writes a varint field, or a field's length prefix. Protobuf omits fields that are 0.
 fn field(tag: u8, number: u64, out: &mut Vec<u8>) {
     if number > 0 {
         out.put_u8(tag);
-        // A vector always has room.
+        // Writing to a vector can't fail.
         let _ = prost::encode_length_delimiter(number as usize, out);
     }
 }
@@ -111,7 +112,7 @@ fn field(tag: u8, number: u64, out: &mut Vec<u8>) {
 pub struct Lease {
     #[prost(int64, tag = "1")]
     pub id: i64,
-    /// Seconds.
+    /// The TTL in seconds.
     #[prost(int64, tag = "2")]
     pub ttl: i64,
 }
@@ -120,10 +121,10 @@ pub struct Lease {
 pub struct User {
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Its bcrypt hash.
+    /// The password's bcrypt hash.
     #[prost(bytes = "vec", tag = "2")]
     pub password: Vec<u8>,
-    /// In order.
+    /// The role names, sorted.
     #[prost(string, repeated, tag = "3")]
     pub roles: Vec<String>,
     #[prost(message, optional, tag = "4")]
@@ -132,7 +133,7 @@ pub struct User {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct UserOptions {
-    /// It can't log in, and only certificates say that it is this user.
+    /// The user can't log in with a password, only with a certificate.
     #[prost(bool, tag = "1")]
     pub no_password: bool,
 }
@@ -160,7 +161,7 @@ const READ: i32 = 0;
 const WRITE: i32 = 1;
 const BOTH: i32 = 2;
 
-/// The end of a range that has none. A range that begins with it, too, has all keys.
+/// The `range_end` of an unbounded range. A range that also starts with this key covers all keys.
 const NO_END: &[u8] = b"\0";
 
 impl From<&Role> for StoredRole {
@@ -169,7 +170,8 @@ impl From<&Role> for StoredRole {
     }
 }
 
-/// A rule that only lets somebody lock or administer has no like in etcd.
+/// Converts a rule to an etcd permission. etcd has no equivalent of a rule with only lock or admin
+/// rights.
 fn permission(rule: &Rule) -> Option<Permission> {
     let kind = match (rule.rights.read, rule.rights.write) {
         (true, true) => BOTH,
@@ -201,7 +203,7 @@ impl From<StoredRole> for Role {
     }
 }
 
-/// The right to write keys includes locks on them.
+/// Converts an etcd permission to a rule. The right to write keys includes the right to lock them.
 fn rule(Permission { kind, key, range_end }: Permission) -> Rule {
     let (read, write) = (kind != WRITE, kind != READ);
     let span = match &range_end[..] {

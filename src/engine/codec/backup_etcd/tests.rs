@@ -18,8 +18,8 @@ use super::{
 };
 use crate::backup::Origin;
 
-/// A snapshot of an etcd 3.7: overwritten, deleted and bound keys, a lock that somebody holds and
-/// somebody awaits, users with and without a password, and rules that are enforced.
+/// A snapshot from etcd 3.7. It has overwritten, deleted and leased keys, a lock with a holder and
+/// a waiter, users with and without a password, and authentication enabled.
 const ETCD: &[u8] = include_bytes!("../../../../tests/data/golden/etcd-3.7.snapshot");
 
 fn applied(state: &mut State, commands: Vec<Command>) {
@@ -36,7 +36,7 @@ fn txn(then: Vec<Op>) -> Command {
     Command::Txn(Txn { then, ..Txn::default() })
 }
 
-/// One of everything that a state may have.
+/// Builds a state with every kind of content.
 fn state() -> State {
     let mut state = State::default();
     applied(&mut state, vec![Command::RaiseLevel { level: LEVEL_DOORS }]);
@@ -64,7 +64,7 @@ fn snapshot(state: &State) -> Vec<u8> {
     snapshot.parts().flat_map(Result::unwrap).collect()
 }
 
-/// All keys as clients see them, but for the time at which they were written.
+/// Returns all keys as clients see them, without their write times.
 fn keys(state: &State) -> Vec<KeyVersion> {
     let all = Range { limit: usize::MAX, whole: true, ..Range::new(Select::Span(Span::Prefix("".into()))) };
     let keys = state.read(&all).unwrap().keys;
@@ -72,7 +72,7 @@ fn keys(state: &State) -> Vec<KeyVersion> {
 }
 
 #[test]
-fn nothing_is_lost_in_a_snapshot_of_our_own() {
+fn our_own_snapshot_restores_the_whole_state() {
     let state = state();
     let file = snapshot(&state);
     assert_eq!(file.len() % 512, 32, "etcd's tools want that");
@@ -88,7 +88,7 @@ fn nothing_is_lost_in_a_snapshot_of_our_own() {
 }
 
 #[test]
-fn etcd_finds_what_it_has_a_place_for() {
+fn etcds_buckets_hold_keys_leases_users_and_roles() {
     let state = state();
     let mut database = Database::open(Cursor::new(snapshot(&state))).unwrap();
     let mut count = |name| {
@@ -150,9 +150,9 @@ fn a_damaged_snapshot_is_refused() {
     }
 }
 
-/// A digest only says that nobody has changed the file by accident.
+/// The digest detects only accidental changes, so the parser must survive deliberate ones.
 #[test]
-fn a_database_that_was_changed_on_purpose_ends_nobody() {
+fn a_corrupt_database_with_a_valid_digest_causes_no_panic() {
     let own = snapshot(&state());
     for file in [&own[..own.len() - 32], &ETCD[..ETCD.len() - 32]] {
         for at in (0..file.len()).step_by(1999) {
@@ -163,14 +163,14 @@ fn a_database_that_was_changed_on_purpose_ends_nobody() {
     }
 }
 
-/// A snapshot like one that an etcd gave, with these keys and leases.
+/// Builds a snapshot that looks as if etcd wrote it, with these keys and one lease.
 fn of_etcd(keys: &[KeyValue]) -> Vec<u8> {
     let entries = keys.iter().map(|stored| (place(stored.mod_revision as u64, 0).to_vec(), stored.encode_to_vec()));
     let lease = (7_i64.to_be_bytes().to_vec(), Lease { id: 7, ttl: 60 }.encode_to_vec());
     let buckets: Vec<(&'static str, Box<dyn Entries + Send + Sync>)> =
         vec![(bucket::KEY, Box::new(entries.collect::<Vec<_>>())), (bucket::LEASE, Box::new(vec![lease]))];
     let mut file: Vec<u8> = Layout::new(buckets).pages().flatten().collect();
-    // One transaction more than we make.
+    // A transaction id higher than ours marks the file as etcd's.
     let meta = Meta { transaction: 2, ..Meta::read(&file).unwrap() };
     file[Meta::HEAD_BYTES..Meta::BYTES].copy_from_slice(&meta.encoded());
     let digest = Sha256::digest(&file);
@@ -178,7 +178,7 @@ fn of_etcd(keys: &[KeyValue]) -> Vec<u8> {
 }
 
 #[test]
-fn keys_that_cannot_be_here_are_named() {
+fn keys_beyond_our_limits_are_refused_with_the_reason() {
     let stored = |key: &str, value: usize, lease, revision| KeyValue {
         key: key.to_owned().into(),
         value: vec![0; value].into(),

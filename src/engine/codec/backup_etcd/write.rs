@@ -1,4 +1,4 @@
-//! Makes a snapshot of a state.
+//! Writes a state as an etcd-format snapshot.
 
 use std::{collections::BTreeSet, io, iter};
 
@@ -18,7 +18,7 @@ use crate::{
     records::gathered,
 };
 
-/// Bytes of the parts of a snapshot, about.
+/// The approximate size of each part of a streamed snapshot.
 const PART_BYTES: usize = 256 << 10;
 
 /// A snapshot, before it is written. It shares the memory of the state, and takes up to 32 bytes
@@ -56,15 +56,15 @@ impl Snapshot {
         Ok(Self { database, state, beside_keys, origin })
     }
 
-    /// Bytes of the database, which is the largest part by far.
+    /// The size of the database, which is the largest part by far.
     pub fn database_bytes(&self) -> u64 {
         self.database.bytes()
     }
 
-    /// The bytes of the whole snapshot.
+    /// Returns the snapshot's bytes, in parts.
     ///
     /// # Errors
-    /// See [`State::records`]. What follows is of no use then.
+    /// See [`State::records`]. After an error, the remaining parts are useless.
     pub fn parts(&self) -> impl Iterator<Item = io::Result<Vec<u8>>> + Send + '_ {
         let (mut digest, mut bytes) = (Sha256::new(), 0);
         self.database().chain(self.rest()).map(Some).chain([None]).map(move |part| match part {
@@ -72,7 +72,7 @@ impl Snapshot {
                 digest.update(part);
                 bytes += part.len();
             }),
-            // etcd's tools take a file of whole sectors, with its digest behind it.
+            // etcd's tools expect whole sectors, followed by the digest.
             None => {
                 let mut end = vec![0; bytes.next_multiple_of(SECTOR_BYTES) - bytes];
                 digest.update(&end);
@@ -95,7 +95,7 @@ impl Snapshot {
         })
     }
 
-    /// What has no place in etcd.
+    /// Encodes the records that etcd can't represent, which follow the database.
     fn rest(&self) -> impl Iterator<Item = io::Result<Vec<u8>>> + Send + '_ {
         let mut frames = Some(backup::begin(self.origin.clone(), &self.state));
         let mut records = gathered(&self.beside_keys);
@@ -115,7 +115,7 @@ impl Snapshot {
     }
 }
 
-/// What etcd has beside the keys.
+/// The content of etcd's buckets other than `key`.
 #[derive(Default)]
 struct Beside {
     revision: Revision,
@@ -134,7 +134,7 @@ impl Beside {
                     beside.revision = header.revision;
                     beside.auth = vec![
                         (schema::IS_ENFORCED.to_vec(), vec![header.enforced.into()]),
-                        // etcd takes 0 for none.
+                        // etcd treats auth revision 0 as unset.
                         (schema::AUTH_REVISION.to_vec(), (header.rules + 1).to_be_bytes().to_vec()),
                     ];
                 }
@@ -146,7 +146,7 @@ impl Beside {
                     let stored = StoredRole::from(&*role).encode_to_vec();
                     beside.roles.push((role.name.clone().into_bytes(), stored));
                 }
-                // In etcd there is nobody without a name.
+                // Skip the anonymous user, which etcd doesn't have.
                 Record::User(user) if !user.name.is_empty() => {
                     let stored = stored_user(&user, &admins).encode_to_vec();
                     beside.users.push((user.name.clone().into_bytes(), stored));
@@ -163,11 +163,11 @@ fn allows_everything(role: &Role) -> bool {
     role.rules.iter().any(|rule| rule.rights.admin && has_all(&rule.span))
 }
 
-/// A user as etcd has it. etcd can't check passwords against our hashes, so it has none: nobody can
-/// log in before an admin has set a new one.
+/// Converts a user to etcd's form. etcd can't verify our password hashes, so the user can't log in
+/// until an admin sets a new password.
 fn stored_user(user: &User, admins: &BTreeSet<String>) -> schema::User {
     let mut roles = user.roles.clone();
-    // etcd has one role that may do everything.
+    // etcd has a single admin role, root.
     if roles.iter().any(|role| admins.contains(role)) {
         roles.push(ROOT.to_owned());
     }
@@ -184,8 +184,8 @@ struct Keys {
 }
 
 impl Keys {
-    /// No key is of the newest revision. A deletion stands for it, so that etcd's tools tell the
-    /// right one.
+    /// Whether no key has the newest revision. A tombstone then carries it, so that etcd's tools
+    /// report the right revision.
     fn ends_with_deletion(&self) -> bool {
         let last = self.keys.len().checked_sub(1).and_then(|last| self.keys.get(last));
         last.is_none_or(|last| last.mod_revision < self.newest)
