@@ -19,11 +19,11 @@ use crate::{
 pub struct Standing {
     /// Its name; empty for an anonymous caller.
     pub principal: String,
-    /// It has the machine's token, and so may do everything.
+    /// The caller has the machine token, and so may do everything.
     pub has_the_machine: bool,
     /// Names of its roles.
     pub roles: Vec<String>,
-    /// Its roles let it administer the cluster.
+    /// Whether the caller's roles let it administer the cluster.
     pub admin: bool,
     /// Rules are enforced.
     pub enforced: bool,
@@ -33,7 +33,7 @@ impl Service {
     /// Returns the caller's identity and roles.
     ///
     /// # Errors
-    /// [`ServiceError::Unidentified`], also while rules aren't enforced; an error of a read.
+    /// [`ServiceError::Unidentified`], also while rules aren't enforced; or a read error.
     pub async fn standing(&self) -> Result<Standing, ServiceError> {
         self.member().catch_up().await?;
         self.local_standing()
@@ -71,7 +71,7 @@ impl Service {
     /// Whether rules are enforced. A member that has just started may have to ask the leader.
     ///
     /// # Errors
-    /// An error of a read.
+    /// A read error.
     pub async fn enforces_rules(&self) -> Result<bool, ServiceError> {
         if !self.member().replica.rules().enforced {
             self.member().catch_up().await?;
@@ -79,7 +79,7 @@ impl Service {
         Ok(self.member().replica.rules().enforced)
     }
 
-    /// Whether the rules give a user these permissions, enforced or not.
+    /// Whether the rules give a user these permissions, even if they aren't enforced.
     ///
     /// # Errors
     /// [`ServiceError::Forbidden`] if the caller asks about another user and isn't an admin.
@@ -103,8 +103,8 @@ impl Service {
         self.change_rules(vec![Need::Admin], &change).await
     }
 
-    /// Starts enforcing the rules in the name of `admin`, for protocols whose clients can't log in
-    /// before. If they are enforced already, the caller acts in its own name.
+    /// Turns enforcement on as the user `admin`, for protocols whose clients can't log in until
+    /// then. If rules are already enforced, the caller acts as itself.
     ///
     /// # Errors
     /// As [`Service::change_access`].
@@ -141,7 +141,7 @@ impl Service {
     /// Checks a user's password, and returns a token that is valid for `life`.
     ///
     /// # Errors
-    /// [`ServiceError::Unidentified`] if the name or the password is wrong; an error of a read.
+    /// [`ServiceError::Unidentified`] if the name or the password is wrong; or a read error.
     #[cfg(not(madsim))]
     pub async fn login(&self, user: String, password: String, life: Duration) -> Result<String, ServiceError> {
         self.member().catch_up().await?;
@@ -160,7 +160,7 @@ impl Service {
         password: String,
         life: Duration,
     ) -> Result<String, ServiceError> {
-        /// Longer than an election, and short enough for a person who waits.
+        /// Longer than an election, but short enough for an interactive login.
         const LEADER_PATIENCE: Duration = Duration::from_secs(2);
         self.taking_part().await?;
         let _ = tokio::time::timeout(LEADER_PATIENCE, self.member().catch_up()).await;

@@ -1,4 +1,4 @@
-//! Why the service has no answer, whichever door asked. Each door says it in its protocol's words.
+//! The service's errors, independent of the protocol. Each protocol translates them into its own.
 
 use std::borrow::Cow;
 
@@ -6,23 +6,23 @@ use ringfence_core::Refusal;
 
 use crate::{proposer::WriteError, reader::ReadError};
 
-/// Why there is no answer.
+/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ServiceError {
-    /// The state refused it, as every replica does; or its limits did, before it was proposed.
+    /// The state machine refused the request, or its limits did before the request was proposed.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// A write has no reply.
+    /// A write got no reply.
     #[error(transparent)]
     Write(#[from] WriteError),
-    /// A read, or a wait, can't be as fresh as it must be.
+    /// A read or wait couldn't get a fresh enough state.
     #[error(transparent)]
     Read(#[from] ReadError),
     /// This member's state can't be used: the cluster isn't founded, the member lost its disk, or
     /// its state differs from the others'. Nothing was done.
     #[error("{0}")]
     Apart(String),
-    /// The rules don't allow it. Nothing was done.
+    /// The access rules forbid the request. Nothing was done.
     #[error(
         "{}{} may not {what}",
         if .principal.is_empty() { "nobody is logged in, and " } else { "" },
@@ -45,11 +45,11 @@ pub enum ServiceError {
     Bounded {
         /// The caller; empty if anonymous.
         principal: String,
-        /// How many.
+        /// The quota.
         limit: u32,
-        /// Of what.
+        /// The quota's unit, such as `watches`.
         what: &'static str,
-        /// When there is room again.
+        /// The time after which to retry, in milliseconds.
         retry_after_ms: u64,
     },
     /// The caller has used up its quota of keys or bytes. Nothing was done.
@@ -60,20 +60,20 @@ pub enum ServiceError {
     Full {
         /// The caller; empty if anonymous.
         principal: String,
-        /// How many.
+        /// The quota.
         limit: u64,
-        /// How many there are.
+        /// The current usage.
         actual: u64,
-        /// Of what: `keys` or `bytes`.
+        /// The quota's unit: `keys` or `bytes`.
         what: &'static str,
     },
-    /// The time that the request gave for the wait is over.
+    /// The request's wait timeout expired.
     #[error("the lock was not granted in the time that the request allows, and its claim is withdrawn")]
     WaitTimeout,
-    /// The claim is gone.
+    /// The claim was removed while it waited.
     #[error("the claim went while it waited: released, released by force, or gone with its session")]
     ClaimLost,
-    /// A bug: the state answered something else than what was asked.
+    /// A bug: the state's reply doesn't match the kind of request.
     #[error("the state gave an answer of another kind than was asked for: this is a bug, please report it")]
     UnexpectedReply,
 }

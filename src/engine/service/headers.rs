@@ -1,4 +1,4 @@
-//! The header of every answer: which cluster, which member, and from which revision.
+//! The response header: the cluster, the member and the revision that answered.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub struct Header {
     pub instance: u64,
     /// The member's id.
     pub member: u64,
-    /// The answer holds everything up to here.
+    /// The answer includes all changes up to this revision.
     pub revision: Revision,
     /// Raft's term.
     pub term: u64,
@@ -36,12 +36,12 @@ pub struct Headers {
 }
 
 impl Headers {
-    /// For this member of this cluster.
+    /// Creates the header source for this member of this cluster.
     pub fn new(cluster: u64, member: u64, consensus: Arc<dyn Consensus>, replica: Arc<Replica>) -> Self {
         Self { cluster, member, consensus, replica }
     }
 
-    /// Waits until this member takes part, if that may come in a moment.
+    /// Waits until this member takes part in the cluster, if that is likely to happen soon.
     ///
     /// # Errors
     /// [`ServiceError::Apart`].
@@ -52,7 +52,7 @@ impl Headers {
         self.consensus.takes_part().await.map_err(ServiceError::Apart)
     }
 
-    /// Names the true cause of a failed fresh read on a member whose state differs.
+    /// Reports the real cause when a fresh read fails on a member whose state has diverged.
     pub(crate) fn explain(&self, error: ReadError) -> ServiceError {
         if error != ReadError::NoLeader || !self.consensus.differs() {
             return error.into();
@@ -62,17 +62,17 @@ impl Headers {
         ServiceError::Apart(why.to_owned())
     }
 
-    /// For an answer made from this revision.
+    /// Returns the header for an answer at this revision.
     pub fn at(&self, revision: Revision) -> Header {
         let term = self.consensus.leadership().term;
         Header { cluster: self.cluster, instance: self.replica.instance(), member: self.member, revision, term }
     }
 
-    /// Answers a question from what is applied now, with the header of just that state: a watch
-    /// from the next revision on misses nothing and doubles nothing.
+    /// Answers a query from the applied state, with that same state's header. A watch from the next
+    /// revision then misses and repeats nothing.
     ///
     /// # Errors
-    /// The question's [`Refusal`].
+    /// The query's [`Refusal`].
     pub(crate) fn read<Q: Query>(&self, query: &Q) -> Result<(Q::Answer, Header), Refusal> {
         let (_, state) = self.replica.state();
         let answer = state.read(query)?;

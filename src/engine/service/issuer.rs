@@ -2,15 +2,15 @@
 
 use std::path::PathBuf;
 
-/// Somebody who gives JSON web tokens, beside this cluster's own.
+/// The settings for an external issuer of JSON web tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JwtSettings {
-    /// A file with a public key, PEM, or with a JWKS document. It is read again when it changes.
+    /// A file with a PEM public key or a JWKS document. It is read again when it changes.
     pub keys: PathBuf,
-    /// `iss` must be this.
+    /// The required `iss` claim.
     pub issuer: String,
-    /// `aud` must be this, or have it.
+    /// The audience that the `aud` claim must equal or contain.
     pub audience: String,
-    /// Names of the algorithms that are allowed; empty for all that are known.
+    /// The names of the allowed algorithms; empty for all supported ones.
     pub algorithms: Vec<String>,
 }

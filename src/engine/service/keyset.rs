@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ringfence_core::Span;
 
-/// The first key, and the end that isn't included. `None` has no end.
+/// An interval's start and exclusive end; `None` if unbounded.
 pub(crate) type Interval = (Bytes, Option<Bytes>);
 
 /// A set of keys, as sorted intervals that don't touch.

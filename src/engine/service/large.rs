@@ -1,8 +1,9 @@
-//! Answers that may be large. A client waits until this member has room for its answer.
+//! Reads whose answers may be large. A client waits until this member has memory budget for its
+//! answer.
 //!
-//! The size of an answer is known once it was read. If there is no room for it then, it is dropped,
-//! and read again when there is: requests that wait take no memory for their answers, and are
-//! answered from a state that is newer than the one they found first.
+//! An answer's size is known only after the read. If the answer doesn't fit the budget, it is
+//! dropped, and read again once budget is free. So waiting requests hold no memory for their
+//! answers, and are answered from a newer state.
 
 use ringfence_core::{
     KeyVersion, Refusal,
@@ -18,12 +19,12 @@ use crate::{
     reader::{AnswerPermit, LongReads, ReadError, Size},
 };
 
-/// A question whose answer may be large.
+/// A query whose answer may be large.
 pub trait Large: Query<Answer: Send> + Guarded + Clone + Send + Sync + 'static {
-    /// It looks at so many keys that a thread beside answers it.
+    /// Whether the query visits so many keys that it should run on a blocking thread.
     ///
     /// # Errors
-    /// The refusal of a question that makes no sense.
+    /// The refusal of an invalid query.
     fn is_long(&self, _replica: &Replica) -> Result<bool, Refusal> {
         Ok(false)
     }
@@ -52,30 +53,30 @@ impl Large for WholeRange {
     }
 }
 
-/// The history of a key, and how far back the state goes.
+/// A key's history, together with the statistics that give the compacted revision.
 impl Large for (KeyHistory, Stats) {
     fn size((history, _): &(HistoryAnswer, StatsAnswer)) -> Size {
         size_of(&history.versions)
     }
 }
 
-/// About how many bytes these are on the wire.
+/// Estimates the size of these versions on the wire.
 pub(crate) fn size_of(versions: &[KeyVersion]) -> Size {
     const FIXED: usize = 48;
     Size::Bytes(versions.iter().map(|version| FIXED + version.key.len() + version.value.len()).sum())
 }
 
-/// An answer with its part of the budget.
+/// An answer with its share of the memory budget.
 pub struct Counted<A> {
     /// The answer.
     pub answer: A,
     /// The header of the state that answered.
     pub header: Header,
-    /// Keep it until the client has the answer. Small answers have none.
+    /// The budget permit. Keep it until the client has the answer. Small answers have none.
     pub held: Option<AnswerPermit>,
 }
 
-/// Calls `read` until this member has room for its answer. A long read runs on a blocking thread,
+/// Calls `read` until its answer fits the memory budget. A long read runs on a blocking thread,
 /// with clones of `source` and `query`.
 pub(crate) async fn read_in_turn<S: Clone + Send + 'static, Q: Large>(
     member: &Member,
@@ -107,7 +108,8 @@ pub(crate) async fn read_in_turn<S: Clone + Send + 'static, Q: Large>(
     }
 }
 
-/// Counts an answer against the room that is held, or the budget. Fails with the answer's size.
+/// Charges an answer to the permit already held, or else to the budget. Fails with the answer's
+/// size.
 fn fit<Q: Large>(
     budgets: &LongReads,
     (answer, header): (Q::Answer, Header),

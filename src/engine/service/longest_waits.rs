@@ -32,12 +32,12 @@ impl LongestWaits {
         Self(waits.collect())
     }
 
-    /// When the longest wait began. Every caller may know that.
+    /// When the longest wait began. Any caller may see this.
     pub fn since_wall_ms(&self) -> Option<u64> {
         self.0.first().map(|(_, waiter)| waiter.claimed_wall_ms)
     }
 
-    /// The waits, if this caller may list all locks.
+    /// Returns the waits, if this caller may list all locks.
     pub fn shown_to(&self, caller: &Service) -> Option<&[(QueueSummary, ClaimView)]> {
         // The overview is answered anyway, so the audit trail gets no refusal.
         authorization::check(

@@ -1,4 +1,4 @@
-//! The cluster's members: what each says of itself, and changes of them.
+//! The cluster's members: their statuses, and membership changes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,17 +15,17 @@ use crate::{
     service::{Freshness, Service},
 };
 
-/// How long a change of the members is tried while surely nothing was done. A new leader takes no
-/// change before its first entry is committed, and an election is over within a second or two.
+/// How long a membership change is retried while it has certainly had no effect. A new leader
+/// accepts no change before its first entry is committed, and an election takes a second or two.
 const ADMIN_PATIENCE: Duration = Duration::from_secs(3);
 
-/// How long is waited between two tries, unless the leader changes sooner.
+/// The pause between two attempts, unless the leader changes sooner.
 const ADMIN_PAUSE: Duration = Duration::from_millis(50);
 
 /// Proof that a caller may administer the cluster, from [`Members::right`].
 pub struct AdminRight(Service);
 
-/// The members, as this one knows them. Clones are the same.
+/// This member's view of the cluster's members. Clones share their state.
 #[derive(Clone)]
 pub struct Members {
     node: Arc<dyn Membership>,
@@ -33,7 +33,6 @@ pub struct Members {
 }
 
 impl Members {
-    /// Those of this member's cluster.
     pub fn new(account: Account) -> Self {
         Self { node: account.node.clone(), account }
     }
@@ -105,10 +104,10 @@ impl Members {
         v1::MemberStatus { member: Some(member(other)), error, ..v1::MemberStatus::default() }
     }
 
-    /// Finds out whether the caller of this service may change them.
+    /// Checks that the service's caller may change the membership.
     ///
     /// # Errors
-    /// [`ServiceError::Forbidden`], or why that can't be found out.
+    /// [`ServiceError::Forbidden`], or the error that prevented the check.
     pub async fn right(&self, service: &Service) -> Result<AdminRight, ServiceError> {
         // A member that has just started may not know the rules yet.
         if !self.account.readiness.is_caught_up() {
@@ -117,8 +116,8 @@ impl Members {
         service.administer().await.map(|()| AdminRight(service.clone()))
     }
 
-    /// Has the leader do it, wherever that is. Retries for a few seconds if the leader has changed
-    /// or another change is under way.
+    /// Runs an admin request on the leader, forwarding it if necessary. Retries for a few seconds
+    /// if the leader has changed or another change is under way.
     ///
     /// # Errors
     /// See [`AdminError`].

@@ -1,9 +1,8 @@
-//! How much memory this process may take: the machine's, or less, where its control group has a
-//! limit.
+//! Finds this process's memory limit: the machine's memory, or its cgroup's limit if that is lower.
 
 use std::path::{Path, PathBuf};
 
-/// Bytes, as far as the system says. `None` where it doesn't, and in simulation.
+/// Returns the limit in bytes. `None` if the system doesn't report one, and in simulation.
 pub fn limit() -> Option<u64> {
     if cfg!(madsim) {
         return None;
@@ -20,10 +19,10 @@ fn physical(meminfo: &str) -> Option<u64> {
     kib.checked_mul(1024)
 }
 
-/// The smallest limit of the control groups that hold this process, of either version.
+/// Returns the smallest memory limit of the cgroups, v1 or v2, that contain this process.
 ///
-/// `groups` says which they are, and `mounts` where their files stand: in a container not at the
-/// same path, since that shows a part of the tree alone.
+/// `groups` names them, and `mounts` says where their files are. In a container the paths differ,
+/// because it mounts only part of the tree.
 fn of_groups(groups: &str, mounts: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let group = |controller: &str| {
         groups.lines().find_map(|line| {
@@ -48,7 +47,7 @@ fn of_groups(groups: &str, mounts: &str, read: impl Fn(&Path) -> Option<String>)
         let below = Path::new(path).strip_prefix(root).unwrap_or(Path::new(""));
         let own: PathBuf = mounted.join(below);
         let levels = own.ancestors().take_while(|level| level.starts_with(mounted));
-        // No limit is a word in one version, and a number beyond all memory in the other.
+        // "No limit" is `max` in cgroup v2, which doesn't parse, and a huge number in v1.
         let set = levels.flat_map(|level| files.iter().map(|file| level.join(file)).collect::<Vec<_>>());
         set.filter_map(|file| read(&file)?.trim().parse::<u64>().ok()).min()
     });
@@ -59,7 +58,7 @@ fn of_groups(groups: &str, mounts: &str, read: impl Fn(&Path) -> Option<String>)
 mod tests {
     use super::*;
 
-    /// The limit where these files stand.
+    /// Returns the limit that these fake files give.
     fn found(groups: &str, mounts: &str, files: &[(&str, &str)]) -> Option<u64> {
         of_groups(groups, mounts, |path| {
             files.iter().find(|(name, _)| Path::new(name) == path).map(|(_, text)| (*text).to_owned())
@@ -67,13 +66,13 @@ mod tests {
     }
 
     #[test]
-    fn the_machine_has_what_it_says() {
+    fn physical_memory_is_read_from_meminfo() {
         assert_eq!(physical("MemTotal:       24689764 kB\nMemFree: 1 kB\n"), Some(24_689_764 * 1024));
         assert_eq!(physical(""), None);
     }
 
     #[test]
-    fn a_service_has_the_smallest_limit_above_it() {
+    fn a_service_gets_the_smallest_limit_of_its_cgroup_ancestors() {
         let mounts = "25 30 0:23 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
         let files = [
             ("/sys/fs/cgroup/system.slice/ringfenced.service/memory.max", "max\n"),

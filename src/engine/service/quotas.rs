@@ -1,5 +1,5 @@
-//! Quotas for each user on this member, if the operators set any. Renewals aren't counted, so that
-//! nobody loses a session by it.
+//! Per-user quotas on this member, if the operator sets any. Renewals aren't counted, so a quota
+//! never costs a client its session.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -20,33 +20,33 @@ const SECOND: Duration = Duration::from_secs(1);
 const REPORTED_FOR: Duration = Duration::from_secs(60);
 /// With more users than this, idle ones are forgotten.
 const KNOWN_MAX: usize = 10_000;
-/// Names in status.
+/// Maximum number of refused users in the status.
 const NAMES_MAX: usize = 100;
 
-/// The most for each. `None`: no bound.
+/// The limits for each user; `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Most {
-    /// Reads and writes in a second.
+    /// Maximum reads and writes per second.
     pub requests_per_second: Option<u32>,
-    /// Open watches.
+    /// Maximum number of open watches.
     pub watches: Option<u32>,
-    /// Keys where its roles let it write.
+    /// Maximum number of keys in the ranges that the user may write.
     pub keys: Option<u64>,
-    /// Bytes of these keys and their values.
+    /// Maximum bytes of these keys and their values.
     pub bytes: Option<u64>,
 }
 
-/// The bounds, and who is how near to them. Clones are the same.
+/// The quotas, and each user's usage. Clones share their state.
 #[derive(Clone, Default)]
 pub struct Bounds {
     most: Most,
     known: Arc<Mutex<BTreeMap<String, Known>>>,
-    /// The counts of keys and bytes, if these are bounded.
+    /// The counts of keys and bytes, if those have a quota.
     usage: Option<Arc<Usage>>,
 }
 
 struct Known {
-    /// When all that it asked for is worked off at its pace.
+    /// The time at which the user's admitted requests are paid off at the allowed rate.
     busy_until: Instant,
     watches: u32,
     refused: Option<Refused>,
@@ -72,19 +72,20 @@ pub struct WatchPlace {
 }
 
 impl Bounds {
-    /// So much for each.
+    /// Creates quotas with these per-user limits.
     pub fn new(most: Most) -> Self {
         let usage = (most.keys.is_some() || most.bytes.is_some()).then(Arc::default);
         Self { most, usage, ..Self::default() }
     }
 
-    /// Starts counting the member's keys and bytes, if these are bounded.
+    /// Starts counting keys and bytes, if those have a quota.
     pub(crate) fn follow(&self, member: &Member) {
         self.usage.iter().for_each(|usage| usage.follow(&member.replica, &member.stopping));
     }
 
-    /// Checks that an entry's writes stay within the caller's keys and bytes. Catches up with the
-    /// cluster before it refuses, since the caller may have deleted keys through another member.
+    /// Checks that an entry's writes stay within the caller's quotas of keys and bytes. Catches up
+    /// with the cluster before it refuses, since the caller may have deleted keys through another
+    /// member.
     ///
     /// # Errors
     /// [`ServiceError::Full`], or an error of that read.
@@ -100,10 +101,10 @@ impl Bounds {
         member.confirm(|| self.growth(principal, &member.replica, entry)).await
     }
 
-    /// Counts a request.
+    /// Counts a request against the caller's rate.
     ///
     /// # Errors
-    /// [`ServiceError::Bounded`]. Then it isn't counted.
+    /// [`ServiceError::Bounded`]. A refused request isn't counted.
     pub(crate) fn request(&self, principal: &Principal) -> Result<(), ServiceError> {
         let Some(limit) = self.most.requests_per_second else { return Ok(()) };
         self.count(principal, limit, "requests a second", |known, now| {
@@ -116,7 +117,7 @@ impl Bounds {
         })
     }
 
-    /// Counts a watch, until its place is dropped.
+    /// Counts a watch until the returned guard is dropped.
     ///
     /// # Errors
     /// [`ServiceError::Bounded`].
@@ -130,7 +131,7 @@ impl Bounds {
         Ok(Some(WatchPlace { bounds: self.clone(), name: principal.name().to_owned() }))
     }
 
-    /// Checks that an entry's writes stay within the caller's keys and bytes.
+    /// Checks that an entry's writes stay within the caller's quotas, by the locally applied state.
     ///
     /// # Errors
     /// [`ServiceError::Full`].
@@ -148,7 +149,8 @@ impl Bounds {
         Err(ServiceError::Full { principal, limit, actual, what })
     }
 
-    /// `take` says how long to wait before asking again; not at all if it took what was asked for.
+    /// Charges the caller's quota with `take`, which returns zero on success, or else the time to
+    /// wait before a retry.
     fn count(
         &self,
         principal: &Principal,
@@ -156,7 +158,7 @@ impl Bounds {
         what: &'static str,
         take: impl FnOnce(&mut Known, Instant) -> Duration,
     ) -> Result<(), ServiceError> {
-        // The way back in is always open.
+        // The machine token has no quota, so that an operator can always get in.
         if principal.has_the_machine() {
             return Ok(());
         }
@@ -174,7 +176,7 @@ impl Bounds {
         Err(ServiceError::Bounded { principal: principal.name().to_owned(), limit, what, retry_after_ms })
     }
 
-    /// Lists the users that were refused recently, each with its bound.
+    /// Lists the users that were refused recently, each with the quota that it hit.
     pub fn refused(&self) -> Vec<String> {
         let known = self.known.lock();
         let lately = known.iter().filter_map(|(name, known)| Some((name, known.refused?)));
@@ -208,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn requests_have_a_pace_for_each_who_asks() {
+    async fn each_user_has_its_own_request_rate() {
         let bounds = Bounds::new(Most { requests_per_second: Some(10), ..Most::default() });
         let (alice, bob) = (Principal::named("alice"), Principal::named("bob"));
         (0..10).for_each(|_| bounds.request(&alice).unwrap());
@@ -224,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_that_ends_makes_room_for_the_next() {
+    async fn an_ended_watch_frees_its_quota() {
         let bounds = Bounds::new(Most { watches: Some(2), ..Most::default() });
         let alice = Principal::named("alice");
         let (first, _second) = (bounds.watch(&alice).unwrap(), bounds.watch(&alice).unwrap());

@@ -1,7 +1,8 @@
 //! Moves leadership away from a leader that its followers can't call.
 //!
 //! Raft needs only the leader's connections to its followers, but followers forward writes and
-//! reads over their own. If a firewall blocks those, raft is content while only the leader serves.
+//! reads over their own. If a firewall blocks those, raft sees no problem, but only the leader can
+//! serve clients.
 
 use std::{sync::Arc, time::Duration};
 
@@ -69,7 +70,7 @@ mod tests {
 
     use super::*;
 
-    /// Voters 1, 2, … that don't reach these members.
+    /// Builds the statuses of voters 1, 2, …, each with the members that it can't reach.
     fn voters(unreached: &[&[u64]]) -> Vec<MemberStatus> {
         let status = |(node_id, unreached): (u64, &&[u64])| MemberStatus {
             member: Some(Member { node_id, voter: true, ..Member::default() }),

@@ -31,7 +31,7 @@ mod tests {
 
     use super::*;
 
-    /// `None` for the log of a voter whose disk is empty.
+    /// Returns the advice for voters with these last log indexes; `None` stands for an empty disk.
     fn advised(logs: &[Option<u64>]) -> Option<String> {
         let status = |(node_id, log): (u64, &Option<u64>)| MemberStatus {
             member: Some(Member { node_id, voter: true, ..Member::default() }),

@@ -1,6 +1,6 @@
-//! Requests that took long, in the log, with where their time went.
+//! Logs slow requests, with a breakdown of their time.
 //!
-//! A wait for a lock is none of them, only the writes that it is made of.
+//! Waiting for a lock doesn't count as slow; only the writes that it involves can.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -12,15 +12,15 @@ use ringfence_core::{Command, Op, Request, Span, Txn};
 use ringfence_metrics::{APPLIED, SYNCED};
 use tokio::time::Instant;
 
-/// Lines a second. Where much is slow, these are examples.
+/// Maximum log lines per second. If more requests are slow, the lines are a sample.
 const LINES_MAX: u32 = 5;
-/// Bytes of a key or a name.
+/// Maximum bytes of a key or name in a log line.
 const NAME_BYTES_MAX: usize = 100;
 
-/// Writes the lines of one member.
+/// One member's log of slow requests.
 #[derive(Default)]
 pub struct SlowLog {
-    /// 0: nothing is slow.
+    /// The threshold in milliseconds; 0 turns the log off.
     limit_ms: AtomicU64,
     said: Mutex<Said>,
 }
@@ -36,9 +36,9 @@ struct Said {
 /// The member that proposed an entry.
 #[derive(Clone, Copy, Debug)]
 pub enum Way {
-    /// This member, which leads: its index.
+    /// This member, as the leader. Holds the entry's index.
     Here(u64),
-    /// That one.
+    /// Another member, the leader with this id.
     There(u64),
 }
 
@@ -53,7 +53,8 @@ impl SlowLog {
         limit_ms > 0 && time > Duration::from_millis(limit_ms)
     }
 
-    /// Notes a write that waited in a queue before its entry left, and was done so long after that.
+    /// Logs a write if it was slow. `queue` is its wait before the proposal, and `commit` the time
+    /// from then until it was applied.
     pub fn write(&self, requests: &[Request], queue: Duration, commit: Duration, way: Way) {
         if !self.is_slow(queue + commit) {
             return;
@@ -75,8 +76,8 @@ impl SlowLog {
         }
     }
 
-    /// Notes a linearizable read that the leader confirmed after the one time, and that could be
-    /// answered here after the other.
+    /// Logs a linearizable read if it was slow. `confirm` is its wait for the read index, and
+    /// `apply` its wait until that was applied.
     pub fn read(&self, confirm: Duration, apply: Duration) {
         if self.is_slow(confirm + apply)
             && let Some(left_out) = self.turn(Instant::now())
@@ -86,7 +87,8 @@ impl SlowLog {
         }
     }
 
-    /// Whether another line may be written now, and how many weren't since the last.
+    /// If another line may be logged now, returns the number of lines suppressed since the last
+    /// one.
     fn turn(&self, now: Instant) -> Option<u64> {
         let mut said = self.said.lock();
         if said.since.is_none_or(|since| now - since >= Duration::from_secs(1)) {
@@ -141,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_takes_longer_than_the_limit_is_slow() {
+    fn only_requests_over_the_threshold_are_slow() {
         let log = SlowLog::default();
         assert!(!log.is_slow(Duration::from_secs(1000)), "none is set");
         log.set_limit_ms(100);
@@ -150,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_has_a_few_lines_and_the_next_says_how_many_were_left_out() {
+    fn lines_are_rate_limited_and_report_the_suppressed_count() {
         let (log, begun) = (SlowLog::default(), Instant::now());
         let lines = (0..LINES_MAX + 3).filter(|_| log.turn(begun).is_some()).count();
         assert_eq!(lines, LINES_MAX as usize);

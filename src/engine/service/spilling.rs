@@ -1,8 +1,8 @@
 //! Writes versions that were replaced a while ago to files, so that history takes little memory:
 //! see [`ringfence_core::spill`], and `docs/decisions/history-leaves-memory.md`.
 //!
-//! The files have no names, and go with the process: history is in snapshots and in the log. What
-//! isn't written for want of room stays in memory.
+//! The files are unnamed and vanish with the process, since snapshots and the log hold the history.
+//! If the disk is full, the versions stay in memory.
 
 use std::{collections::VecDeque, fs::File, io, os::unix::fs::FileExt, path::PathBuf, sync::Arc, time::Duration};
 
@@ -14,27 +14,27 @@ use ringfence_core::{
 use ringfence_replica::{Replica, Stopping, blocking};
 use tokio::time::sleep;
 
-/// How often is looked for more.
+/// The interval between checks for versions to spill.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Versions stay in memory for so many looks after they were replaced. Watches are seldom further
-/// behind, and those that are read them back one by one.
+/// Replaced versions stay in memory for this many checks. Watches rarely lag further, and those
+/// that do read the versions back one by one.
 const LOOKS_IN_MEMORY: usize = 3;
-/// Revisions of one look. While more are made, nothing is written: history is compacted before long
-/// then, and the processors have better things to do.
+/// Maximum number of revisions per check. While writes arrive faster than this, nothing is spilled:
+/// history is compacted soon anyway, and the CPU is needed elsewhere.
 const REVISIONS_MAX: usize = 4096;
-/// Bytes of one look, about: they are copied before they are written.
+/// Approximate maximum bytes per check, since they are copied before they are written.
 const BYTES_MAX: usize = 4 << 20;
-/// Versions that are given up at once: no entry is applied meanwhile, which takes a tenth of a
+/// The number of versions dropped from memory per step. A step blocks applying for a tenth of a
 /// millisecond.
 const VERSIONS_PER_STEP: usize = 64;
-/// Versions with smaller values stay in memory, where their places would take nearly as much. In
-/// simulations all are small.
+/// Versions with smaller values stay in memory, since their stubs would take nearly as much. In
+/// simulation all values are small.
 const VALUE_BYTES_MIN: usize = if cfg!(madsim) { 1 } else { 64 };
-/// Into so many files all of history is divided, about: one is let go when all that is in it was
+/// The history is split over about this many files. A file is closed once all its versions are
 /// compacted.
 const FILES: u64 = 16;
 
-/// A file that is written at its end, and read anywhere.
+/// An append-only file with random reads.
 #[derive(Debug)]
 struct SpillFile(File);
 
@@ -45,20 +45,20 @@ impl Spill for SpillFile {
     }
 }
 
-/// Where versions are written.
+/// The files that hold spilled versions.
 struct Spills {
-    /// `None` where the disk is simulated: they stay in memory then.
+    /// The files' directory. `None` with a simulated disk, where the bytes stay in memory.
     directory: Option<PathBuf>,
-    /// A file doesn't get longer than that.
+    /// A new file is started once the newest has reached this size.
     file_bytes: u64,
-    /// The newest last.
+    /// The open files, oldest first.
     files: Vec<Arc<SpillFile>>,
-    /// Bytes of the newest.
+    /// The size of the newest file.
     written: u64,
 }
 
 impl Spills {
-    /// Writes them, and says where they stand. Blocks.
+    /// Appends the bytes, and returns their file and offset. Blocks.
     fn write(&mut self, bytes: &[u8]) -> io::Result<(Arc<dyn Spill>, u64)> {
         let Some(directory) = &self.directory else { return Ok((Arc::new(bytes.to_vec()), 0)) };
         let newest = self.files.last().filter(|_| self.written < self.file_bytes).cloned();
@@ -77,20 +77,20 @@ impl Spills {
         Ok((file, at))
     }
 
-    /// Closes the files that no state needs any more. The system gives their room back then, for
-    /// which an entry that is applied would have to wait.
+    /// Closes the files that no state needs any more. Freeing their space takes time, so it must
+    /// not happen while an entry is applied.
     fn close_old(&mut self) {
         let newest = self.files.pop();
         self.files.retain(|file| Arc::strong_count(file) > 1);
         self.files.extend(newest);
     }
 
-    /// Writes what was replaced up to this revision, if there is something. Blocks.
+    /// Writes the versions replaced up to this revision, if there are any. Blocks.
     fn spill(&mut self, replica: &Replica, upto: Revision) -> io::Result<Option<SpilledBatch>> {
         let limits =
             SpillLimits { upto, revisions_max: REVISIONS_MAX, bytes_max: BYTES_MAX, value_bytes_min: VALUE_BYTES_MIN };
-        // The clone is gone before the disk is waited for: as long as there is one, whatever is
-        // written is copied.
+        // Drop the clone before waiting for the disk: while it lives, every write to the state must
+        // copy shared nodes.
         let replaced = replica.state().1.replaced(&limits);
         let Some(replaced) = replaced else { return Ok(None) };
         let (spill, offset) = self.write(replaced.bytes())?;
@@ -98,8 +98,8 @@ impl Spills {
     }
 }
 
-/// Spills what `replica` holds, of `history_bytes` at most, to files in this directory, until the
-/// server stops.
+/// Spills the replica's history to files in this directory, until the server stops. `history_bytes`
+/// is the history's size limit.
 pub async fn run(
     replica: Arc<Replica>,
     node: Arc<dyn Membership>,
@@ -130,7 +130,7 @@ pub async fn run(
                 (spills, spilled)
             }
         };
-        // It ends early only with the process.
+        // This fails only when the process ends.
         let Ok((back, spilled)) = blocking(work).await else { return };
         spills = back;
         match spilled {
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_where_they_were_written_and_closed_when_nobody_needs_them() {
+    fn spill_files_read_back_and_are_closed_when_unused() {
         let directory = tempfile::tempdir().expect("a directory");
         let mut spills =
             Spills { directory: Some(directory.path().to_owned()), file_bytes: 5, files: Vec::new(), written: 0 };

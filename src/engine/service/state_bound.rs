@@ -1,10 +1,10 @@
-//! How much memory the state may take: as much as the member with the least of it bears.
+//! The limit on the state's memory: the lowest limit of any member.
 //!
-//! All members hold all of the state, so that one writer who never ends could fill the memory of
-//! each, until none is left. Every member knows its own limit, from its configuration or from the
-//! memory that it has, and asks the others for theirs now and then. The leader refuses writes that
-//! would make the state larger than the least: see `proposer/quota.rs`. A member that is down
-//! counts with what it said last; one of an earlier version says nothing, and doesn't count.
+//! Every member holds the whole state, so one runaway writer could exhaust the memory of all of
+//! them. Each member takes its own limit from its configuration or its memory, and polls the others
+//! for theirs. The leader refuses writes that would grow the state beyond the lowest limit; see
+//! `proposer/quota.rs`. A member that is down counts with its last known limit. An older member
+//! reports none, and doesn't count.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -16,31 +16,31 @@ use tokio::time::sleep;
 
 use crate::{limits::STATUS_TIMEOUT, memory};
 
-/// How often the others are asked.
+/// The interval between polls of the other members.
 const ASK_EVERY: Duration = Duration::from_secs(5);
 /// The memory that a server needs beside its state: connections, requests, answers.
 const SERVER_BYTES: u64 = 1 << 30;
-/// So many times the state may be there: a member that takes in another one's snapshot has its own
-/// until that is read.
+/// The number of states that may be in memory at once: a member keeps its own state while it loads
+/// a snapshot.
 const COPIES: u64 = 2;
 
 /// Returns this member's default limit, given its memory and the size of its history.
 fn bearable(memory: u64, history_bytes: u64) -> u64 {
-    // A machine that has hardly more than a server needs serves few clients.
+    // Reserve at most half of the memory for the server: a machine that small serves few clients.
     let left = memory.saturating_sub(SERVER_BYTES.min(memory / 2));
     (left / COPIES).saturating_sub(history_bytes).max(memory / 16)
 }
 
-/// The bound, and whose it is.
+/// The cluster's limit, and the member that sets it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bound {
-    /// The most bytes of memory that the state may take.
+    /// Maximum bytes of memory for the state.
     pub bytes: u64,
-    /// The member that bears no more.
+    /// The member with the lowest limit.
     pub member: u64,
 }
 
-/// The members' known limits. Clones are the same.
+/// The members' known limits. Clones share their state.
 #[derive(Clone, Default)]
 pub struct StateBound {
     limits: Arc<RwLock<BTreeMap<u64, u64>>>,
@@ -48,8 +48,8 @@ pub struct StateBound {
 }
 
 impl StateBound {
-    /// Of the member `id`, with its configured limit, or else with what its memory allows. Where
-    /// neither is known there is none.
+    /// Starts with the limit of the member `id`: the configured one, or else one derived from its
+    /// memory. If neither is known, it has no limit.
     pub fn new(id: u64, configured: Option<u64>, history_bytes: u64) -> Self {
         let own = configured.or_else(|| memory::limit().map(|memory| bearable(memory, history_bytes)));
         let own = own.map(|limit| (id, limit));
@@ -61,7 +61,7 @@ impl StateBound {
         self.own.map(|(_, limit)| limit)
     }
 
-    /// The least of all limits.
+    /// Returns the lowest known limit.
     pub fn now(&self) -> Option<Bound> {
         #[cfg(madsim)]
         if let Some(bytes) = ringfence_probes::hooks::state_bytes_max() {
@@ -73,7 +73,7 @@ impl StateBound {
 
     /// Asks the other members for their limits, until the server stops.
     pub async fn follow(self, node: Arc<dyn Membership>, stopping: Stopping) {
-        // Nobody has a limit in simulation, unless a test gives it one.
+        // In simulation, members have no limit unless a test sets one.
         if self.own.is_none() {
             return;
         }
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_bears_what_is_left_beside_the_server() {
+    fn the_default_limit_leaves_memory_for_the_server() {
         const GIB: u64 = 1 << 30;
         assert_eq!(bearable(9 * GIB, 0), 4 * GIB);
         assert_eq!(bearable(GIB, 64 << 20), 192 << 20);
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_of_all_limits_counts() {
+    fn the_lowest_limit_applies() {
         let bound = StateBound::new(1, Some(500), 0);
         assert_eq!(bound.now(), Some(Bound { bytes: 500, member: 1 }));
         bound.limits.write().insert(2, 400);

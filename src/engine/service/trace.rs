@@ -1,9 +1,9 @@
-//! Traces: the part that a request has here in what its caller traces.
+//! Distributed tracing: records this member's spans in a caller's trace.
 //!
-//! A caller names its trace as W3C's `traceparent` does. Where that is sampled, each [`TraceSpan`]
-//! is told once, when it has ended: as an event of [`tracing`] with the target [`SPANS`]. The
-//! subscriber decides what to do with it; `ringfenced` sends it to a collector. Where nobody
-//! listens, and for requests without a trace, nothing is done.
+//! A caller names its trace in a W3C `traceparent` header. If the trace is sampled, each
+//! [`TraceSpan`] is emitted once, when it ends, as a [`tracing`] event with the target [`SPANS`].
+//! The subscriber decides what to do with it; `ringfenced` sends it to a collector. Without a
+//! subscriber or a trace, nothing is recorded.
 
 use std::{
     collections::VecDeque,
@@ -20,13 +20,13 @@ use ringfence_core::Token;
 use ringfence_metrics::{APPLIED, Outcome, SPANS_DROPPED, SYNCED};
 use tracing::Level;
 
-/// The target of the events that tell spans. Their fields `trace`, `span`, `parent`, `name`,
-/// `begun_ns`, `ended_ns` and `error` say what all spans have, and `state` the callers'
-/// `tracestate`; the others are the span's own.
+/// The target of span events. Every span has the fields `trace`, `span`, `parent`, `name`,
+/// `begun_ns`, `ended_ns` and `error`, and `state` holds the caller's `tracestate`. Other fields
+/// depend on the span.
 pub const SPANS: &str = "ringfence::spans";
 
-/// Requests that have spans on one member in a second: what they cost stays below 2 % of two
-/// processors.
+/// Maximum number of traced requests per second on one member. This keeps their cost below 2 % of
+/// two CPUs.
 const REQUESTS_PER_SECOND_MAX: u32 = 500;
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -34,36 +34,36 @@ static REQUESTS: Pace = Pace(Mutex::new(None));
 static BEGUN_HERE: Pace = Pace(Mutex::new(None));
 static BEGUN_HERE_PER_SECOND: AtomicU32 = AtomicU32::new(0);
 
-/// Begins a trace for requests that have none, for at most so many in a second; 0: for none.
+/// Sets how many requests per second get a new trace if they have none; 0 for none.
 pub fn begin_each_second(requests: u32) {
     BEGUN_HERE_PER_SECOND.store(requests, Ordering::Relaxed);
 }
 
-/// The trace that something belongs to, and the span in it that brings it about.
+/// A trace context: the trace's id, and the parent span within it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trace {
     id: u128,
-    /// 0: there is none.
+    /// The parent span's id; 0 if there is none.
     span: u64,
     sampled: bool,
     state: State,
 }
 
-/// A `tracestate` header, by its number among the [`STATES`], so that a trace stays cheap to copy.
-/// 0: there is none.
+/// A `tracestate` header, as its number in [`STATES`], so that a trace stays cheap to copy. 0 means
+/// none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct State(u64);
 
-/// As many bytes of a `tracestate` as every system must pass on.
+/// The length of `tracestate` that every tracing system must propagate.
 const STATE_BYTES_MAX: usize = 512;
-/// Traces of some seconds. A longer trace loses its state.
+/// The number of stored states, enough for a few seconds of traces. A longer trace loses its state.
 const STATES_MAX: usize = 4096;
 
 /// The newest states, and the number of the first of them.
 static STATES: Mutex<(u64, VecDeque<Arc<str>>)> = Mutex::new((1, VecDeque::new()));
 
 impl State {
-    /// Keeps the members of the list that have room.
+    /// Stores a `tracestate` list, dropping members from its end until it fits.
     fn keep(mut list: &str) -> Self {
         while list.len() > STATE_BYTES_MAX {
             list = list.rsplit_once(',').map_or("", |(rest, _)| rest);
@@ -89,15 +89,15 @@ impl State {
     }
 }
 
-/// A `traceparent` header and the `tracestate` beside it, as members send both to each other in one
-/// text. Members of earlier versions read the first part alone.
+/// Joins a `traceparent` and a `tracestate` header into the single string that members send each
+/// other. Older members read only the first part.
 pub fn with_state(traceparent: &str, tracestate: &str) -> String {
     format!("{}-{}", traceparent.trim(), tracestate.trim())
 }
 
 impl Trace {
-    /// As a `traceparent` header has it: `00-TRACE-SPAN-FLAGS`, all in hexadecimal digits; or as
-    /// [`with_state`] does.
+    /// Parses a `traceparent` header, `00-TRACE-SPAN-FLAGS` in hexadecimal, or the output of
+    /// [`with_state`].
     pub fn of_header(value: &str) -> Option<Self> {
         let mut parts = value.trim().splitn(5, '-');
         let mut next = |digits: usize| {
@@ -113,19 +113,19 @@ impl Trace {
         })
     }
 
-    /// The trace's id, as headers and collectors have it.
+    /// The trace's id in hexadecimal, as in headers and collectors.
     pub fn id(&self) -> String {
         format!("{:032x}", self.id)
     }
 
-    /// One that begins with a request, if it is the turn of one.
+    /// Starts a new trace for a request without one, if the configured rate allows it.
     fn begin_here(now: Instant) -> Option<Self> {
         let per_second = BEGUN_HERE_PER_SECOND.load(Ordering::Relaxed);
         let begins = per_second > 0 && BEGUN_HERE.lets_by(SECOND / per_second, Duration::ZERO, now);
         begins.then(|| Self { id: rand::random_range(1..=u128::MAX), span: 0, sampled: true, state: State::default() })
     }
 
-    /// A part of it that began then, if anybody wants to know.
+    /// Starts a child span at `begun`, if the trace is sampled and a subscriber listens.
     pub fn span(self, begun: Instant) -> Option<TraceSpan> {
         (self.sampled && tracing::enabled!(target: SPANS, Level::INFO)).then(|| self.child(begun))
     }
@@ -136,14 +136,14 @@ impl Trace {
 }
 
 impl fmt::Display for Trace {
-    /// As [`Trace::of_header`] takes it.
+    /// Formats the trace as [`Trace::of_header`] parses it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "00-{:032x}-{:016x}-{:02x}", self.id, self.span, u8::from(self.sampled))?;
         self.state.get().map_or(Ok(()), |state| write!(f, "-{state}"))
     }
 }
 
-/// A part of a trace that is under way.
+/// A span that hasn't ended yet.
 #[derive(Debug)]
 pub struct TraceSpan {
     trace: Trace,
@@ -171,7 +171,7 @@ macro_rules! emit {
 }
 
 impl TraceSpan {
-    /// The trace for what this brings about.
+    /// The trace context for this span's children.
     pub fn trace(&self) -> Trace {
         self.trace
     }
@@ -185,14 +185,14 @@ impl TraceSpan {
         emit!(&self, method, Instant::now(), kind = "server", door, outcome = outcome.name(), error);
     }
 
-    /// Records a write that has ended, with why it has no reply.
+    /// Records a finished write, with its error if it got no reply.
     pub fn record_write(self, error: Option<&dyn fmt::Display>) {
         let error = error.map(ToString::to_string);
         emit!(&self, "write", Instant::now(), error = error.as_deref());
     }
 
-    /// Records where the time went of a write that left its queue then, and was done after the
-    /// entry with this index had been on the way for so long.
+    /// Records the queue, commit and apply spans of a write. It left the queue at `left`, and its
+    /// entry, with the index `entry`, was applied `commit` later.
     pub fn record_entry(&self, left: Instant, commit: Duration, entry: u64) {
         let done = left + commit;
         // The caller is woken as soon as the entry is applied.
@@ -208,7 +208,7 @@ impl TraceSpan {
         emit!(&self.trace.child(self.begun), "queue", left,);
     }
 
-    /// Records a write that this member has forwarded, and that is answered.
+    /// Records a forwarded write that has been answered.
     pub fn record_forward(self, leader: u64) {
         emit!(&self, "forward", Instant::now(), kind = "client", leader);
     }
@@ -218,8 +218,8 @@ impl TraceSpan {
         emit!(&self, "confirm", Instant::now(),);
     }
 
-    /// Records the wait for a lock or an election, with its own token if it was granted, and the
-    /// tokens that were in front. The spans with these as their own say what the others did.
+    /// Records the wait for a lock or an election, with its token if it was granted, and the tokens
+    /// ahead of it. Those identify the spans of the earlier holders.
     pub fn record_claim(self, name: &[u8], token: Option<Token>, behind: &[Token], error: Option<&dyn fmt::Display>) {
         let behind = (!behind.is_empty()).then(|| behind.iter().map(Token::to_string).collect::<Vec<_>>().join(" "));
         let (error, lock) = (error.map(ToString::to_string), String::from_utf8_lossy(name));
@@ -251,11 +251,11 @@ pub(crate) fn request_span(header: Option<&str>, came: Instant, is_audited: bool
         }
         SPANS_DROPPED.add_one();
     }
-    // The audit trail names it all the same.
+    // The audit trail needs the trace id even if no span is recorded.
     is_audited.then_some(TraceSpan { trace: Trace { sampled: false, ..trace }, parent: 0, begun: came })
 }
 
-/// Lets one by in each of so many moments, and as many more as have stayed away.
+/// A rate limiter. It admits one event per interval, and bursts from a bounded credit of idle time.
 struct Pace(Mutex<Option<Instant>>);
 
 impl Pace {
@@ -277,7 +277,7 @@ mod tests {
     const HEADER: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
     #[test]
-    fn traces_are_as_headers_have_them() {
+    fn traceparent_headers_are_parsed_and_formatted() {
         for wrong in [
             "",
             "00",
@@ -291,14 +291,14 @@ mod tests {
         }
         let trace = Trace::of_header(HEADER).unwrap();
         assert_eq!((trace.to_string(), trace.id()), (HEADER.to_owned(), HEADER[3..35].to_owned()));
-        // Those of later versions may say more.
+        // Headers of later versions may have more fields.
         let later = Trace::of_header(&format!("01{}-more", &HEADER[2..])).unwrap();
         assert_eq!((later.id, later.span, later.sampled), (trace.id, trace.span, true));
         assert!(!Trace::of_header(&HEADER.replace("-01", "-00")).unwrap().sampled);
     }
 
     #[test]
-    fn the_state_of_a_trace_goes_with_it_to_the_leader() {
+    fn tracestate_is_forwarded_with_its_trace() {
         let header = with_state(HEADER, "vendor=a-b,other=1 ");
         let trace = Trace::of_header(&header).unwrap();
         assert_eq!(trace.to_string(), header);
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pace_lets_by_what_was_saved_and_then_one_at_a_time() {
+    fn the_rate_limiter_admits_a_burst_and_then_one_per_interval() {
         let (pace, now, ms) = (Pace(Mutex::new(None)), Instant::now(), Duration::from_millis);
         let by = (0..100).filter(|_| pace.lets_by(ms(10), ms(50), now)).count();
         assert_eq!(by, 6);

@@ -1,25 +1,25 @@
-//! Writes of which the transport is told once they may be done.
+//! Tells the transport when a write may have taken effect.
 //!
-//! Libraries repeat a call whose connection broke, though it may have been done, unless its
-//! response had begun. So the response to a write that must not be sent twice begins when the write
-//! does.
+//! Client libraries retry a call whose connection broke, unless its response has begun, even though
+//! the call may have succeeded. So for a write that must not be sent twice, the response begins as
+//! soon as the write does.
 
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
 };
 
-/// Whether the write of one call may be done by now. Clones are of the same call.
+/// A flag for one call: its write may have taken effect. Clones share the flag.
 #[derive(Clone, Debug, Default)]
 pub struct Underway(Arc<AtomicBool>);
 
 impl Underway {
-    /// From now on it may be done.
+    /// Marks that the write may take effect from now on.
     pub fn begin(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    /// It may be done.
+    /// Whether the write may have taken effect.
     pub fn has_begun(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }

@@ -1,13 +1,13 @@
 //! Counts the keys and bytes where each user may write, for the quotas on them.
 //!
 //! Keys don't record their writer. So a user's usage is everything under the keys that its roles
-//! let it write. The edges of all rules cut the keys into sections, each change is counted in its
-//! section as it is applied, and a user's usage is the sum of its sections. It is exact on each
+//! let it write. The boundaries of all rules cut the keys into sections, each change is counted in
+//! its section as it is applied, and a user's usage is the sum of its sections. It is exact on each
 //! member, and a write costs one lookup, however many users have roles. All keys are counted at the
-//! start, and when the rules get other edges.
+//! start, and whenever the boundaries change.
 //!
-//! A node's ACL counts with its key. Claims of locks and elections don't count, so that a user
-//! without room for keys can still coordinate.
+//! A node's ACL counts with its key. Claims of locks and elections don't count, so that a user who
+//! has used up its quota can still coordinate.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -31,10 +31,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::authorization::{Need, Principal, everything};
 
-/// How often it is looked whether the rules have changed.
+/// The interval between checks for changed rules.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// All keys are counted no more often than this times as long as that takes, so that it costs 1 %
-/// of one processor at most.
+/// The pause after a recount is at least this many times its duration, so recounts use at most 1 %
+/// of a CPU.
 const COUNT_SHARE: u32 = 100;
 /// Bytes of the number at the end of a sequential key.
 const NUMBER_BYTES: i64 = 20;
@@ -65,7 +65,7 @@ impl Amount {
         Self { keys: 0, bytes: after.bytes() as i64 - before.bytes() as i64 }
     }
 
-    /// The most that a transaction can add.
+    /// Returns an upper bound on the keys and bytes that a transaction adds.
     fn at_most_by(txn: &Txn) -> Self {
         let mut most = Self::default();
         for op in txn.then.iter().chain(&txn.otherwise) {
@@ -85,7 +85,7 @@ impl Amount {
         Self { keys, bytes: tree.bytes() as i64 + keys * (ROOT_KEY.len() as i64 + NUMBER_BYTES) }
     }
 
-    /// The most that a request can add.
+    /// Returns an upper bound on the keys and bytes that a request adds.
     fn at_most_by_request(request: &Request) -> Self {
         match &request.command {
             Command::Txn(txn) => Self::at_most_by(txn),
@@ -117,30 +117,30 @@ impl AddAssign for Amount {
     }
 }
 
-/// A bound that would be passed.
+/// A quota that a write would exceed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Excess {
-    /// Of keys, or of bytes.
+    /// The quota's unit: `keys` or `bytes`.
     pub what: &'static str,
     pub limit: u64,
-    /// So many there are.
+    /// The current usage.
     pub actual: u64,
 }
 
-/// The amounts between the edges of the rules.
+/// The usage in each section between the rules' boundaries.
 struct Sections {
     /// The revision at which all keys were counted.
     revision: Revision,
-    /// Revision of the rules whose edges these are.
+    /// The revision of the rules that these boundaries come from.
     rules: u64,
-    /// By where each begins.
+    /// Each section's usage, by its first key.
     amounts: BTreeMap<Bytes, Amount>,
-    /// Which are whose, by the rules of a revision.
+    /// A cache of each user's sections, with the revision of the rules that it is valid for.
     shares: HashMap<String, (u64, Arc<[Bytes]>)>,
 }
 
 impl Sections {
-    /// All that is there, counted between these edges.
+    /// Counts all keys of the state into the sections between these boundaries.
     fn of(state: &State, edges: BTreeSet<Bytes>, rules: u64) -> Self {
         let amounts = edges.into_iter().map(|edge| (edge, Amount::default())).collect();
         let mut sections = Self { revision: 0, rules, amounts, shares: HashMap::new() };
@@ -204,7 +204,7 @@ impl Sections {
     }
 }
 
-/// Where sections begin.
+/// Returns the first key of each section.
 fn edges<'a>(rules: impl Iterator<Item = &'a Rule>) -> BTreeSet<Bytes> {
     let mut edges = BTreeSet::from([Bytes::new()]);
     for rule in rules.filter(|rule| rule.rights.write) {
@@ -220,13 +220,13 @@ fn edges<'a>(rules: impl Iterator<Item = &'a Rule>) -> BTreeSet<Bytes> {
     edges
 }
 
-/// See the module.
+/// The usage counts, kept up to date as entries are applied.
 #[derive(Default)]
 pub struct Usage(Mutex<Counted>);
 
 #[derive(Default)]
 struct Counted {
-    /// `None` until all was counted.
+    /// `None` until the first full count.
     sections: Option<Sections>,
     /// Changes applied during a recount.
     since: Option<(Vec<Arc<Change>>, Vec<NodeChange>)>,
@@ -248,7 +248,7 @@ impl Observer for Usage {
 }
 
 impl Usage {
-    /// Counts what this replica has, until the server stops. Call it within the runtime.
+    /// Keeps counting this replica's keys until the server stops. Call it within the runtime.
     pub fn follow(self: &Arc<Self>, replica: &Arc<Replica>, stopping: &Stopping) {
         replica.observe(self.clone());
         let (usage, replica, stopping) = (self.clone(), replica.clone(), stopping.clone());
@@ -258,7 +258,7 @@ impl Usage {
                 let (now, counted) = (replica.rules(), usage.0.lock().sections.as_ref().map(|sections| sections.rules));
                 if now.enforced && counted != Some(now.rules) {
                     let (usage, replica) = (usage.clone(), replica.clone());
-                    // Without a count nobody is bounded, and the next look comes soon.
+                    // If the count fails, no quota applies until the next check, which comes soon.
                     let _ = blocking(move || usage.count(&replica)).await;
                 }
                 tokio::select! {
@@ -285,14 +285,14 @@ impl Usage {
         }
         let mut sections = Sections::of(&replica.state().1, edges, access.revision);
         let mut counted = self.0.lock();
-        // Else the state was replaced meanwhile.
+        // `since` is `None` if a snapshot replaced the state meanwhile.
         if let Some((changes, nodes)) = counted.since.take() {
             sections.note(&changes, &nodes);
             counted.sections = Some(sections);
         }
     }
 
-    /// Returns the quota that the requests of one entry would pass together.
+    /// Returns the quota that the requests of one entry would exceed together.
     pub fn excess(&self, most: Amount, replica: &Replica, principal: &Principal, entry: &[Request]) -> Option<Excess> {
         let mut at_most = Amount::default();
         entry.iter().for_each(|request| at_most += Amount::at_most_by_request(request));
@@ -307,7 +307,8 @@ impl Usage {
             passed.map(|(what, has, _, most)| Excess { what, limit: most.unsigned_abs(), actual: has.unsigned_abs() })
         };
         excess(at_most)?;
-        // Only the state knows what is overwritten, and what comparisons keep from being done.
+        // The upper bound exceeds the quota, so do a dry run. Only the state knows which keys are
+        // overwritten and which comparisons fail.
         excess(Amount::added_to(&replica.state().1, entry).unwrap_or(at_most))
     }
 }
@@ -340,7 +341,7 @@ mod tests {
         assert!(replies.iter().all(Result::is_ok), "{replies:?}");
     }
 
-    /// The model: all keys are looked at.
+    /// The model: counts by visiting all keys.
     fn naive(replica: &Replica, prefixes: &[&str]) -> Amount {
         let all = replica.read(&Range::new(Select::Span(Span::Prefix(Bytes::new())))).unwrap();
         let mut sum = Amount::default();
@@ -350,7 +351,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_counted_is_what_is_there() {
+    async fn the_counts_match_a_full_scan() {
         let (world, _service) = service();
         let (replica, alice, usage) =
             (world.fake.replica.clone(), Principal::named("alice"), Arc::new(Usage::default()));
@@ -372,7 +373,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_what_makes_more_passes_a_bound() {
+    async fn only_a_write_that_adds_usage_exceeds_a_quota() {
         let (world, _service) = service();
         let (replica, alice, usage) =
             (world.fake.replica.clone(), Principal::named("alice"), Arc::new(Usage::default()));

@@ -48,7 +48,8 @@ pub struct Deleted {
     pub revision: Revision,
 }
 
-/// Each row has: the write and its reply's type, its command, and how to convert the reply.
+/// Implements `Write` for a table. Each row has the write and its reply's type, its command, and
+/// the conversion of the reply.
 macro_rules! writes {
     ($($write:ty => $reply:ty: $this:pat => $command:expr, $kind:pat => $typed:expr;)*) => {
         $(impl Write for $write {

@@ -7,7 +7,7 @@ use ringfence_replica::Replica;
 use super::{Principal, needs::Need};
 use crate::{errors::ServiceError, member::Member};
 
-/// A right that was there, and lasts until the rules take it away.
+/// The permission of a long-running request, which is checked again whenever the rules change.
 pub struct Lasting {
     replica: Arc<Replica>,
     principal: Principal,
@@ -21,7 +21,7 @@ impl Lasting {
         Self { replica: member.replica.clone(), principal: principal.clone(), need, rules: 0 }
     }
 
-    /// Looks it up again if the rules have changed.
+    /// Checks the permission again if the rules have changed.
     ///
     /// # Errors
     /// [`ServiceError::Forbidden`].

@@ -1,14 +1,14 @@
-//! Which leases a caller may act for.
+//! Decides which leases a caller may act for.
 //!
-//! A lease is a session that a client of etcd opened. A caller may renew it, end it and bind keys
-//! to it if it may write all keys that are bound to it. Below feature level 3 the state lets every
-//! caller bind keys, so the gate checks that before the log. The gate also refuses a key that the
-//! lease's owner may not write, since the owner couldn't renew the lease any more.
+//! A lease is a session that an etcd client opened. A caller may renew it, end it and bind keys to
+//! it if it may write all keys that are bound to it. Below feature level 3 the state lets every
+//! caller bind keys, so this module checks that before the request is proposed. It also refuses a
+//! key that the lease's owner may not write, since the owner could then no longer renew the lease.
 //!
 //! The owner of a lease never changes, and the state refuses a request if the rules have changed
-//! since the check. So the gate's findings about the owner still hold when the request is applied.
-//! Those about the keys may not: below level 3, two other users can bind keys to the same lease at
-//! the same moment, and then only the owner may renew it. Only leases that were opened before there
+//! since the check. So the checks about the owner still hold when the request is applied. Those
+//! about the keys may not: below level 3, two other users can bind keys to the same lease at the
+//! same moment, and then only the owner may renew it. Only leases that were opened before there
 //! were any roles have no owner.
 
 use ringfence_core::{
@@ -29,7 +29,7 @@ enum Binds<'a> {
 }
 
 impl Binds<'_> {
-    /// All keys that it may be.
+    /// Returns a span that covers every key that the request may bind.
     fn keys(self) -> Option<Span> {
         match self {
             Self::Nothing => None,
@@ -41,7 +41,7 @@ impl Binds<'_> {
 
 type Check<'a> = dyn FnMut(SessionId, Binds<'_>) -> Result<(), ServiceError> + 'a;
 
-/// Checks each session that a request names. Ends with the first error.
+/// Calls `check` for each session that a request names, and stops at the first error.
 fn each_session(request: &Request, check: &mut Check<'_>) -> Result<(), ServiceError> {
     if let Some(id) = request.id {
         check(id.session, Binds::Nothing)?;
@@ -55,9 +55,9 @@ fn each_session(request: &Request, check: &mut Check<'_>) -> Result<(), ServiceE
         }
         Command::Compact { .. }
         | Command::OpenSession(_)
-        // Members renew the sessions of all their callers together, see `allow_renewal`.
+        // Members batch the renewals of all their callers; `allow_renewal` checks those.
         | Command::RenewSessions { .. }
-        // Its password is the right to it.
+        // The session's password authorizes this.
         | Command::AttachSession { .. }
         | Command::ForceRelease { .. }
         | Command::SetPermits { .. }
@@ -76,7 +76,7 @@ fn each_session_of(txn: &Txn, check: &mut Check<'_>) -> Result<(), ServiceError>
 }
 
 /// Checks that the caller may act for the leases that a request names, and may bind its keys to
-/// them. Rules are enforced.
+/// them. Call it only while rules are enforced.
 ///
 /// # Errors
 /// [`Refusal::SessionForeign`]; [`ServiceError::Forbidden`] without a login.
@@ -84,13 +84,13 @@ pub(super) async fn allow(member: &Member, principal: &Principal, request: &Requ
     if principal.has_the_machine() || names_only_own(member, principal, request) {
         return Ok(());
     }
-    // The lease, or a key that is bound to it, may be too new to be known here.
+    // Catch up first: this member may not have applied the lease, or a key bound to it, yet.
     member.reader.linearizable().await?;
     let (_, state) = member.replica.state();
     each_session(request, &mut |id, binds| may_act_for(member, principal, &state, id, binds))
 }
 
-/// The request names no lease of others. Nearly none does, so this must be cheap.
+/// Whether the request names no other user's lease. That is the usual case, so this must be cheap.
 fn names_only_own(member: &Member, principal: &Principal, request: &Request) -> bool {
     let mut known = None;
     let checked = each_session(request, &mut |id, _| {
@@ -102,7 +102,8 @@ fn names_only_own(member: &Member, principal: &Principal, request: &Request) -> 
     checked.is_ok()
 }
 
-/// Clients without a name own what they opened together, as long as they have a role.
+/// Whether the caller owns the session. Anonymous clients share the sessions that they opened, as
+/// long as the anonymous user has a role.
 fn owns(member: &Member, principal: &Principal, session: &SessionOwnerAnswer) -> bool {
     *session.principal == *principal.name()
         && (!principal.name().is_empty() || principal.has(&member.replica, &Need::Login))
@@ -117,7 +118,7 @@ fn may_act_for(
 ) -> Result<(), ServiceError> {
     let lease = match state.read(&SessionOwner(id)) {
         Ok(session) if is_lease(&session) && !owns(member, principal, &session) => session,
-        // The state decides about other sessions, and refuses those that it doesn't know.
+        // The state machine checks other sessions, and refuses unknown ones.
         _ => return Ok(()),
     };
     may_use(member, principal, state, id, &lease)?;
@@ -142,13 +143,13 @@ fn may_use(
     if principal.name().is_empty() {
         principal.judge(&member.replica, &[Need::Login])?;
     }
-    // Clients without a name share the leases that were opened without one.
+    // Anonymous clients may use only leases that were opened anonymously.
     let is_shared = !principal.name().is_empty() || lease.principal.is_empty();
     if is_shared && acts_for(state, principal.name(), id) { Ok(()) } else { Err(Refusal::SessionForeign(id).into()) }
 }
 
-/// Checks that the caller may renew these sessions. Rules are enforced. A token may have ended
-/// since: the locks that its bearer holds don't end for that.
+/// Checks that the caller may renew these sessions, while rules are enforced. An expired token is
+/// accepted, so that its holder doesn't lose its locks.
 ///
 /// # Errors
 /// As [`allow()`]; [`ServiceError::Unidentified`] for a deleted user.
@@ -164,7 +165,7 @@ pub(crate) async fn allow_renewal(
         return Err(ServiceError::Unidentified("the user of the token was deleted".into()));
     }
     let (_, state) = member.replica.state();
-    // One that isn't known here may be new.
+    // Catch up before refusing: a session that is unknown here may be new.
     if ids.iter().any(|id| !matches!(may_renew_one(member, principal, &state, *id), Some(Ok(())))) {
         member.reader.linearizable().await?;
         let (_, state) = member.replica.state();
@@ -180,7 +181,7 @@ pub(crate) fn find_attached(member: &Member, ids: &[SessionId]) -> Option<Sessio
     ids.iter().copied().find(|id| state.read(&SessionOwner(*id)).is_ok_and(|owner| owner.kind == SessionKind::Attached))
 }
 
-/// `None` if there is no such session.
+/// Checks the right to renew one session. `None` if there is no such session.
 fn may_renew_one(
     member: &Member,
     principal: &Principal,
@@ -206,7 +207,8 @@ fn acts_for(state: &State, principal: &str, session: SessionId) -> bool {
     matches!(state.read(&ActsFor { principal, session }), Ok(true))
 }
 
-/// When a session ends, without its keys. Refused with [`Refusal::SessionUnknown`].
+/// Reads a session's TTL and remaining time, without its keys. Refused with
+/// [`Refusal::SessionUnknown`].
 #[derive(Clone, Copy, Debug)]
 pub struct SessionTerm(pub SessionId);
 
@@ -228,12 +230,12 @@ impl Query for SessionTerm {
     }
 }
 
-/// Ids of sessions above `after`, in order, without anything else about them.
+/// Lists the ids of the sessions above `after`, in order.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionIds {
-    /// 0 from the beginning.
+    /// The last id of the previous page; 0 for the first page.
     pub after: u64,
-    /// Most ids.
+    /// Maximum number of ids.
     pub limit: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Users and the leases of others.
+//! Tests users' access to other users' leases.
 
 use bytes::Bytes;
 use ringfence_core::{
@@ -14,8 +14,8 @@ use crate::{Freshness, Service, ServiceError, proposer::fake::World};
 
 const LEASE: SessionId = SessionId(77);
 
-/// Rules are enforced. alice has `a/`, bob has `b/`, carol has both, root has everything; clients
-/// without a name have `free/`.
+/// Enforces rules under which alice may use `a/`, bob `b/`, carol both, root everything, and
+/// anonymous clients `free/`.
 fn users() -> (World, impl Fn(&str) -> Service) {
     let (world, service) = service();
     enforce(&world, vec![rule("a/", "rwl")]);
@@ -54,7 +54,7 @@ fn is_foreign<T: std::fmt::Debug>(answer: Result<T, ServiceError>) {
     assert!(matches!(answer, Err(ServiceError::Refused(Refusal::SessionForeign(LEASE)))), "{answer:?}");
 }
 
-/// Each request that can name a session.
+/// Returns each kind of request that can name a session.
 fn requests() -> Vec<(Command, Option<RequestId>)> {
     let otherwise = vec![Op::Put(bound("b/x"))];
     let nested = Txn { otherwise: vec![Op::Txn(Txn { otherwise, ..Txn::default() })], ..Txn::default() };
@@ -75,11 +75,11 @@ fn requests() -> Vec<(Command, Option<RequestId>)> {
 }
 
 #[tokio::test]
-async fn nobody_takes_a_lease_away_from_its_owner() {
+async fn another_user_cannot_keep_the_owner_from_renewing_its_lease() {
     let (world, by) = users();
     let (alice, bob, carol, root) = (by("alice"), by("bob"), by("carol"), by("root"));
     grant(&alice).await;
-    // Before there is a key, others may use it, as in etcd; but not with keys that would keep its
+    // Others may use a lease without keys, as in etcd, but may not bind keys that would keep its
     // owner from renewing it.
     for put in [bound("b/x"), Put { sequential: true, ..bound("b/x") }] {
         is_foreign(carol.write(txn(vec![Op::Put(put)]), None).await);
@@ -97,12 +97,12 @@ async fn nobody_takes_a_lease_away_from_its_owner() {
     assert_eq!(world.fake.entries.lock().len(), entries, "nothing of it came into the log");
     assert_eq!(alice.renew(vec![LEASE]).await.unwrap(), [Some(60_000)]);
     assert_eq!(carol.renew(vec![LEASE]).await.unwrap(), [Some(60_000)]);
-    // An admin may.
+    // An admin may bind any key.
     root.write(txn(vec![Op::Put(bound("b/x"))]), None).await.unwrap();
 }
 
 #[tokio::test]
-async fn without_a_login_nobody_acts_for_a_lease_of_others() {
+async fn anonymous_clients_cannot_act_for_a_users_lease() {
     let (world, by) = users();
     let (alice, nobody) = (by("alice"), by(""));
     grant(&alice).await;
@@ -120,7 +120,7 @@ async fn without_a_login_nobody_acts_for_a_lease_of_others() {
 }
 
 #[tokio::test]
-async fn clients_without_a_name_have_leases_of_their_own_if_their_role_allows_it() {
+async fn anonymous_clients_can_have_leases_if_their_role_allows_it() {
     let (_world, by) = users();
     let nobody = by("");
     grant(&nobody).await;
@@ -131,7 +131,7 @@ async fn clients_without_a_name_have_leases_of_their_own_if_their_role_allows_it
 }
 
 #[tokio::test]
-async fn a_login_shows_when_a_lease_ends_and_the_right_to_read_its_keys_shows_them() {
+async fn a_leases_ttl_needs_a_login_and_its_keys_need_read_permission() {
     let (_world, by) = users();
     let (alice, bob) = (by("alice"), by("bob"));
     grant(&alice).await;
@@ -146,9 +146,9 @@ async fn a_login_shows_when_a_lease_ends_and_the_right_to_read_its_keys_shows_th
     assert_eq!(all, ["a/x"]);
 }
 
-/// The lease may have got a key that this member hasn't applied yet.
+/// The lease may have a new key that this member hasn't applied yet.
 #[tokio::test]
-async fn a_lease_of_others_is_looked_up_in_what_the_whole_cluster_has() {
+async fn using_another_users_lease_needs_a_linearizable_read() {
     let (world, by) = users();
     grant(&by("alice")).await;
     let rounds = || *world.fake.read_rounds.lock();
@@ -161,7 +161,7 @@ async fn a_lease_of_others_is_looked_up_in_what_the_whole_cluster_has() {
 }
 
 #[tokio::test]
-async fn the_sessions_of_a_deleted_user_run_out() {
+async fn a_deleted_user_cannot_renew_its_sessions() {
     let (world, by) = users();
     let carol = by("").asked_by(Principal::proven("carol", u64::MAX, Box::new(|_| true)));
     let id = carol.open_session(10_000, String::new(), None).await.unwrap();

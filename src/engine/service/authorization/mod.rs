@@ -1,14 +1,14 @@
-//! The gate: checks a caller's permissions. Every request of every protocol passes it.
+//! Checks a caller's permissions. Every request of every protocol passes through here.
 //!
-//! The gate reads the access rules from the locally applied state. Before it refuses, it catches up
+//! The check uses the access rules in the locally applied state. Before it refuses, it catches up
 //! with the cluster and checks again, since the permission may be new.
 //!
 //! - A write carries the revision of the rules that allowed it. The state refuses the write if the
-//!   rules have changed since, and the gate then checks it again.
+//!   rules have changed since, and the service then checks it again.
 //! - A read is also checked afterwards, so it returns nothing from a revision that forbids it.
 //! - A [`Lasting`] permission is checked again after each change of the rules.
 //!
-//! In a cluster that never had rules, all of this costs one look at a number.
+//! In a cluster that never had rules, all of this costs one atomic load.
 
 mod lasting;
 mod leases;
@@ -47,15 +47,15 @@ pub(crate) fn check(member: &Member, principal: &Principal, asked: &dyn Guarded)
     if member.replica.rules().enforced { principal.judge(&member.replica, &asked.needs()) } else { Ok(()) }
 }
 
-/// Stamps a write with its caller and the rules' revision, checks it, and returns it as it may
-/// enter the log.
+/// Stamps a write with its caller and the rules' revision, and checks its permissions. Returns the
+/// request to propose.
 pub(crate) async fn allow(
     member: &Member,
     principal: &Principal,
     request: &mut Request,
 ) -> Result<Request, ServiceError> {
     let InForceAnswer { rules, enforced } = member.replica.rules();
-    // Without rules, requests stay as members of earlier versions know them.
+    // Without rules, leave the caller out, so that older members can decode the request.
     let has_rules = rules > 0 || matches!(request.command, Command::ChangeAccess(_));
     request.by = has_rules.then(|| caller(principal, &request.command, rules)).flatten();
     if enforced {
@@ -71,8 +71,9 @@ pub(crate) async fn allow(
     Ok(allowed)
 }
 
-/// Answers a write that [`allow()`] refused. A retry of a write that was done while the rules
-/// allowed it gets the first reply, or the caller would take it for not done.
+/// Answers a write that [`allow()`] refused. If it is a retry of a write that was applied while the
+/// rules allowed it, returns the first reply. Otherwise the caller would think that the write
+/// failed.
 pub(crate) fn refuse(member: &Member, request: &Request, error: ServiceError) -> Result<Reply, ServiceError> {
     let is_forbidden =
         matches!(error, ServiceError::Forbidden { .. } | ServiceError::Refused(Refusal::SessionForeign(_)));
@@ -102,15 +103,16 @@ fn spare_claims(member: &Member, principal: &Principal, txn: &mut Txn) {
     }
 }
 
-/// The caller as the log names it, with the revision of the rules that allowed the command.
+/// Returns the caller to record in the log, with the revision of the rules that allowed the
+/// command.
 pub(crate) fn caller(principal: &Principal, command: &Command, rules: u64) -> Option<Caller> {
-    // The machine's token can't be locked out, just as its member can't.
+    // Name no caller for the machine token, so that the state's lockout check doesn't apply to it.
     let enforces = matches!(command, Command::ChangeAccess(AccessChange::Enforce(_)));
     (!enforces || !principal.has_the_machine()).then(|| Caller { principal: principal.name().to_owned(), rules })
 }
 
-/// Reads a session with its keys, if the caller may read all of them. The outer error is the
-/// gate's.
+/// Reads a session with its keys, if the caller may read all of them. The outer error comes from
+/// authorization, the inner one from the state.
 pub(crate) fn read_session(
     member: &Member,
     principal: &Principal,

@@ -13,22 +13,22 @@ use ringfence_core::{
     tree::{Action, Children, Node, ROOT_KEY, TreeOp, key_of},
 };
 
-/// A right that is needed.
+/// A permission that a request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// To read all of these keys.
+    /// Read all of these keys.
     Read(Span),
-    /// To write all of them.
+    /// Write all of these keys.
     Write(Span),
-    /// To claim all of these names.
+    /// Claim all of these names.
     Lock(Span),
-    /// To see owners and waiters. The right to read or to claim the names gives it.
+    /// See the owners and waiters of these names. Read or lock permission grants this.
     See(Span),
-    /// To have a name, or the role of clients without one.
+    /// Be logged in, or be anonymous while the anonymous user has a role.
     Login,
-    /// To be a user with a role.
+    /// Be a user with a role.
     Role,
-    /// To administer.
+    /// Administer the cluster.
     Admin,
 }
 
@@ -38,7 +38,7 @@ pub enum Need {
     note = "questions of the core are in src/engine/service/authorization/needs.rs; several of them of one state are a tuple"
 )]
 pub trait Guarded {
-    /// All that is needed.
+    /// Returns all required permissions.
     fn needs(&self) -> Vec<Need>;
 }
 
@@ -65,7 +65,7 @@ impl Need {
             Self::Write(keys) => grants.allow(keys, WRITE),
             Self::Lock(names) => grants.allow(names, LOCK),
             Self::See(names) => grants.allow(names, READ) || grants.allow(names, LOCK),
-            // Names are compared by the principal.
+            // `Principal::judge` also accepts `Login` from any caller with a name.
             Self::Login | Self::Role => grants.known,
             Self::Admin => grants.allow(&everything(), ADMIN),
         }
@@ -105,19 +105,20 @@ impl Guarded for Command {
                 needs
             }
             Self::Tree(tree) if tree.is_repair() => vec![Need::Admin],
-            // An operation without a path fails in every state. Even none at all makes a revision.
+            // An operation without a path fails in every state. Even an empty command creates a
+            // revision, so it needs a role.
             Self::Tree(tree) => {
                 tree.ops.iter().filter(|op| !op.path.is_empty()).map(node_need).chain([Need::Role]).collect()
             }
-            // Its client authenticates after it has connected.
+            // The client of an attached session authenticates only after connecting.
             Self::OpenSession(session) if session.kind == SessionKind::Attached => Vec::new(),
             Self::OpenSession(_) => vec![Need::Role],
-            // The state knows whose sessions they are, and by which password they are attached.
+            // The state checks these itself, since it knows the sessions' owners and passwords.
             Self::RenewSessions { .. } | Self::CloseSession { .. } | Self::AttachSession { .. } => Vec::new(),
             Self::Claim(claim) => vec![Need::Lock(name(&claim.name))],
             Self::Release { name: released, .. } => vec![Need::Lock(name(released))],
             Self::Proclaim { name: proclaimed, .. } => vec![Need::Lock(name(proclaimed))],
-            // It changes what others' claims mean.
+            // This affects other users' claims, so it needs write permission too.
             Self::SetPermits { name: set, .. } => vec![Need::Lock(name(set)), Need::Write(name(set))],
             Self::ForceRelease { .. }
             | Self::Compact { .. }
@@ -159,7 +160,7 @@ fn txn_needs(Txn { compare, then, otherwise }: &Txn, needs: &mut Vec<Need>) {
     for op in then.iter().chain(otherwise) {
         match op {
             Op::Put(put) => put_needs(put, needs),
-            // Whether it may release claims, too, is seen when it is let through.
+            // `spare_claims` checks later whether the deletion may also release claims.
             Op::Delete(Delete { span, prev, .. }) => {
                 needs.push(Need::Write(span.clone()));
                 needs.extend(prev.then(|| Need::Read(span.clone())));
@@ -171,7 +172,8 @@ fn txn_needs(Txn { compare, then, otherwise }: &Txn, needs: &mut Vec<Need>) {
     }
 }
 
-/// The key that a put writes. A sequential key ends with digits that nobody knows yet.
+/// Returns the keys that a put may write. A sequential key's number isn't known yet, so it counts
+/// as a prefix.
 pub(super) fn put_keys(Put { key, sequential, .. }: &Put) -> Span {
     if *sequential { Span::Prefix(key.clone()) } else { Span::Key(key.clone()) }
 }
@@ -180,7 +182,7 @@ fn put_needs(put: &Put, needs: &mut Vec<Need>) {
     let (Put { key, prev, claim, .. }, keys) = (put, put_keys(put));
     needs.extend(prev.then(|| Need::Read(keys.clone())));
     needs.push(match claim {
-        // Of claims it changes the caller's own.
+        // `Change` can modify only the caller's own claims, so write permission is enough.
         PutClaim::Refuse | PutClaim::Change => Need::Write(keys),
         PutClaim::Join => {
             let name = key.iter().rposition(|&byte| byte == b'/').map_or_else(|| key.clone(), |end| key.slice(..end));
@@ -197,7 +199,7 @@ fn selected(select: &Select) -> Span {
     }
 }
 
-/// Questions, each with what it needs.
+/// Implements `Guarded` for a table of queries and their permissions.
 macro_rules! questions {
     ($($question:ty: $asked:pat => $needs:expr,)*) => {
         $(impl Guarded for $question {
@@ -226,10 +228,10 @@ questions! {
     Queue: queue => vec![Need::See(Span::Key(queue.name.clone()))],
     Queues: queues => vec![Need::See(Span::Prefix(queues.prefix.clone()))],
     Owner: owner => vec![Need::See(Span::Key(owner.name.clone()))],
-    // They tell the keys that are bound to them.
+    // These answers list the keys that are bound to the sessions.
     Session: _ => vec![Need::Read(everything())],
     Sessions: _ => vec![Need::Read(everything())],
-    // Figures, which members tell everybody.
+    // Every caller may see the statistics.
     Stats: _ => Vec::new(),
     Access: _ => vec![Need::Admin],
 }

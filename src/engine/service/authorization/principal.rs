@@ -13,17 +13,18 @@ use crate::{errors::ServiceError, proposer::wall_ms, trace::Trace};
 #[derive(Clone, Default)]
 pub struct Principal {
     known: Arc<Known>,
-    /// Apart, since few have one.
+    /// Behind a pointer, since few requests have a trace.
     trace: Option<Arc<Trace>>,
 }
 
 /// Checks that a user's password record matches the password that the caller logged in with.
 pub type Proof = Box<dyn Fn(&[u8]) -> bool + Send + Sync>;
 
-/// Why a token or a certificate says nothing about its bearer.
+/// The reason why a token or certificate doesn't identify its bearer.
 pub type Rejection = Cow<'static, str>;
 
-/// Checks a token again by the keys of its issuer, which may have changed since it was taken.
+/// Verifies a token again with its issuer's current keys, which may have changed since it was
+/// accepted.
 pub type Recheck = Box<dyn Fn() -> Result<(), Rejection> + Send + Sync>;
 
 #[derive(Default)]
@@ -31,11 +32,11 @@ struct Known {
     /// Empty for an anonymous caller.
     name: String,
     has_the_machine: bool,
-    /// Why what it showed says nothing.
+    /// The reason why the caller's credentials were rejected, if they were.
     rejected: Option<Rejection>,
-    /// When its token ends, in seconds since 1970.
+    /// The token's expiry time, in seconds since 1970.
     until: Option<u64>,
-    /// The token is taken for so many seconds after its end, since clocks differ.
+    /// The token is accepted for this many seconds after its expiry, since clocks differ.
     leeway: u64,
     proof: Option<Proof>,
     recheck: Option<Recheck>,
@@ -47,47 +48,49 @@ struct Known {
 struct Standing {
     grants: Grants,
     disproved: bool,
-    /// It logged in by a password, and there is no such user any more.
+    /// The caller logged in with a password, and its user has since been deleted.
     deleted: bool,
 }
 
 impl Principal {
-    /// A certificate's name, a token's subject, or a user.
+    /// Creates a principal from a certificate's name, a token's subject, or a user name.
     pub(crate) fn named(name: impl Into<String>) -> Self {
         Known { name: name.into(), ..Known::default() }.into()
     }
 
-    /// The subject of another issuer's token that ends at a second since 1970, and is taken for
-    /// `leeway` seconds more.
+    /// Creates the principal of an external issuer's token. It expires at `until`, in seconds since
+    /// 1970, and is accepted for `leeway` seconds more.
     pub fn of_issuer(name: impl Into<String>, until: u64, leeway: u64, recheck: Recheck) -> Self {
         let (until, recheck) = (Some(until), Some(recheck));
         Known { name: name.into(), until, leeway, recheck, ..Known::default() }.into()
     }
 
-    /// A user, as long as it has the password of this proof.
+    /// Creates the principal of a password login. It is valid until `until`, and while `proof`
+    /// matches the user's password.
     pub fn proven(name: impl Into<String>, until: u64, proof: Proof) -> Self {
         Known { name: name.into(), until: Some(until), proof: Some(proof), ..Known::default() }.into()
     }
 
-    /// An operator with the machine's token, who may do everything: the way back in after a
+    /// Creates an operator with the machine token, who may do everything: the way back in after a
     /// lockout.
     #[cfg(any(test, not(madsim)))]
     pub(crate) fn of_the_machine() -> Self {
         Known { has_the_machine: true, ..Known::default() }.into()
     }
 
-    /// Somebody who showed what says nothing, for this reason. It is told once rules are enforced.
+    /// Creates a caller whose credentials were rejected. Its requests fail with this reason once
+    /// rules are enforced.
     pub fn rejected(why: impl Into<Rejection>) -> Self {
         Known { rejected: Some(why.into()), ..Known::default() }.into()
     }
 
-    /// The same, in a request of this trace.
+    /// Returns the same caller, for a request in this trace.
     #[must_use]
     pub fn in_trace(self, trace: Option<Trace>) -> Self {
         Self { trace: trace.map(Arc::new), ..self }
     }
 
-    /// The trace of its request, if somebody wants to know.
+    /// The request's trace, if it has one.
     pub fn trace(&self) -> Option<Trace> {
         self.trace.as_deref().copied()
     }
@@ -97,12 +100,13 @@ impl Principal {
         &self.known.name
     }
 
-    /// It may do everything, whatever the rules say.
+    /// Whether the caller has the machine token, which allows everything regardless of the rules.
     pub fn has_the_machine(&self) -> bool {
         self.known.has_the_machine
     }
 
-    /// When its token ends, in milliseconds since 1970. `None` without one, and for the machine's.
+    /// The token's expiry time, in milliseconds since 1970. `None` without a token, and for the
+    /// machine token.
     pub fn until_wall_ms(&self) -> Option<u64> {
         Some(self.known.until?.saturating_mul(1000))
     }
@@ -126,7 +130,7 @@ impl Principal {
         recheck.as_ref().map_or(Ok(()), |recheck| recheck()).map_err(ServiceError::Unidentified)
     }
 
-    /// Whether it may do all of this by the rules that are applied here.
+    /// Checks the caller's credentials and these permissions against the locally applied rules.
     pub(crate) fn judge(&self, replica: &Replica, needs: &[Need]) -> Result<(), ServiceError> {
         if self.has_the_machine() {
             return Ok(());
@@ -140,7 +144,7 @@ impl Principal {
         }
     }
 
-    /// Its sessions run out, also those that hold locks.
+    /// Whether the caller's user was deleted. Its sessions then expire, even those that hold locks.
     pub(crate) fn is_deleted(&self, replica: &Replica) -> bool {
         self.known.proof.is_some() && self.standing(replica).deleted
     }
@@ -149,7 +153,7 @@ impl Principal {
         Need::Admin.is_met(&self.standing(replica).grants)
     }
 
-    /// It has this right by the rules that are applied here, enforced or not.
+    /// Whether the locally applied rules grant this permission, even if they aren't enforced.
     pub(crate) fn has(&self, replica: &Replica, need: &Need) -> bool {
         self.has_the_machine() || need.is_met(&self.standing(replica).grants)
     }
@@ -157,7 +161,8 @@ impl Principal {
     fn standing(&self, replica: &Replica) -> Arc<Standing> {
         let rules = replica.rules().rules;
         let known = self.known.standing.read().clone();
-        // The initial standing fits a cluster without rules, but it hasn't checked any proof.
+        // The initial cache entry is valid for a cluster without rules, but hasn't checked any
+        // proof.
         if known.grants.rules == rules && (rules != 0 || self.known.proof.is_none()) {
             return known;
         }
@@ -169,7 +174,7 @@ impl Principal {
             disproved = !user.is_ok_and(|user| proof(&user.password));
         }
         let standing = Arc::new(Standing { grants, disproved, deleted });
-        // A look that began before may end later.
+        // Keep the newer entry: a lookup that began earlier may finish later.
         let mut last = self.known.standing.write();
         if last.grants.rules < standing.grants.rules {
             *last = standing.clone();
@@ -190,7 +195,7 @@ impl std::fmt::Debug for Principal {
     }
 }
 
-/// Seconds since 1970.
+/// Returns the current time in seconds since 1970.
 pub(crate) fn now() -> u64 {
     wall_ms() / 1000
 }

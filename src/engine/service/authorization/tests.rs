@@ -1,4 +1,4 @@
-//! The gate against a model that fits on a page, and the rules' changes against what goes on.
+//! Tests authorization against a small model, and the effect of rule changes on running requests.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ pub fn role(name: &str, rules: Vec<Rule>) -> Command {
     Command::ChangeAccess(AccessChange::PutRole(Role { name: name.to_owned(), rules }))
 }
 
-/// Rules are enforced: root may do everything, alice what these say.
+/// Enforces rules under which root may do everything, and alice what `rules` allow.
 pub fn enforce(world: &World, rules: Vec<Rule>) {
     let all =
         Rule { span: Span::From(Bytes::new()), rights: Rights { read: true, write: true, lock: true, admin: true } };
@@ -83,9 +83,9 @@ fn put(key: &'static str) -> Command {
     Command::Txn(Txn { then: vec![Op::Put(Put::new(key, "v"))], ..Txn::default() })
 }
 
-/// The model: a rule is a prefix and what may be done below it; a request touches keys, each in
-/// some way, and is allowed if for each of them there is a rule. `*` after a key stands for all
-/// that begin so, and needs one rule for all: no two rules here make up a range together.
+/// The model: a rule is a prefix and a verb. A request is allowed if each key and verb that it
+/// touches matches a rule. A `*` after a key means the whole prefix, which a single rule must
+/// cover: no two rules in this test combine into a range.
 fn model(rules: &[(String, char)], touched: &[(String, char)]) -> bool {
     touched.iter().all(|(keys, verb)| {
         let keys = keys.trim_end_matches('*');
@@ -93,7 +93,7 @@ fn model(rules: &[(String, char)], touched: &[(String, char)]) -> bool {
     })
 }
 
-/// A random part of a transaction, with what it touches.
+/// Generates a random operation, and records the keys that it touches.
 fn part(random: &mut SmallRng, depth: usize, touched: &mut Vec<(String, char)>) -> Op {
     let key: String = (0..random.random_range(1..4)).map(|_| if random.random() { 'a' } else { 'b' }).collect();
     let bytes = Bytes::from(key.clone());
@@ -137,7 +137,7 @@ fn part(random: &mut SmallRng, depth: usize, touched: &mut Vec<(String, char)>) 
 }
 
 #[tokio::test]
-async fn random_requests_are_judged_as_by_the_model() {
+async fn random_requests_are_authorized_as_in_the_model() {
     let (world, service) = service();
     enforce(&world, Vec::new());
     let alice = service.asked_by(Principal::named("alice"));
@@ -166,7 +166,7 @@ async fn random_requests_are_judged_as_by_the_model() {
 }
 
 #[tokio::test]
-async fn each_way_through_the_service_is_guarded() {
+async fn every_service_call_checks_permissions() {
     let (world, service) = service();
     enforce(&world, vec![rule("a/", "rwl")]);
     let (alice, root) = (service.asked_by(Principal::named("alice")), service.asked_by(Principal::named("root")));
@@ -207,7 +207,7 @@ async fn each_way_through_the_service_is_guarded() {
 }
 
 #[tokio::test]
-async fn what_goes_on_ends_when_the_rules_forbid_it() {
+async fn watches_and_waits_end_when_the_rules_forbid_them() {
     let (world, service) = service();
     enforce(&world, vec![rule("a/", "rwl")]);
     let alice = service.asked_by(Principal::named("alice"));
@@ -249,12 +249,13 @@ async fn what_goes_on_ends_when_the_rules_forbid_it() {
 }
 
 #[tokio::test]
-async fn a_write_that_the_rules_overtake_is_looked_at_again() {
+async fn a_write_is_checked_again_if_the_rules_change_in_flight() {
     let (world, service) = service();
     enforce(&world, vec![rule("a", "w")]);
     let alice = service.asked_by(Principal::named("alice"));
     alice.write(put("a"), None).await.unwrap();
-    // Held up on its way, while the rules change: once for others, once for alice.
+    // Hold the write in flight while the rules change: first so that they still allow it, then so
+    // that they don't.
     for (rules, allowed) in [(vec![rule("a", "wr")], true), (vec![rule("b", "w")], false)] {
         let permits = world.fake.gate.available_permits();
         world.fake.gate.acquire_many(u32::try_from(permits).unwrap()).await.unwrap().forget();
@@ -271,9 +272,10 @@ async fn a_write_that_the_rules_overtake_is_looked_at_again() {
     }
 }
 
-/// From seed 100710: it was told to be refused, and the attempt before it was done.
+/// From simulation seed 100710: a client saw a refusal, although an earlier attempt had been
+/// applied.
 #[tokio::test]
-async fn a_write_that_the_first_rules_overtake_is_looked_at_again() {
+async fn a_write_is_checked_again_if_the_first_rules_arrive_in_flight() {
     for (key, allowed) in [("a", true), ("b", false)] {
         let (world, service) = service();
         let alice = service.asked_by(Principal::named("alice"));
@@ -294,7 +296,7 @@ async fn a_write_that_the_first_rules_overtake_is_looked_at_again() {
 }
 
 #[tokio::test]
-async fn a_write_that_was_done_is_not_told_to_be_forbidden() {
+async fn a_retry_of_an_applied_write_gets_its_reply_after_revocation() {
     let (world, service) = service();
     enforce(&world, vec![rule("a", "w")]);
     let [alice, bob] = ["alice", "bob"].map(|name| service.asked_by(Principal::named(name)));
@@ -337,7 +339,7 @@ async fn a_deletion_releases_only_claims_that_its_caller_may_release() {
 }
 
 #[tokio::test]
-async fn without_rules_requests_are_as_they_always_were() {
+async fn without_rules_requests_stay_readable_by_older_members() {
     let (world, service) = service();
     let alice = service.asked_by(Principal::named("alice"));
     let session = alice.open_session(10_000, String::new(), None).await.unwrap();
@@ -349,7 +351,7 @@ async fn without_rules_requests_are_as_they_always_were() {
 
 /// A protocol can combine queries into one.
 #[test]
-fn questions_together_need_what_each_needs() {
+fn combined_queries_need_the_permissions_of_each() {
     let range = |key: &'static str| Range::new(Select::Span(Span::Key(key.into())));
     assert_eq!((range("a"), range("b")).needs(), [range("a").needs(), range("b").needs()].concat());
 }

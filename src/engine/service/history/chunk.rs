@@ -3,9 +3,9 @@
 use ringfence_core::{SessionId, Token};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Holds in a full chunk.
+/// Maximum number of holds in a chunk.
 const RECORDS: usize = 512;
-/// Bytes of names, owners and reasons in a full chunk.
+/// Maximum bytes of names, owners and reasons in a chunk.
 const TEXT_BYTES: usize = 32 << 10;
 
 /// The way in which a claim ended.
@@ -36,13 +36,13 @@ pub struct Hold<T> {
     pub session: SessionId,
     /// The fencing token.
     pub token: Token,
-    /// The time of the claim.
+    /// When the claim was made.
     pub claimed_wall_ms: u64,
-    /// The time of the grant; `None` if the claim never got the lock.
+    /// When the claim got the lock; `None` if it never did.
     pub granted_wall_ms: Option<u64>,
-    /// The time of the end.
+    /// When the claim ended.
     pub ended_wall_ms: u64,
-    /// The cause of the end.
+    /// Why the claim ended.
     pub ending: Ending,
 }
 
@@ -58,10 +58,10 @@ impl<T> Hold<T> {
 /// The start and the end of a text in its chunk.
 type Place = (u32, u32);
 
-/// Holds in the order of their ends.
+/// A block of finished holds, in the order in which they ended.
 #[derive(Clone, Default)]
 pub(super) struct Chunk {
-    /// Each with the hash of its name.
+    /// The holds, each with the hash of its lock's name.
     records: Vec<(u64, Hold<Place>)>,
     text: Vec<u8>,
 }
@@ -81,14 +81,14 @@ impl Chunk {
         full
     }
 
-    /// Visits the holds whose name's hash passes the filter, with that hash.
+    /// Iterates over the holds whose name's hash passes the filter, with that hash.
     pub fn newest_first(&self, wanted: impl Fn(u64) -> bool) -> impl Iterator<Item = (u64, Hold<&[u8]>)> {
         let text = |&(start, end): &Place| &self.text[start as usize..end as usize];
         let records = self.records.iter().rev().filter(move |(hash, _)| wanted(*hash));
         records.map(move |(hash, hold)| (*hash, hold.map(text)))
     }
 
-    /// The end of the newest hold.
+    /// When the newest hold ended.
     pub fn last_wall_ms(&self) -> u64 {
         self.records.last().map_or(0, |(_, hold)| hold.ended_wall_ms)
     }

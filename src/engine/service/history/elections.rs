@@ -11,19 +11,19 @@ use ringfence_core::{Span, State};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Further elections appear as locks. So many marks fit in a report of 400 KB.
+/// Maximum number of marks, which fit in a report of 400 KB. Further elections appear as locks.
 const MARKS_MAX: usize = 50_000;
 /// A mark outlasts its queue by this time, since a campaign marks the name before it claims it.
 const GRACE: Duration = Duration::from_secs(15);
 
-/// Marks by the hashes of their names.
+/// The names that are marked as elections, keyed by their hashes.
 #[derive(Default)]
 pub(crate) struct Elections(Mutex<BTreeMap<u64, Mark>>);
 
 struct Mark {
     seen: Instant,
-    /// This member saw the campaign or the queue. Other marks aren't passed on, or members would
-    /// remind each other for ever.
+    /// This member saw the campaign or the queue itself. It passes on only such marks, or members
+    /// would keep each other's marks alive for ever.
     is_confirmed: bool,
 }
 
@@ -48,7 +48,7 @@ impl Elections {
         ElectionNames(self.0.lock().keys().copied().collect())
     }
 
-    /// The marks for other members.
+    /// Returns the marks that this member has confirmed itself, to pass on to other members.
     pub(super) fn confirmed(&self) -> Vec<u64> {
         self.0.lock().iter().filter(|(_, mark)| mark.is_confirmed).map(|(hash, _)| *hash).collect()
     }

@@ -16,14 +16,15 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::chunk::{Chunk, Ending, Hold};
 use crate::proposer::wall_ms;
 
-/// Holds that a lock keeps. It also keeps as many waits that ended without the lock.
+/// The number of holds kept per lock. As many waits that ended without the lock are kept too.
 pub(super) const HOLDS_PER_LOCK: usize = 100;
-/// Chunks of all locks together, 80 KiB each. Beyond that the oldest is dropped.
+/// Maximum number of chunks for all locks, 80 KiB each. Beyond that the oldest is dropped.
 pub(super) const CHUNKS_MAX: usize = 200;
-/// Thinning waits for this many new chunks, so it visits each hold only a few times.
+/// The number of new chunks after which old holds are pruned, so that pruning visits each hold only
+/// a few times.
 const CHUNKS_PER_THINNING: usize = CHUNKS_MAX / 4;
-/// Forced releases that are kept as events, and expiries. They have separate bounds, since one
-/// dead client can cause thousands of expiries.
+/// Maximum number of forced releases kept as events, and of expiries. They have separate limits,
+/// since one dead client can cause thousands of expiries.
 const INCIDENTS_MAX: usize = 1000;
 /// Stands for all claims of a session. No claim has this token.
 const ALL_CLAIMS: Token = 0;
@@ -36,11 +37,12 @@ pub(crate) struct Holds(Mutex<Log>);
 
 #[derive(Default)]
 struct Log {
-    /// Oldest first.
+    /// The full chunks, oldest first.
     full: VecDeque<Arc<Chunk>>,
     open: Chunk,
     chunks_since_thinning: usize,
-    /// Holds that ended earlier may be missing. `None` until an entry is applied.
+    /// The start of the history: holds that ended earlier may be missing. `None` until an entry is
+    /// applied.
     since_wall_ms: Option<u64>,
     forced: VecDeque<Incident>,
     expired: VecDeque<Incident>,
@@ -212,14 +214,14 @@ pub(crate) struct HoldsSnapshot {
     since_wall_ms: u64,
 }
 
-/// The past of one lock.
+/// The history of one lock.
 #[derive(Debug, Default)]
 pub struct LockHistory<'a> {
     /// The last holds, newest first.
     pub holds: Vec<Hold<&'a [u8]>>,
     /// The last waits that ended without the lock, newest first.
     pub gave_up: Vec<Hold<&'a [u8]>>,
-    /// Holds that ended earlier may be missing.
+    /// The start of the history. Holds that ended earlier may be missing.
     pub since_wall_ms: u64,
 }
 

@@ -62,7 +62,7 @@ fn rounded(value: f64) -> f64 {
     (value * 100.0).round() / 100.0
 }
 
-/// The cluster's work during some time.
+/// The cluster's work during an interval.
 #[derive(Default)]
 pub(super) struct Work {
     pub time: Duration,
@@ -90,7 +90,7 @@ impl Work {
 
 type Sample = (Load, Arc<Waiters>);
 
-/// Both series, oldest first.
+/// The fine and the coarse series of samples, oldest first.
 #[derive(Default)]
 pub(crate) struct Samples {
     fine: VecDeque<Sample>,
@@ -101,7 +101,7 @@ pub(crate) struct Samples {
 }
 
 impl Samples {
-    /// Ends a fine step.
+    /// Adds the sample for a fine step that has just ended.
     pub(super) fn push(&mut self, wall_ms: u64, work: &Work, waiters: Waiters) {
         let waiters = Arc::new(waiters);
         let push = |series: &mut VecDeque<Sample>, most: u32, work: &Work| {

@@ -32,11 +32,12 @@ use crate::{
 const POLL_EVERY: Duration = Duration::from_secs(2);
 /// A change of leader causes a poll after this time, so that the poll doesn't delay the election.
 const SETTLE: Duration = Duration::from_millis(200);
-/// A hanging member delays another's stop by at most this time.
+/// The timeout for announcing a stop, so that a hung member doesn't delay it for long.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_millis(300);
-/// The history's memory lasts longer than this at the highest rate of locks.
+/// The interval between checks for thinning. Even at the highest lock rate, the history takes
+/// longer to fill.
 const THIN_EVERY: Duration = Duration::from_millis(500);
-/// Disks rarely change their size.
+/// The interval between measurements of the disk's size, which rarely changes.
 const DISK_EVERY: Duration = Duration::from_secs(60);
 
 /// Fills the history until the server stops.
@@ -83,7 +84,7 @@ async fn thin(history: &History) {
         sleep(THIN_EVERY).await;
         if history.holds.needs_thinning() {
             let holds = history.holds.clone();
-            // It fails only when the runtime ends.
+            // This fails only when the runtime shuts down.
             let _ = blocking(move || holds.thin()).await;
         }
     }

@@ -7,9 +7,9 @@ use ringfence_proto::{
     v1::MemberStatus,
 };
 
-/// Changes of state that are kept for each member, and events for all: one a minute for a day.
+/// Maximum number of state changes kept per member, and of events in total: one a minute for a day.
 const CHANGES_MAX: usize = 1440;
-/// Changes of leader that are kept.
+/// Maximum number of leader changes kept.
 const TAKEOVERS_MAX: usize = 100;
 /// Members start one after the other, so one that never answered isn't down before this time.
 const START_GRACE_MS: u64 = 10_000;
@@ -21,9 +21,9 @@ pub enum MemberState {
     Leads,
     /// It answers.
     Up,
-    /// It announced that it was told to stop.
+    /// The member announced a clean shutdown.
     Stopped,
-    /// It doesn't answer, and announced nothing.
+    /// The member doesn't answer, and didn't announce a shutdown.
     Down,
 }
 
@@ -55,7 +55,7 @@ pub struct MemberEvent {
     pub change: MemberChange,
 }
 
-/// One member's past.
+/// One member's history.
 #[derive(Clone, Debug, Default)]
 pub struct MemberRecord {
     /// Each state with the wall time of its start, oldest first.
@@ -106,7 +106,7 @@ impl MemberRecord {
         });
         let is_new_process = answer.process.map_or(restarted.is_some(), |now| Some(now) != self.stopped_process);
         if self.state() == Some(MemberState::Stopped) && !is_new_process {
-            // It still answers while it stops.
+            // A stopping member still answers, so don't count it as up again.
             self.last_answer = last;
             return None;
         }
@@ -126,12 +126,12 @@ impl MemberRecord {
     }
 }
 
-/// The past of the cluster's members. Every caller may see it, like their status.
+/// The history of the cluster's members. Any caller may see it, like their status.
 #[derive(Clone, Debug, Default)]
 pub struct Roster {
     /// The present members by node id.
     pub members: BTreeMap<u64, MemberRecord>,
-    /// Oldest first.
+    /// The members' changes, oldest first.
     pub events: VecDeque<MemberEvent>,
     /// The changes of leader by term.
     pub takeovers: BTreeMap<u64, Takeover>,
@@ -163,7 +163,7 @@ impl Roster {
             }
             member.disk_total_bytes = report.map(|report| report.disk_total_bytes).filter(|bytes| *bytes > 0);
         } else if member.is_up() {
-            // Its successor knows better when a leader was lost.
+            // If the member was a lost leader, its successor's report has the more exact time.
             let seen_ms = member.last_answer.as_ref().map_or(0, |answer| answer.wall_ms);
             let lost = self.takeovers.values().next_back().filter(|takeover| {
                 takeover.previous == node && takeover.reason() == TakeoverReason::Lost && takeover.wall_ms > seen_ms

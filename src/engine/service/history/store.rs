@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::{elections::Elections, holds::Holds, load::Samples, roster::Roster};
 use crate::proposer::wall_ms;
 
-/// Changes of leader in a report. They outlast a rolling restart this way.
+/// The number of leader changes in a report. Passing them on lets them survive a rolling restart.
 const TAKEOVERS_REPORTED: usize = 16;
 
 /// One member's record of the recent past.

@@ -98,7 +98,7 @@ fn samples_cover_an_hour_finely_and_a_day_by_minutes() {
 }
 
 #[test]
-fn the_percentile_is_of_new_values_only() {
+fn the_percentile_counts_only_new_values() {
     let (mut latencies, mut now) = (Latencies::default(), [1100; 17]);
     // Of 100 new values, 98 took up to 0.1 ms, and two between 5 and 10 ms.
     now[..6].fill(1098);

@@ -22,7 +22,7 @@ pub(crate) struct Waiters {
 }
 
 impl Waiters {
-    /// Visits all queues. Call it on a blocking thread.
+    /// Counts the waiters in all queues. Call it on a blocking thread.
     pub(super) fn count(state: &State, elections: &ElectionNames) -> Self {
         let access = state.read(&Access).unwrap_or_default();
         let rules = access.roles.iter().flat_map(|role| &role.rules).map(|rule| interval(&rule.span));
@@ -44,7 +44,8 @@ impl Waiters {
         Self { total, sections: (sections.len() <= SECTIONS_MAX).then_some(sections) }
     }
 
-    /// The waiters for these names, if the sample can tell.
+    /// Returns the number of waiters for these lock names, or `None` if the sample kept only a
+    /// total.
     pub fn among(&self, names: &KeySet) -> Option<u64> {
         if names.is_everything() {
             return Some(self.total);

@@ -1,7 +1,7 @@
 //! The errors of reads.
 
-/// Why a read can't be answered as fresh as it was asked for. Reads change nothing: ask again, here
-/// or elsewhere.
+/// Why a read can't be answered with the requested freshness. Reads change nothing, so retry on
+/// this member or another.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// No leader with a quorum was found in time.
@@ -10,18 +10,18 @@ pub enum ReadError {
     /// This node did not catch up in time, or can't while its disk stalls.
     #[error("this member has applied up to {applied}, and {wanted} was asked for")]
     Behind {
-        /// The revision, or the log index, that was to be reached.
+        /// The revision or log index that the read needed.
         wanted: u64,
         /// The revision or index that is applied.
         applied: u64,
     },
-    /// Too many reads wait here already: ask again after this time.
+    /// Too many reads are already waiting on this member.
     #[error("too many reads wait on this member")]
     Overloaded {
         /// When to ask again, in milliseconds.
         retry_after_ms: u64,
     },
-    /// This node stops.
+    /// This node is stopping.
     #[error("this member is stopping")]
     Stopping,
 }

@@ -1,10 +1,9 @@
-//! Long reads: of many keys, or with large answers. They have budgets of their own, so that a
-//! client that reads everything holds up neither renewals nor writes, and takes no more memory than
-//! it may.
+//! Budgets for long reads: those that visit many keys or have large answers. They keep a client
+//! that reads everything from delaying renewals and writes, or taking unbounded memory.
 //!
-//! A read of many keys runs on a thread beside those that serve connections. A large answer counts
-//! until its last byte was handed to the connection, or it was given up: the protocol's crate sees
-//! to that. Reads that find a budget used up wait in line for it.
+//! A read of many keys runs on a blocking thread. A large answer counts against the budget until
+//! its last byte is handed to the connection, or it is dropped; the protocol's crate ensures that.
+//! Reads queue for a budget that is used up.
 
 use std::sync::Arc;
 
@@ -21,21 +20,22 @@ use crate::{
     memory,
 };
 
-/// A read that looks at more keys is a long one. So many take about a tenth of a millisecond.
+/// A read that visits more keys counts as long. This many take about a tenth of a millisecond.
 const KEYS_MANY: usize = 1000;
-/// Bytes from which on an answer is counted.
+/// Answers of at least this many bytes count against a budget.
 const LARGE_BYTES: usize = 64 << 10;
-/// Bytes of an answer that native clients take at most. Up to here answers have a budget of their
-/// own, so that a page of keys never waits for a client that reads the whole state.
+/// The largest answer that native clients accept. Answers up to this size have their own budget, so
+/// that a page of keys never waits for a client that reads the whole state.
 const PAGE_BYTES: usize = 4 << 20;
-/// Bytes of all answers up to that size at a time.
+/// The budget for all answers of up to `PAGE_BYTES` together.
 const PAGES_BYTES_MAX: usize = 64 << 20;
-/// Bytes of all larger answers at a time: one list of a large Kubernetes cluster. An answer that is
-/// larger still takes all of it.
+/// The budget for all larger answers together: one list of a large Kubernetes cluster. An even
+/// larger answer takes the whole budget.
 const LISTS_BYTES_MAX: usize = 256 << 20;
-/// Lists that are read page by page at a time. Each has a page in memory, and may take minutes.
+/// Maximum number of lists streamed page by page at once. Each has a page in memory, and may take
+/// minutes.
 const LISTS_BY_PAGES_MAX: usize = 32;
-/// The part of the machine's memory that larger answers may take where there is little.
+/// On a small machine, the budget for larger answers is its memory divided by this.
 const LISTS_PART_OF_MEMORY: u64 = 8;
 
 /// The budgets of long reads. Clones share them.
@@ -51,13 +51,13 @@ pub struct LongReads {
 /// An answer's share of the memory for answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Size {
-    /// Its bytes, if it is made at once.
+    /// The size in bytes of an answer that is built at once.
     Bytes(usize),
-    /// It is made page by page, each when its client has room for it.
+    /// The answer is built page by page, as its client consumes it.
     ByPages,
 }
 
-/// Something that answers share.
+/// A limited resource that answers share.
 #[derive(Clone)]
 struct Budget {
     most: u32,
@@ -83,7 +83,7 @@ impl From<OwnedSemaphorePermit> for AnswerPermit {
 }
 
 impl Default for LongReads {
-    /// As many run at a time as leave half of the processors to everybody else.
+    /// Lets long reads use at most half of the CPUs.
     fn default() -> Self {
         let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let memory = memory::limit().and_then(|bytes| usize::try_from(bytes / LISTS_PART_OF_MEMORY).ok());
@@ -99,24 +99,26 @@ impl Default for LongReads {
 }
 
 impl LongReads {
-    /// This one is long.
+    /// Whether this range is a long read.
     ///
     /// # Errors
-    /// The refusal of a question that makes no sense.
+    /// The refusal of an invalid range.
     pub fn is_long(replica: &Replica, range: &Range) -> Result<bool, Refusal> {
         match &range.select {
             Select::Span(Span::Key(_)) => Ok(false),
-            // At a former revision there is more to look at than the keys of now.
+            // A read at a past revision must also visit the history, so the live keys don't bound
+            // it.
             _ if range.revision != 0 => Ok(true),
             select => replica.read(&LargerThan { select: select.clone(), keys: KEYS_MANY }),
         }
     }
 
-    /// Runs a long read when its turn has come. Cancel safe; what runs already goes on to its end.
+    /// Runs a long read once a thread is free. Cancel safe; a read that has started runs to its
+    /// end.
     ///
     /// # Errors
-    /// [`ReadError::Overloaded`] if as many wait as may wait for any reads. [`ReadError::Stopping`]
-    /// at the end of the runtime.
+    /// [`ReadError::Overloaded`] if too many reads are waiting. [`ReadError::Stopping`] if the
+    /// runtime shuts down.
     pub async fn run<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Result<T, ReadError> {
         let place = self.waiting.clone().try_acquire_owned().map_err(|_| OVERLOADED)?;
         let turn = self.running.clone().acquire_owned().await.map_err(|_| ReadError::Stopping)?;
@@ -129,11 +131,10 @@ impl LongReads {
         blocking(work).await.map_err(|_| ReadError::Stopping)
     }
 
-    /// Takes what an answer of so many bytes needs of the budget. `None`: it is small, and not
-    /// counted.
+    /// Reserves budget for an answer of this size. `None` for a small answer, which isn't counted.
     ///
     /// # Errors
-    /// [`ReadError::Overloaded`] if there isn't as much left, or others wait for it.
+    /// [`ReadError::Overloaded`] if too little budget is left, or other reads wait for it.
     pub fn hold(&self, bytes: usize) -> Result<Option<AnswerPermit>, ReadError> {
         self.try_hold(Size::Bytes(bytes))
     }
@@ -145,7 +146,7 @@ impl LongReads {
         Ok(Some(held.into()))
     }
 
-    /// As [`LongReads::hold`], and waits in line until there is as much left. Cancel safe.
+    /// As [`LongReads::hold`], but queues until enough budget is free. Cancel safe.
     ///
     /// # Errors
     /// [`ReadError::Overloaded`] as for [`LongReads::run`].
@@ -193,7 +194,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn large_answers_are_counted_until_they_are_gone_and_others_wait() {
+    async fn large_answers_hold_their_budget_until_dropped() {
         let long = LongReads::default();
         assert!(long.hold(LARGE_BYTES - 1).unwrap().is_none());
         let pages: Vec<_> =
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_list_of_any_size_has_its_turn_and_holds_up_no_page() {
+    async fn a_list_of_any_size_gets_its_turn_and_delays_no_page() {
         let long = LongReads::default();
         let whole = long.hold(usize::MAX).unwrap().unwrap();
         let mut next = Box::pin(long.wait_for(Size::Bytes(usize::MAX)));

@@ -1,10 +1,12 @@
-//! Reads: how fresh the applied state must be before a question is put to it.
+//! Waits until the applied state is fresh enough for a read.
 //!
-//! A linearizable read needs an index that covers everything acknowledged before the read came: the
-//! leader gives it after a quorum has confirmed that it still leads, and the read goes on once this
-//! node has applied so much. Reads that come while rounds are under way share the next one, so that
-//! many readers cost no more than a few rounds; where most of those who were answered ask again at
-//! once, the next one waits for them ([`ringfence_replica::BatchDelay`]).
+//! A linearizable read needs a read index, which covers every write acknowledged before the read
+//! arrived. The leader returns it once a quorum has confirmed its leadership, and the read
+//! continues when this node has applied that index.
+//!
+//! Reads that arrive during a round share the next one, so many readers need only a few rounds. If
+//! most of the clients just answered read again at once, the next round waits for them
+//! ([`ringfence_replica::BatchDelay`]).
 
 mod errors;
 mod long;
@@ -34,14 +36,14 @@ pub use self::{
     long::{AnswerPermit, LongReads, Size},
 };
 
-/// How long a read waits: for a leader, for a quorum, and for this node to catch up, together.
+/// The total time that a read waits for a leader, a quorum, and this node to catch up.
 pub const PATIENCE: Duration = Duration::from_secs(5);
-/// Rounds on the way at the same time: with one alone a read would wait for two of them.
+/// Maximum number of concurrent rounds. With only one, a read would often wait for two rounds.
 const ROUNDS_MAX: usize = 4;
-/// How long a round waits for those who were just answered. They come from one connection each, on
-/// a machine that may be busy with them.
+/// How long a round waits for the clients that were just answered. Each has its own connection, and
+/// the machine may be busy serving them.
 const ROUND_DELAY: Duration = Duration::from_millis(3);
-/// How long is waited after a failure before asking again, unless the leader changes sooner.
+/// The pause after a failed attempt, unless the leader changes sooner.
 const BACK_OFF: Duration = Duration::from_millis(25);
 
 /// Waits until reads are fresh enough. Clones share their state.
@@ -56,7 +58,7 @@ struct Inner {
     consensus: ConsensusSlot,
     acknowledged: Arc<Acknowledged>,
     rounds: Mutex<Rounds>,
-    /// As many take part in the next round as it waits for.
+    /// Signals that the delayed round has as many reads as it waits for.
     assembled: Notify,
     long: LongReads,
     #[cfg(not(madsim))]
@@ -71,13 +73,13 @@ struct Rounds {
     /// The number of reads in the running rounds.
     in_rounds: usize,
     delay: BatchDelay,
-    /// So many must take part in the next round, which waits for them.
+    /// The number of reads that the next round waits for, if it is being delayed.
     wanted: Option<usize>,
 }
 
 impl Rounds {
-    /// Whether another one begins beside those that run. Not while one is to carry all who were
-    /// answered.
+    /// Whether another round may start beside the running ones. During a batch delay, only one
+    /// round may run.
     fn may_begin(&self) -> bool {
         let max = if self.delay.target(Instant::now()).is_some() { 1 } else { ROUNDS_MAX };
         #[cfg(madsim)]
@@ -87,7 +89,7 @@ impl Rounds {
 }
 
 impl Reader {
-    /// A reader over the same node as this proposer.
+    /// Creates a reader that uses the same node as this proposer.
     pub fn new(replica: Arc<Replica>, proposer: &Proposer, stopping: Stopping) -> Self {
         let consensus = proposer.consensus();
         let rounds = Mutex::new(Rounds { delay: BatchDelay::new(ROUND_DELAY), ..Rounds::default() });
@@ -106,8 +108,8 @@ impl Reader {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Waits until the state of this node holds everything that was acknowledged, on whatever
-    /// member, before this call. At most [`PATIENCE`]. Cancel safe.
+    /// Waits until this node has applied every write that any member acknowledged before this call.
+    /// Waits at most [`PATIENCE`]. Cancel safe.
     ///
     /// # Errors
     /// See [`ReadError`].
@@ -118,7 +120,7 @@ impl Reader {
         self.confirmed().await
     }
 
-    /// As [`Reader::linearizable`], however many wait.
+    /// As [`Reader::linearizable`], without the limit on waiting reads.
     async fn confirmed(&self) -> Result<(), ReadError> {
         let (began, unplaced) = (Instant::now(), self.inner.acknowledged.unplaced());
         let index = self.index().await?;
@@ -170,7 +172,7 @@ impl Reader {
         }
     }
 
-    /// Waits up to [`PATIENCE`] until the state of this node has this revision, and then for
+    /// Waits up to [`PATIENCE`] until this node has applied this revision, and then for
     /// [`Reader::own_writes`]. Cancel safe.
     ///
     /// # Errors
@@ -195,8 +197,7 @@ impl Reader {
         &self.inner.long
     }
 
-    /// Index of the last log entry that was committed before this call, as the leader knows it. At
-    /// most [`PATIENCE`]. Cancel safe.
+    /// Returns the leader's commit index as of this call. Waits at most [`PATIENCE`]. Cancel safe.
     ///
     /// # Errors
     /// [`ReadError::NoLeader`], [`ReadError::Stopping`].
@@ -204,10 +205,10 @@ impl Reader {
         self.index().await
     }
 
-    /// A read index, for another member that asks because this one leads.
+    /// Returns a read index for a follower's forwarded request.
     ///
     /// # Errors
-    /// [`ReadError::NoLeader`] at once if this node doesn't lead.
+    /// [`ReadError::NoLeader`] at once if this node isn't the leader.
     pub(crate) async fn index_here(&self) -> Result<u64, ReadError> {
         match self.inner.consensus.get() {
             Some(node) if node.leadership().is_me => self.index().await,
@@ -216,7 +217,8 @@ impl Reader {
         }
     }
 
-    /// Returns `None` if the time is over, or a full or stalled disk keeps entries from arriving.
+    /// Awaits `wait`. Returns `None` on timeout, or if a full or stalled disk keeps entries from
+    /// arriving.
     async fn bounded(&self, patience: Duration, wait: impl Future<Output = ()>) -> Result<Option<()>, ReadError> {
         let mut wait = std::pin::pin!(wait);
         tokio::select! {
@@ -227,7 +229,7 @@ impl Reader {
         }
     }
 
-    /// Takes part in a round that begins after now.
+    /// Joins a round that starts after this call, and returns its read index.
     async fn index(&self) -> Result<u64, ReadError> {
         let (answer, receiver) = oneshot::channel();
         let start = {
@@ -254,7 +256,7 @@ async fn held_up(consensus: &ConsensusSlot) {
     }
 }
 
-/// Rounds, one after the other, as long as somebody waits.
+/// Runs rounds one after another, as long as reads are waiting.
 async fn run(inner: Arc<Inner>) {
     loop {
         inner.assemble().await;
@@ -294,11 +296,12 @@ impl Rounds {
         Some(std::mem::take(&mut self.waiting))
     }
 
-    /// A round has ended in which so many took part, who are answered now.
+    /// Records the end of a round that answers this many reads.
     fn ended(&mut self, answered: usize) {
         self.in_rounds -= answered;
         match self.wanted {
-            // They were in a round of their own.
+            // These reads ran in a separate round, so give their clients time to join the delayed
+            // one.
             Some(_) => self.delay.restart(Instant::now()),
             None => self.delay.answered(answered, answered, self.waiting.len() + self.in_rounds, Instant::now()),
         }
@@ -306,8 +309,8 @@ impl Rounds {
 }
 
 impl Inner {
-    /// Waits for those who were answered just now to ask again, where that pays: see
-    /// [`BatchDelay`]. One round at a time does.
+    /// Waits for the clients that were just answered to read again, if that pays off; see
+    /// [`BatchDelay`]. Only one round waits at a time.
     async fn assemble(&self) {
         let mut first = true;
         loop {
@@ -326,14 +329,14 @@ impl Inner {
                 until - now
             };
             first = false;
-            // Time that is over is nothing to be told of, and rounds that ended meanwhile may have
-            // given more.
+            // A timeout is no error: the loop checks the deadline again, which other rounds may
+            // have extended.
             let _ = timeout(left, self.assembled.notified()).await;
         }
     }
 }
 
-/// Asks the leader, until it answers or the patience is over.
+/// Asks the leader for a read index, and retries until it answers or the time is up.
 async fn round(inner: &Inner) -> Result<u64, ReadError> {
     let give_up = Instant::now() + PATIENCE;
     loop {
@@ -362,7 +365,7 @@ async fn round(inner: &Inner) -> Result<u64, ReadError> {
     }
 }
 
-/// `None`: ask again.
+/// Makes one attempt to get a read index. `None` means that the caller should retry.
 async fn ask(node: &Arc<dyn Consensus>, left: Duration) -> Option<Result<u64, ReadError>> {
     let seen = node.leadership();
     if seen.is_me {
@@ -380,7 +383,7 @@ async fn ask(node: &Arc<dyn Consensus>, left: Duration) -> Option<Result<u64, Re
     tokio::select! {
         biased;
         index = node.forward_read_index(leader, left) => index.ok().map(Ok),
-        // A leader that has fallen silent would keep the round waiting until its time is over.
+        // Stop at a leader change: a silent leader would block the round until its timeout.
         _ = node.leadership_changed(&seen) => None,
     }
 }
@@ -408,7 +411,7 @@ const CONTACT_CHECK_EVERY: Duration = Duration::from_secs(2);
 const CUT_OFF_GRACE: Duration = Duration::from_millis(500);
 
 impl QuorumContact {
-    /// Asks through this reader.
+    /// Creates a check that uses this reader.
     pub fn new(reader: Reader) -> Self {
         Self { reader, listeners: Arc::default() }
     }

@@ -1,4 +1,4 @@
-//! Answers that wait for room, and lists by pages.
+//! Tests answers that wait for the memory budget, and paged lists.
 
 use bytes::Bytes;
 use ringfence_core::{
@@ -19,7 +19,7 @@ fn txn(op: Op) -> Command {
     Command::Txn(Txn { then: vec![op], ..Txn::default() })
 }
 
-/// Keys with values of so many bytes.
+/// Puts these keys, with values of this size.
 fn put(world: &World, keys: &[&'static [u8]], bytes: usize) {
     keys.iter().for_each(|key| apply(world, vec![txn(Op::Put(Put::new(*key, vec![0; bytes])))]));
 }
@@ -29,7 +29,7 @@ fn all() -> Range {
 }
 
 #[tokio::test]
-async fn an_answer_without_room_waits_and_is_then_of_the_newest_state() {
+async fn an_answer_waits_for_budget_and_then_reads_the_newest_state() {
     let (world, service) = service();
     put(&world, &[b"a", b"b", b"c", b"d", b"e"], 1_500_000);
     let held = world.reader.long().hold(usize::MAX).unwrap();
@@ -39,7 +39,7 @@ async fn an_answer_without_room_waits_and_is_then_of_the_newest_state() {
         _ = &mut waiting => panic!("there was no room"),
         () = tokio::time::sleep(std::time::Duration::from_millis(20)) => {}
     }
-    // Others are answered meanwhile.
+    // Smaller answers aren't blocked meanwhile.
     let small = Range::new(Select::Span(Span::Key("a".into())));
     assert!(service.read_in_turn(small, Freshness::Linearizable).await.unwrap().held.is_some());
     put(&world, &[b"f"], 1);
@@ -50,7 +50,7 @@ async fn an_answer_without_room_waits_and_is_then_of_the_newest_state() {
 }
 
 #[tokio::test]
-async fn a_server_that_stops_keeps_nobody_waiting() {
+async fn a_stopping_server_ends_the_wait_for_budget() {
     let (world, service) = service();
     put(&world, &[b"a", b"b", b"c", b"d", b"e"], 1_500_000);
     let _held = world.reader.long().hold(usize::MAX).unwrap();
@@ -59,7 +59,7 @@ async fn a_server_that_stops_keeps_nobody_waiting() {
     assert_eq!(waiting.await.err(), Some(ServiceError::Read(ReadError::Stopping)));
 }
 
-/// The keys of all pages, how many pages there were, and the end.
+/// Reads all pages. Returns their keys, their number, and the list's end.
 async fn told(mut pages: Pages) -> (Vec<Bytes>, usize, ListEnd) {
     let (mut keys, mut count) = (Vec::new(), 0);
     loop {
@@ -73,7 +73,7 @@ async fn told(mut pages: Pages) -> (Vec<Bytes>, usize, ListEnd) {
 }
 
 #[tokio::test]
-async fn pages_tell_what_one_answer_does() {
+async fn pages_return_the_same_as_a_single_answer() {
     let (world, service) = service();
     let longest: &'static [u8] = Box::leak(vec![b'b'; KEY_BYTES_MAX].into_boxed_slice());
     put(&world, &[b"a", b"a/1", longest, b"c", b"\xff", b"\xff\xff"], 700_000);
@@ -105,7 +105,7 @@ async fn pages_tell_what_one_answer_does() {
 }
 
 #[tokio::test]
-async fn all_pages_are_of_one_state() {
+async fn all_pages_come_from_one_revision() {
     let (world, service) = service();
     put(&world, &[b"a", b"b", b"c"], 700_000);
     let revision = world.fake.replica.revision();
