@@ -51,7 +51,7 @@ pub struct Incoming {
     keeper: JoinSet<()>,
 }
 
-/// The limit on files is the whole process's: one warning is enough.
+/// Warns only once, because the limit on open files applies to the whole process.
 static FEW_FILES: Once = Once::new();
 
 impl Incoming {
@@ -103,7 +103,7 @@ impl Incoming {
         Self { sorted: true, ..self }
     }
 
-    /// Where it listens.
+    /// Returns the listening address.
     ///
     /// # Errors
     /// The system's error.
@@ -166,7 +166,7 @@ impl Stream for Incoming {
     }
 }
 
-/// A client that names no protocol speaks HTTP.
+/// Whether the client negotiated a link by ALPN. A client that names no protocol speaks HTTP.
 fn asks_for_link(accepted: &Accepted) -> bool {
     accepted.get_ref().1.alpn_protocol() == Some(ringfence_link::PROTOCOL)
 }
@@ -207,7 +207,7 @@ macro_rules! on_wire {
 #[derive(Clone, Debug)]
 pub struct CertificateName(pub Arc<str>);
 
-/// When the last bytes came on a connection.
+/// The time at which a connection last received bytes.
 #[derive(Clone)]
 pub struct LastHeard(Arc<Mutex<Instant>>);
 
@@ -236,7 +236,7 @@ pub struct Connection {
     silence: Option<Pin<Box<Sleep>>>,
     /// Bytes that were peeked at, and not yet read.
     ahead: Vec<u8>,
-    /// Kept only after a caller has asked for it.
+    /// The time of the last read, tracked only after a caller has asked for it.
     last_heard: Option<LastHeard>,
     has_written: bool,
     _counted: Counted,
@@ -290,7 +290,7 @@ impl Connection {
         subject::name(certificate).map(|name| CertificateName(name.into()))
     }
 
-    /// The whole subject of that certificate.
+    /// The full subject of the client's certificate, if any.
     pub fn certificate_subject(&self) -> Option<String> {
         let Wire::Tls(stream) = &self.wire else { return None };
         subject::whole(stream.get_ref().1.peer_certificates()?.first()?)

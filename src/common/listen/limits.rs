@@ -11,22 +11,23 @@ pub const MESSAGE_BYTES_MAX: usize = 4 << 20;
 /// their writes.
 pub const CALLS_PER_TURN: usize = 64;
 
-/// The most open connections. A client has two: one for gRPC, which takes about 30 KiB when idle,
-/// and a link, which takes 10. So the maximum needs about 650 MiB. Further connections are closed
-/// at once, to protect the open ones.
+/// Maximum number of open connections. A client has two: one for gRPC, which takes about 30 KiB
+/// when idle, and a link, which takes 10. So the maximum needs about 650 MiB. Further connections
+/// are closed at once, to protect the open ones.
 pub const CONNECTIONS_MAX: usize = 32_768;
 
 /// The part of the limit on open files that is reserved for the log, snapshots and peers.
 pub const FILES_RESERVED: usize = 256;
 
-/// The most concurrent calls on one connection or link. Further calls wait.
+/// Maximum number of concurrent calls on one connection or link. Further calls wait.
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 2048;
 
-/// The most long-lived calls on one connection: streams, and waits for a lock. More are refused.
-/// They have their own limit, or a client that waits for many locks couldn't release any.
+/// Maximum number of long-lived calls on one connection: streams, and waits for a lock. More are
+/// refused. They have their own limit, or a client that waits for many locks couldn't release any.
 pub const LASTING_CALLS_MAX: usize = 32_768;
 
-/// The most open requests on an HTTP/2 connection, including those that wait for others to finish.
+/// Maximum number of open requests on an HTTP/2 connection, including those that wait for others to
+/// finish.
 pub const REQUESTS_OPEN_MAX: u32 = 2 * LASTING_CALLS_MAX as u32;
 
 /// The timeout for a connection's first byte. Load balancers and browsers open connections ahead of
@@ -43,10 +44,10 @@ pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for the answer to that ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The most streams that a client may reset before the server has accepted them. One more closes
-/// the connection, as a defence against the rapid reset attack. Honest clients reach the usual
-/// limit of 20: when the server stalls briefly, all calls with short deadlines end together. That
-/// must not break the watches and writes on the same connection.
+/// Maximum number of streams that a client may reset before the server has accepted them. One more
+/// closes the connection, as a defence against the rapid reset attack. Honest clients reach the
+/// usual limit of 20: when the server stalls briefly, all calls with short deadlines end together.
+/// That must not break the watches and writes on the same connection.
 pub const PENDING_RESETS_MAX: usize = STREAMS_PER_CONNECTION_MAX as usize;
 
 /// The largest headers of a call, in bytes. 16 KiB is the usual limit.

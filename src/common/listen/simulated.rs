@@ -51,7 +51,7 @@ pub struct CertificateName(pub Arc<str>);
 pub struct Connection(TcpStream);
 
 impl Connection {
-    /// None: there is no TLS.
+    /// Always `None`, because the simulation has no TLS.
     pub fn certificate_name(&self) -> Option<CertificateName> {
         None
     }

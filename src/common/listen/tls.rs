@@ -21,7 +21,7 @@ mod files {
     use super::TlsFiles;
 
     impl TlsFiles {
-        /// For the client port.
+        /// Returns the TLS sources for the client port.
         pub fn of_client_port(&self) -> Group {
             let file = |path: &std::path::Path| Source::File(path.to_owned());
             Group {
@@ -31,7 +31,8 @@ mod files {
             }
         }
 
-        /// For the peer port of the member that advertises this `host:port`.
+        /// Returns the TLS sources for the peer port of the member that advertises this
+        /// `host:port`.
         pub fn of_peer_port(&self, address: &str) -> Group {
             let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
             Group { member: Some(host.to_owned()), ..self.of_client_port() }
@@ -40,9 +41,9 @@ mod files {
 
     /// TLS for connections from and to other members, from one set of files.
     pub struct BetweenMembers {
-        /// For incoming connections.
+        /// The TLS acceptor, for incoming connections.
         pub acceptor: Acceptor,
-        /// For outgoing connections.
+        /// The TLS connector, for outgoing connections.
         pub connector: Connector,
     }
 

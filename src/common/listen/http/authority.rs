@@ -360,7 +360,7 @@ mod tests {
         for (authority, expected) in [
             (&b"\x41\x0e127.0.0.1:7601"[..], &b"\x41\x0e127.0.0.1:7601"[..]),
             (b"\x41\x8a\x08\x9d\x5c\x0b\x81\x70\xdc\x13\x2e\xbf", b"\x41\x8a\x08\x9d\x5c\x0b\x81\x70\xdc\x13\x2e\xbf"),
-            // An index into the dynamic table, and no authority at all.
+            // These stay unchanged: an index into the dynamic table, and no authority at all.
             (b"\xbe", b"\xbe"),
             (b"", b""),
             // `#initially=[http://127.0.0.1:2379]`, with Huffman's code.
@@ -369,11 +369,11 @@ mod tests {
             (b"\x41\x02\xc3\x9f", b"\x41\x01-"),
             (b"\x40\x0a:authority\x07a:1,b:2", b"\x40\x0a:authority\x01-"),
             (b"\x10\x88\xb8\x3b\x53\x39\xec\x32\x7d\x7f\x04/run", b"\x10\x88\xb8\x3b\x53\x39\xec\x32\x7d\x7f\x01-"),
-            // Empty.
+            // An empty authority is replaced too.
             (b"\x81", b"\x01\x01-"),
             (b"\x00\x0a:authority\x00", b"\x00\x0a:authority\x01-"),
         ] {
-            // After an update of the table's size, and between other fields.
+            // Put the authority after an update of the table's size, and between other fields.
             let between = |authority| [&b"\x3f\xe1\x1f\x83\x44\x02/a"[..], authority, b"\x40\x01a\x02/b"].concat();
             check(&between(authority), &between(expected)).await;
         }

@@ -18,14 +18,14 @@ use futures::stream::{FuturesUnordered, StreamExt};
 
 use crate::limits::CALLS_PER_TURN;
 
-/// Whether a call lasts: see [`Answers::lasts`](super::Answers::lasts).
+/// Whether a call is long-lived; see [`Answers::lasts`](super::Answers::lasts).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Short,
     Lasting,
 }
 
-/// See the module.
+/// A connection's open calls.
 #[derive(Default)]
 pub struct Calls {
     open: FuturesUnordered<Call>,
@@ -41,7 +41,7 @@ impl Calls {
         self.open.push(Call { answers: Box::pin(call), kind, left: self.left.clone() });
     }
 
-    /// How many of a kind are open.
+    /// The number of open calls of a kind.
     pub fn count(&self, kind: Kind) -> usize {
         match kind {
             Kind::Short => self.open.len() - self.lasting,

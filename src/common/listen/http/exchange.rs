@@ -129,7 +129,7 @@ async fn send_begun(mut respond: SendResponse<Bytes>, outcome: BoxFuture<'static
         }
         Some(Err(status)) => {
             let mut trailers = HeaderMap::new();
-            // Leave out what isn't valid in a header.
+            // Ignore the error: it only omits parts of the status that aren't valid in a header.
             let _ = status.add_header(&mut trailers);
             stream.send_trailers(trailers)
         }

@@ -58,11 +58,11 @@ const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 /// The handlers for each kind of request.
 #[derive(Clone)]
 pub struct Answers<C> {
-    /// Calls of gRPC.
+    /// The handler for gRPC calls.
     pub calls: C,
     /// Says by its path whether a call is long-lived: it waits for other clients, or is a stream.
     pub lasts: fn(&str) -> bool,
-    /// All other requests.
+    /// The router for all other requests.
     pub requests: Router,
 }
 

@@ -15,9 +15,9 @@ use crate::{
     limits::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT},
 };
 
-/// See the module.
+/// One connection's keepalive pings.
 pub struct Pings {
-    /// `h2` hands this out once for each connection.
+    /// The ping handle, which `h2` hands out only once for each connection.
     pings: Option<PingPong>,
     heard: LastHeard,
     asked: bool,

@@ -72,7 +72,7 @@ impl<C: Send + 'static> Unary<C> {
 
 /// The message of an answer.
 pub struct Message {
-    /// As it goes on the wire.
+    /// The message with its length prefix, as sent on the wire.
     pub(super) framed: Bytes,
     /// The extensions that the service passes to the transport.
     pub extensions: Extensions,
@@ -118,12 +118,12 @@ async fn read(mut body: RequestBody) -> Result<Bytes, Status> {
     message.complete()
 }
 
-/// The bytes of a message so far.
+/// Buffers the bytes of a message until it is complete.
 #[derive(Default)]
 struct Incomplete(BytesMut);
 
 impl Incomplete {
-    /// The length that it will have, once that is known.
+    /// Returns the message's full length, once its prefix has arrived.
     fn length(&self) -> Result<Option<usize>, Status> {
         let Some((head, _)) = self.0.split_first_chunk::<FRAME_HEAD_BYTES>() else { return Ok(None) };
         let mut head = &head[..];
