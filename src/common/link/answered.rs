@@ -25,12 +25,12 @@ use crate::{
     frames::{ROOM_BYTES, TOGETHER_BYTES},
 };
 
-/// The limits for the side that dialled.
+/// The limits that the accepting side applies to the side that dialled.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules<Come> {
     /// The largest message, in bytes.
     pub bytes_max: usize,
-    /// Recognises a ping. An empty message answers it, unless another message is ready.
+    /// Recognises a ping. It is answered with an empty message, unless another message is ready.
     pub is_question: fn(&Come) -> bool,
     /// A peer that is silent for this long counts as gone; `None` if silence is allowed.
     pub silence_max: Option<Duration>,
@@ -80,7 +80,8 @@ impl<W: Wire, Come: Message + Default, Sent> Stream for Asked<W, Come, Sent> {
                 vigil.heard = true;
             }
             match &message {
-                // `Answered` polls this future's task, and checks for work afterwards.
+                // No wake-up is needed: `Answered` polls this stream, and checks the flag
+                // afterwards.
                 Some(Ok(question)) if (self.is_question)(question) => self.asked.store(true, Ordering::Relaxed),
                 None => return Poll::Ready(Some(Err(Status::cancelled("the other side has gone")))),
                 Some(_) => return Poll::Ready(message),

@@ -16,7 +16,7 @@ pub(crate) const ROOM_BYTES: usize = 1 << 10;
 /// The codec for outgoing (`Sent`) and incoming (`Come`) messages.
 pub struct Frames<Sent, Come> {
     bytes_max: usize,
-    /// A planted mistake: read the last message again.
+    /// Planted bug: read the last message again.
     #[cfg(madsim)]
     again: bool,
     messages: PhantomData<fn(Sent) -> Come>,

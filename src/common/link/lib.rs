@@ -29,7 +29,7 @@ pub use socket::{TcpStream, bound_unread, watch_over};
 /// The ALPN name of all links.
 pub const PROTOCOL: &[u8] = b"ringfence-link";
 
-/// What a link carries.
+/// The kind of traffic on a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Between members: replication, with `AppendRequest` and `LinkAnswer`.

@@ -70,7 +70,7 @@ fn oversized_and_malformed_frames_are_refused() {
 }
 
 #[tokio::test]
-async fn a_link_is_of_the_kind_that_both_sides_name() {
+async fn both_sides_agree_on_the_kind_of_link() {
     for kind in [Kind::Log, Kind::Asks, Kind::Calls, Kind::Watches] {
         let (here, mut there) = duplex(preface::BYTES);
         let kinds = [Kind::Log, kind];
