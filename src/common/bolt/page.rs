@@ -8,7 +8,7 @@ pub const HEAD_BYTES: usize = 16;
 pub const ELEMENT_BYTES: usize = 16;
 /// The size of a bucket element's value: the bucket's root page, and a counter.
 pub const BUCKET_BYTES: usize = 16;
-/// The flag of such an element.
+/// The flag of an element that holds a bucket.
 pub const IS_BUCKET: u32 = 1;
 
 /// Kinds of pages.

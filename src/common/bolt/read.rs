@@ -140,7 +140,7 @@ impl<R: Read + Seek> Database<R> {
         below.into_iter().try_for_each(|page| self.walk_below(page, height + 1, walk))
     }
 
-    /// Reads a page with its overflow.
+    /// Reads a page together with its overflow pages.
     fn page(&mut self, number: u64) -> io::Result<Vec<u8>> {
         let wrong = |what: &str| damaged(&format!("page {number}: {what}"));
         let page_bytes = u64::from(self.meta.page_bytes);

@@ -85,7 +85,7 @@ impl Layout {
     /// that another program has changed it since.
     pub const TRANSACTION: u64 = 1;
 
-    /// Yields all pages. An item is a page with its overflow.
+    /// Yields all pages. Each item is a page together with its overflow pages.
     pub fn pages(&self) -> impl Iterator<Item = Vec<u8>> + Send + '_ {
         let metas = (0..=Self::TRANSACTION).map(|transaction| self.meta(transaction));
         let free_pages = filled(head(FREE_PAGES, kind::FREE_PAGES, 0, 1), 1);
@@ -128,7 +128,7 @@ impl Bucket {
         bucket
     }
 
-    /// The first entry below an element of a level.
+    /// Returns the index of the first leaf entry below an element of a tree level.
     fn first(&self, height: usize, element: usize) -> usize {
         self.levels[..height].iter().rev().fold(element, |element, below| below[element].element)
     }
