@@ -27,7 +27,7 @@ pub enum NotText {
     /// UTF-32.
     #[error("is UTF-32; save it as UTF-8")]
     Utf32,
-    /// Programs, archives, pictures.
+    /// Binary data, such as a program, an archive or a picture.
     #[error("is no text: it has zero bytes")]
     Binary,
 }

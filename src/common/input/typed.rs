@@ -52,7 +52,7 @@ pub fn value(typed: &str, variable: impl Fn(&str) -> Option<String>) -> Result<S
     if single { Ok(bare.to_owned()) } else { with_variables(bare, variable) }
 }
 
-/// The same for a path, where `~` is the home directory.
+/// Like [`value`], for a path: also expands `~` to the home directory.
 ///
 /// # Errors
 /// As [`value`].

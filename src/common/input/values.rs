@@ -40,7 +40,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     Ok(duration.min(DURATION_MAX))
 }
 
-/// The same, but refuses zero.
+/// Like [`duration`], but refuses zero.
 pub fn positive_duration(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         Duration::ZERO => Err("it must be more than nothing; write for example 500ms, 10s, 1m30s".to_owned()),
@@ -79,7 +79,7 @@ pub fn session_id(text: &str) -> Result<u64, String> {
     }
 }
 
-/// The same, but accepts 0 for no session.
+/// Like [`session_id`], but accepts 0 for no session.
 pub fn session_id_or_none(text: &str) -> Result<u64, String> {
     const FORMS: &str =
         "a session's id is up to 16 hex digits, as `ringfence session list` prints it, or 17 to 19 decimal ones";
