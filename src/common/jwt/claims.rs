@@ -7,12 +7,12 @@ use serde_json::Value;
 
 type Rejection = Cow<'static, str>;
 
-/// Clocks may differ by so many seconds.
+/// The allowed clock skew, in seconds.
 pub const LEEWAY: u64 = 60;
-/// Bytes of a message that come from the token.
+/// Maximum bytes of a claim that an error message quotes.
 const QUOTED_BYTES_MAX: usize = 200;
 
-/// The claims of a token whose signature is right. Those that it lacks are null.
+/// The claims of a token with a valid signature. Missing claims are null.
 #[derive(Deserialize)]
 pub(super) struct Claims {
     #[serde(default)]
@@ -28,10 +28,10 @@ pub(super) struct Claims {
 }
 
 impl Claims {
-    /// The subject, and when the token ends, in seconds since 1970.
+    /// Validates the claims. Returns the subject, and the expiry time in seconds since 1970.
     ///
     /// # Errors
-    /// Which claim is missing or another one, and what it must be.
+    /// A message that names the missing or wrong claim, and its required value.
     pub fn check(self, issuer: &str, audience: &str) -> Result<(String, u64), Rejection> {
         let Self { iss, aud, sub, exp, nbf } = self;
         let (issuer, audience) = (Value::from(issuer), Value::from(audience));
@@ -72,18 +72,18 @@ fn is_or_has(claim: &Value, expected: &Value) -> bool {
     claim == expected || claim.as_array().is_some_and(|all| all.contains(expected))
 }
 
-/// `None` if the claim is missing.
+/// Reads a time claim in seconds since 1970. `None` if the claim is missing.
 fn seconds(name: &str, claim: &Value) -> Result<Option<u64>, Rejection> {
     if claim.is_null() {
         return Ok(None);
     }
     let number = claim.as_f64().filter(|number| *number >= 0.0);
     let wrong = || format!("the token's {name} is {}, and must be a number of seconds since 1970", quoted(claim));
-    // A float is cut off at the greatest integer.
+    // The cast drops the fraction, and saturates at the largest integer.
     number.map(|number| Some(number as u64)).ok_or_else(|| wrong().into())
 }
 
-/// As JSON, so that it can't be taken for a part of the message.
+/// Formats a claim as JSON, so that it can't be mistaken for part of the message.
 fn quoted(claim: &Value) -> String {
     let mut text = claim.to_string();
     if text.len() > QUOTED_BYTES_MAX {

@@ -47,7 +47,8 @@ pub(crate) fn parse(contents: &[u8]) -> Result<Vec<Key>, String> {
     if text.starts_with('{') {
         let unusable = |error: serde_json::Error| format!("is no JWKS document, {{\"keys\": […]}}: {error}");
         let Document { keys } = serde_json::from_str(text).map_err(unusable)?;
-        // A damaged key makes the document unusable, so that it doesn't revoke the good one.
+        // Refuse the whole document if a key is damaged. Skipping the key would revoke its valid
+        // version.
         keys.iter().try_for_each(|fields| Jwk::deserialize(fields).map(drop)).map_err(unusable)?;
         return Ok(keys.iter().filter_map(Key::from_jwk).collect());
     }

@@ -35,9 +35,10 @@ use crate::{
 pub const UNKNOWN_KEY: &str = "the token is signed by no key that is known here";
 const NO_OBJECT: &str = "the token's claims are no JSON object";
 
-/// A larger file is the wrong file.
+/// Maximum size of a key file. A larger one must be the wrong file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// No shared secrets: each server that could verify a token could also forge one.
+/// The supported algorithms. None uses a shared secret, with which every server that verifies a
+/// token could also forge one.
 const ALGORITHMS: [Algorithm; 9] = [
     Algorithm::RS256,
     Algorithm::RS384,
@@ -75,7 +76,7 @@ pub struct Issuer {
     keys: Mutex<Keys>,
     /// Counts the changes of the keys.
     generation: AtomicU64,
-    /// The second since 1970 in which the file was read last.
+    /// The time at which the file was last read, in seconds since 1970.
     looked: AtomicU64,
 }
 
@@ -190,7 +191,8 @@ impl Issuer {
         let keys = self.keys.lock().keys.clone();
         let is_named = |key: &&Key| header.kid.is_some() && key.id == header.kid;
         let named = keys.iter().any(|key| is_named(&key));
-        // The claims are checked here, since the library doesn't say what they must be.
+        // Let the library check only the signature: its errors don't say which value a claim must
+        // have.
         let mut signature_alone = Validation::new(header.alg);
         (signature_alone.validate_exp, signature_alone.validate_aud) = (false, false);
         signature_alone.required_spec_claims.clear();
@@ -202,7 +204,7 @@ impl Issuer {
                     let (subject, expiry) = claims.ok_or(NO_OBJECT)?.check(&self.name, &self.audience)?;
                     return Ok(Verified { subject, expiry, claims: token.claims });
                 }
-                // Its signature is right.
+                // The signature is valid, but the claims don't parse.
                 Err(error) if matches!(error.kind(), ErrorKind::Json(_) | ErrorKind::Utf8(_)) => {
                     return Err(NO_OBJECT.into());
                 }
