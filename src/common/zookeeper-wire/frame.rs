@@ -4,7 +4,7 @@ use std::fmt;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// The longest body that a server accepts by default: ZooKeeper's `jute.maxbuffer`, plus room for
+/// The longest body that a server accepts by default: ZooKeeper's `jute.maxbuffer`, plus space for
 /// the path and the ACL. Replies can be longer.
 pub const FRAME_BYTES_MAX: usize = 0xf_ffff + 1024;
 

@@ -42,7 +42,7 @@ pub enum Response {
     Token(Bytes),
     /// Answers `multi`, even a failed one, and `multiRead`.
     Multi(Vec<OpResult>),
-    /// Answers no request.
+    /// A watch event, which answers no request.
     Event(Event),
 }
 
