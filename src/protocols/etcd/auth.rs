@@ -1,5 +1,5 @@
-//! `etcdserverpb.Auth`: the cluster's own users and roles, in etcd's words. A permission to write
-//! is one to lock, too, since etcd's clients take locks by writing keys. The role `root` may do
+//! `etcdserverpb.Auth`: exposes the cluster's users and roles through etcd's API. Write permission
+//! includes lock permission, since etcd clients take locks by writing keys. The role `root` may do
 //! everything.
 
 use std::time::Duration;
@@ -23,28 +23,27 @@ use crate::{
     },
 };
 
-/// The user, and the role, without which etcd's rules aren't enforced.
+/// The name of the user and the role that etcd requires before authentication can be enabled.
 const ROOT: &str = "root";
-/// How long a token is taken that was given for a password. Most clients get another one then.
+/// The lifetime of a token from a password login. Most clients then log in again.
 const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
 
-/// The service.
+/// etcd's `Auth` service.
 pub struct Auth {
     door: Door,
 }
 
 impl Auth {
-    /// Builds it from its parts.
     pub fn new(door: Door) -> Self {
         Self { door }
     }
 }
 
-/// The status of a login that failed.
+/// Converts a failed login to a status.
 ///
-/// Go's client logs in again for each stream. After `UNAVAILABLE` it tries again, unless the text
-/// is one of etcd's own: then it takes the error for a lasting one, and closes its watches for
-/// good. So these texts are no words of etcd's.
+/// The Go client logs in again for each stream. It retries after `UNAVAILABLE`, unless the text is
+/// one of etcd's own: then it treats the error as permanent, and closes its watches for good. So
+/// the retryable errors here avoid etcd's texts.
 fn login_status(error: ServiceError) -> Status {
     match error {
         ServiceError::Unidentified(_) => errors::AUTH_FAILED.into(),
@@ -53,7 +52,7 @@ fn login_status(error: ServiceError) -> Status {
     }
 }
 
-/// Whether rules are enforced. A caller that may not read them learns so from the refusal.
+/// Whether rules are enforced. If the caller may not read them, that refusal proves that they are.
 fn is_enforced(service: &Service) -> Result<bool, Status> {
     match service.look(&Access) {
         Ok((access, _)) => Ok(access.enforced),
@@ -67,7 +66,8 @@ async fn look(service: &Service) -> Result<(AccessAnswer, Option<ResponseHeader>
     Ok((access, header(head)))
 }
 
-/// The same for a caller that is no admin, and may read only its own user and roles.
+/// Like `look`, but a caller that asks about itself gets only its own user and roles, and needn't
+/// be an admin.
 async fn look_at_own(
     service: &Service,
     is_own: impl Fn(&Standing) -> bool + Send,
@@ -78,12 +78,12 @@ async fn look_at_own(
     look(service).await
 }
 
-/// Changes users, roles or rules, by what they are.
+/// Changes users, roles or rules. `change` derives the change from their current state.
 async fn change(
     service: &Service,
     change: impl Fn(&AccessAnswer) -> Result<AccessChange, Known> + Send + Sync,
 ) -> Result<Option<ResponseHeader>, Status> {
-    // The service knows refusals of the state alone.
+    // The service passes on only the state's refusals, so carry etcd's error separately.
     let known = Mutex::new(None);
     let changed = service.change_access(|access| {
         change(access).map_err(|why| {
@@ -97,7 +97,7 @@ async fn change(
     }
 }
 
-/// While rules are enforced, nobody takes from root what it can do.
+/// Refuses to remove the root user or role while rules are enforced.
 fn spare_root(access: &AccessAnswer, name: &str) -> Result<(), Known> {
     if access.enforced && name == ROOT { Err(errors::INVALID_MANAGEMENT) } else { Ok(()) }
 }
@@ -112,7 +112,7 @@ fn role(access: &AccessAnswer, name: &str) -> Result<Role, Known> {
     found.map(|role| Role::clone(role)).ok_or(errors::ROLE_NOT_FOUND)
 }
 
-/// A role without permissions, unless it is the one that has all.
+/// Creates a role without permissions, except for `root`, which gets all of them.
 fn new_role(name: String) -> Role {
     let everything =
         Rule { span: Span::Prefix("".into()), rights: Rights { read: true, write: true, lock: true, admin: true } };
@@ -133,7 +133,7 @@ fn rule(permission: Permission) -> Result<Rule, Status> {
     }
 }
 
-/// A rule as etcd has them. One that only lets somebody lock has no like there.
+/// Converts a rule to an etcd permission. etcd has no equivalent of a lock-only rule.
 fn permission(rule: &Rule) -> Option<Permission> {
     let kind = match (rule.rights.read, rule.rights.write) {
         (true, true) => Type::Readwrite,
@@ -183,7 +183,7 @@ impl auth_server::Auth for Auth {
         let service = self.door.service(&request)?;
         service.taking_part().await.map_err(status)?;
         let revision = service.look(&Access).map_or(0, |(access, _)| access.revision);
-        // etcd's is 1 before there is anything.
+        // etcd's auth revision starts at 1.
         let revision = revision + 1;
         let header = header(service.header(0));
         Ok(Response::new(pb::AuthStatusResponse { header, enabled: is_enforced(&service)?, auth_revision: revision }))
@@ -274,7 +274,7 @@ impl auth_server::Auth for Auth {
     ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
         let service = self.door.service(&request)?;
         let pb::AuthUserGrantRoleRequest { user: name, role: granted } = request.into_inner();
-        // etcd has it from the start.
+        // In etcd the root role always exists, so create it on demand.
         if granted == ROOT && role(&look(&service).await?.0, ROOT).is_err() {
             change(&service, |_| Ok(AccessChange::PutRole(new_role(ROOT.to_owned())))).await?;
         }
@@ -335,7 +335,7 @@ impl auth_server::Auth for Auth {
         if let [everything] = &mut perm[..]
             && name == ROOT
         {
-            // As etcd writes it for this role alone.
+            // etcd reports an empty key for the root role.
             everything.key = "".into();
         }
         Ok(Response::new(pb::AuthRoleGetResponse { header, perm }))
@@ -372,7 +372,7 @@ impl auth_server::Auth for Auth {
         let granted = rule(perm.ok_or(errors::PERMISSION_NOT_GIVEN)?)?;
         let header = change(&service, |access| {
             let mut role = role(access, &name)?;
-            // One permission for the same keys takes the place of the other.
+            // A new permission replaces an existing one for the same keys.
             role.rules.retain(|rule| as_prefix(rule.span.clone()) != granted.span);
             role.rules.push(granted.clone());
             Ok(AccessChange::PutRole(role))

@@ -1,4 +1,4 @@
-//! Large answers, encoded while the calls of others go on.
+//! Encodes large responses without blocking other clients' calls.
 
 use bytes::{Buf, BufMut};
 use prost::{
@@ -7,17 +7,17 @@ use prost::{
 };
 use tokio::task::block_in_place;
 
-/// Bytes from which on an answer is large. Fewer take less than a millisecond.
+/// Responses of at least this size count as large. Smaller ones encode in less than a millisecond.
 pub const LARGE_BYTES: usize = 1 << 20;
 
-/// Does work on a message. If that is large, the other tasks of this thread continue in another one
-/// meanwhile: a list of all keys takes longer than a heartbeat. Needs a runtime with several
-/// threads.
+/// Runs `work`. For a large message, first moves this thread's other tasks to another thread:
+/// encoding a list of all keys takes longer than a heartbeat. Needs a multi-threaded runtime.
 pub fn beside<T>(is_large: bool, work: impl FnOnce() -> T) -> T {
     if is_large { block_in_place(work) } else { work() }
 }
 
-/// A message that may be large: it is encoded, and freed, [beside] others.
+/// A message that may be large. It is encoded and freed through [beside], so that it blocks no
+/// other task.
 #[derive(Debug, Default)]
 pub struct Beside<M: Message + Default> {
     message: M,
@@ -25,7 +25,7 @@ pub struct Beside<M: Message + Default> {
 }
 
 impl<M: Message + Default> Beside<M> {
-    /// This message, which may be large only if `is_counted`.
+    /// Wraps a message. Only one that counts against the memory budget (`is_counted`) can be large.
     pub fn new(message: M, is_counted: bool) -> Self {
         Self { is_large: is_counted && message.encoded_len() >= LARGE_BYTES, message }
     }

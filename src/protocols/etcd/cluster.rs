@@ -1,4 +1,4 @@
-//! `etcdserverpb.Cluster`.
+//! Implements the `etcdserverpb.Cluster` service.
 
 use ringfence_consensus::{Admin, AdminError, Member};
 use ringfence_service::{Freshness, Service};
@@ -11,13 +11,12 @@ use crate::{
     proto::etcdserverpb::{self as pb, cluster_server},
 };
 
-/// The service.
+/// etcd's `Cluster` service.
 pub struct Cluster {
     door: Door,
 }
 
 impl Cluster {
-    /// Builds it from its parts.
     pub fn new(door: Door) -> Self {
         Self { door }
     }
@@ -26,7 +25,8 @@ impl Cluster {
         self.door.members.all().into_iter().map(|member| self.member(member)).collect()
     }
 
-    /// Clients that ask for the members call them at these URLs from then on.
+    /// Converts a member to etcd's form. Clients that sync their endpoints use these URLs from then
+    /// on.
     fn member(&self, member: Member) -> pb::Member {
         let Identity { client_tls, peer_tls, .. } = *self.door.identity;
         let url = |tls, address| vec![format!("{}://{address}", if tls { "https" } else { "http" })];
@@ -45,7 +45,7 @@ impl Cluster {
     }
 }
 
-/// Has the leader change the members, or give leadership away.
+/// Asks the leader to change the membership or transfer leadership.
 pub async fn administer(door: &Door, service: &Service, change: Admin) -> Result<(), Status> {
     let right = door.members.right(service).await.map_err(status)?;
     door.members.admin(right, change).await.map(drop).map_err(refused)
@@ -84,7 +84,8 @@ impl cluster_server::Cluster for Cluster {
         let service = self.door.service(&request)?;
         let id = request.into_inner().id;
         let mut members = self.change(&service, Admin::Remove { id, force: false }).await?;
-        // One that has left may never hear of it.
+        // Drop the member from the list here, because a removed member may never learn of its
+        // removal.
         members.retain(|member| member.id != id);
         Ok(Response::new(pb::MemberRemoveResponse { header: header(service.header(0)), members }))
     }

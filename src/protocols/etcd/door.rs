@@ -20,13 +20,13 @@ use crate::{
 /// The metadata by which a client asks to be refused rather than wait for a leader.
 const NEEDS_LEADER: &str = "hasleader";
 
-/// How long a stream that needs a leader outlives the member's isolation, which may be brief.
+/// How long a stream that requires a leader stays open without one, since the gap may be brief.
 const LEADERLESS_MAX: Duration = Duration::from_secs(1);
 
-/// How often such a stream checks for a leader.
+/// How often a stream that requires a leader checks for one.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// The door. A clone is the same.
+/// The state that etcd's services share. Cheap to clone.
 #[derive(Clone)]
 pub struct Door {
     service: Service,
@@ -38,7 +38,7 @@ pub struct Door {
 /// The cluster's name and use of TLS, for answers about members.
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
-    /// Its name.
+    /// The cluster's name.
     pub cluster_name: String,
     /// Clients connect with TLS.
     pub client_tls: bool,
@@ -47,12 +47,11 @@ pub struct Identity {
 }
 
 impl Door {
-    /// Builds it from its parts.
     pub fn new(service: Service, members: Members, identity: Identity) -> Self {
         Self { service, members, identity: Arc::new(identity) }
     }
 
-    /// The service for this request's caller. Every call begins with it.
+    /// The service for this request's caller. Every handler calls this first.
     ///
     /// # Errors
     /// [`errors::NO_LEADER`] if the request needs a leader, and this member has none. During an
@@ -90,12 +89,12 @@ impl Door {
     }
 }
 
-/// Whether a client asks to be told when there is no leader.
+/// Whether the request carries etcd's "require leader" metadata.
 pub fn needs_leader<T>(request: &Request<T>) -> bool {
     request.metadata().get(NEEDS_LEADER).is_some_and(|value| value == "true")
 }
 
-/// A stream of answers that ends early with a status, if there is one.
+/// Passes `answers` on until `end` resolves, and then fails the stream with that status.
 pub fn until<T: Send + 'static>(
     answers: BoxStream<'static, Result<T, Status>>,
     end: impl Future<Output = Status> + Send + 'static,
@@ -112,19 +111,19 @@ pub fn until<T: Send + 'static>(
     answers.boxed()
 }
 
-/// A header, as etcd's answers have it.
+/// Converts a response header to etcd's form.
 pub fn header(header: Header) -> Option<ResponseHeader> {
     let Header { cluster, member, revision, term, .. } = header;
     Some(ResponseHeader { cluster_id: cluster, member_id: member, revision: signed(revision), raft_term: term })
 }
 
-/// A number that etcd's messages have with a sign.
+/// Converts a number to the signed type of etcd's messages, saturating.
 pub fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// A version of a key. Of a deleted one there is the key, and when that was. Its lease is the
-/// session that it is bound to, from any protocol.
+/// Converts a version to etcd's `KeyValue`. A tombstone has only the key and the mod revision. The
+/// lease is the key's session, from any protocol.
 pub fn key_value(version: KeyVersion) -> mvccpb::KeyValue {
     let KeyVersion { key, value, create_revision, mod_revision, version, session, .. } = version;
     mvccpb::KeyValue {

@@ -1,4 +1,4 @@
-//! Refusals and errors in etcd's codes and texts: its clients compare both.
+//! Maps refusals and errors to etcd's codes and texts, both of which its clients compare.
 
 use ringfence_core::Refusal;
 use ringfence_service::{ServiceError, proposer::WriteError, reader::ReadError};
@@ -17,7 +17,7 @@ impl From<Known> for Status {
     }
 }
 
-/// A table of errors, each with its code and its text.
+/// Defines etcd's errors from a table of codes and texts.
 macro_rules! known {
     ($($name:ident = $code:ident $text:literal;)*) => {
         $(#[doc = $text] pub const $name: Known = Known(Code::$code, $text);)*
@@ -68,32 +68,31 @@ known! {
     AUTH_CHANGED = InvalidArgument "revision of auth store is old";
 }
 
-/// Something that etcd has no words for.
+/// Builds a status for an error that etcd has no text for.
 pub fn own(code: Code, why: impl std::fmt::Display) -> Status {
     Status::new(code, format!("{PREFIX}{why}"))
 }
 
-/// A call that this server doesn't serve.
+/// Builds the status for a call that this server doesn't implement.
 pub fn unserved(why: &str) -> Status {
     own(Code::Unimplemented, why)
 }
 
-/// The status of a call that didn't come through: the port's own word for a message that is too
-/// large.
+/// Translates the transport's error for an oversized message into etcd's.
 #[cfg(not(madsim))]
 pub fn of_transport(status: Status) -> Status {
     let is_known = status.message().starts_with(PREFIX);
     if status.code() == Code::OutOfRange && !is_known { TOO_LARGE.into() } else { status }
 }
 
-/// The status of a call that the service has no answer for.
+/// Converts a service error to etcd's status.
 pub fn status(error: ServiceError) -> Status {
     match error {
         ServiceError::Refused(refusal) => refused(refusal),
         ServiceError::Write(error) => write_error(&error),
         ServiceError::Read(error) => read_error(&error),
-        // By this clients know that they must log in: those that began before rules were enforced
-        // have no token.
+        // This error tells clients to log in. Those that started before rules were enforced have no
+        // token.
         ServiceError::Forbidden { principal, .. } if principal.is_empty() => USER_EMPTY.into(),
         ServiceError::Forbidden { .. } => FORBIDDEN.into(),
         ServiceError::Apart(why) => {
@@ -113,7 +112,7 @@ pub fn status(error: ServiceError) -> Status {
     }
 }
 
-/// The status of a refusal.
+/// Converts a refusal to etcd's status.
 pub fn refused(refusal: Refusal) -> Status {
     match refusal {
         Refusal::KeyAbsent(_) => KEY_NOT_FOUND.into(),
@@ -148,7 +147,7 @@ fn write_error(error: &WriteError) -> Status {
     .into()
 }
 
-/// The status of a read that can't be as fresh as it was asked for.
+/// Converts a read error to etcd's status.
 pub fn read_error(error: &ReadError) -> Status {
     match error {
         ReadError::NoLeader => NO_LEADER,

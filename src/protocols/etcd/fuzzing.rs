@@ -1,4 +1,4 @@
-//! The requests of etcd's clients, as functions that take any bytes, for fuzzers.
+//! Fuzz targets: feed arbitrary bytes to the parsers of etcd requests.
 
 use prost::Message;
 use ringfence_codec::inlets::{apply, survives_a_snapshot};
@@ -14,7 +14,8 @@ use crate::{
 /// The calls that reach the state. The first byte of a binary request chooses one.
 const CALLS: [&str; 5] = ["kv/range", "kv/put", "kv/deleterange", "kv/txn", "lease/grant"];
 
-/// Requests in protobuf, each behind one byte for its call and one for its length.
+/// Runs the bytes as protobuf requests, each prefixed with one byte for its call and one for its
+/// length.
 pub fn etcd_requests(mut bytes: &[u8]) {
     let mut state = State::default();
     while let [call, length, rest @ ..] = bytes {
@@ -25,7 +26,7 @@ pub fn etcd_requests(mut bytes: &[u8]) {
     survives_a_snapshot(&state);
 }
 
-/// Requests in JSON, one a line: the path after `/v3/`, a blank, and the body.
+/// Runs the bytes as JSON requests, one per line: the path after `/v3/`, a space, and the body.
 pub fn etcd_json(bytes: &[u8]) {
     let mut state = State::default();
     for line in String::from_utf8_lossy(bytes).lines() {

@@ -19,26 +19,25 @@ use crate::{
     proto::etcdserverpb::{self as pb, lease_server},
 };
 
-/// The shortest TTL that etcd grants, with its own election time-out.
+/// The shortest TTL that etcd grants with its default election timeout.
 const TTL_SECONDS_MIN: u64 = 2;
-/// The longest.
+/// The longest TTL that etcd grants.
 const TTL_SECONDS_MAX: i64 = 9_000_000_000;
-/// Renewals in one group: those of a stream that came together, since Go's client sends those of
-/// all its leases at once.
+/// Maximum number of renewals in a group. A stream's renewals that arrive together form a group:
+/// the Go client sends those of all its leases at once.
 const GROUP_MAX: usize = 256;
-/// Groups of a stream that are under way at a time; the next ones wait on the wire. A member may
-/// gather renewals for half a second, in which a client with ten thousand leases must have room.
+/// Maximum number of a stream's groups in flight; further ones wait unread. A member may collect
+/// renewals for half a second, and a client with ten thousand leases must fit in that window.
 const GROUPS_MAX: usize = 64;
-/// Leases that are looked up at a time for the list of all.
+/// The page size for listing all leases.
 const PAGE: usize = 1000;
 
-/// The service.
+/// etcd's `Lease` service.
 pub struct Lease {
     door: Door,
 }
 
 impl Lease {
-    /// Builds it from its parts.
     pub fn new(door: Door) -> Self {
         Self { door }
     }
@@ -99,7 +98,7 @@ impl lease_server::Lease for Lease {
         let service = self.door.service(&request)?;
         let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
         let found = match known(id) {
-            // Of the keys that are bound to a lease, its caller must be able to read each.
+            // Listing a lease's keys needs read permission on all of them.
             Some(id) if keys => service.session(id, Freshness::Linearizable).await.map(|(session, head)| {
                 let SessionView { ttl_ms, remaining_ms, keys, .. } = session;
                 (SessionTermAnswer { ttl_ms, remaining_ms }, keys, head)
@@ -146,12 +145,12 @@ impl lease_server::Lease for Lease {
     }
 }
 
-/// A lease that there can be.
+/// Converts a lease id, unless it is zero or negative.
 fn known(id: i64) -> Option<SessionId> {
     u64::try_from(id).ok().filter(|id| *id > 0).map(SessionId)
 }
 
-/// A TTL in seconds. One of less is none to etcd's clients, so that it is told as a whole one.
+/// Converts a TTL to seconds, at least 1: etcd clients read 0 as expired.
 fn seconds(ttl_ms: u64) -> i64 {
     signed((ttl_ms / 1000).max(1))
 }
@@ -161,7 +160,8 @@ async fn renew(
     service: Service,
     asked: Vec<Result<pb::LeaseKeepAliveRequest, Status>>,
 ) -> Vec<Result<pb::LeaseKeepAliveResponse, Status>> {
-    // Of before the renewal: what comes after it may be a deletion of the lease's keys.
+    // Take the header before the renewal: a later revision may already include the deletion of the
+    // lease's keys.
     let header = header(service.header(0));
     let ids: Vec<SessionId> = asked.iter().flatten().filter_map(|asked| known(asked.id)).collect();
     let mut renewed = renew_all(&service, ids).await.into_iter();
@@ -173,14 +173,15 @@ async fn renew(
     asked.into_iter().map(answer).collect()
 }
 
-/// The TTL of each lease in milliseconds, or `None` if it isn't alive.
+/// Renews the leases. Returns each one's TTL in milliseconds, or `None` if it isn't alive.
 async fn renew_all(service: &Service, ids: Vec<SessionId>) -> Vec<Result<Option<u64>, Status>> {
     if ids.is_empty() {
         return Vec::new();
     }
     match service.renew(ids.clone()).await {
         Ok(renewed) => renewed.into_iter().map(Ok).collect(),
-        // One of them isn't the client's. The others must not end for that.
+        // The client may not renew one of the leases. Renew each separately, so that the others
+        // don't expire.
         Err(ServiceError::Refused(_) | ServiceError::Forbidden { .. }) if ids.len() > 1 => {
             let one = async |id| service.renew(vec![id]).await.map(|mut renewed| renewed.pop().flatten());
             join_all(ids.into_iter().map(one)).await.into_iter().map(|renewed| renewed.map_err(status)).collect()

@@ -1,14 +1,13 @@
-//! The door for etcd's clients: etcd's v3 API over gRPC, on the client port, over the same state
-//! that every other door leads to.
+//! etcd's v3 API over gRPC, on the client port. It serves the same state as every other protocol.
 //!
-//! A lease is a session, a key is a key, and what clients do to take a lock (a key under its name,
-//! bound to their lease, made in a transaction that compares its creation with 0) joins the queue
-//! of that name. So clients of both APIs queue together, and the revision that creates a lock's key
+//! A lease is a session, and a key is a key. etcd clients take a lock with a transaction that
+//! creates a key under the lock's name, bound to their lease, if its create revision is 0. That key
+//! joins the name's queue. So clients of both APIs queue together, and a lock key's create revision
 //! is its fencing token.
 //!
-//! [`Door`] gives each request its [`Service`](ringfence_service::Service), and answers their
-//! headers. A file has the calls of one of etcd's services; [`errors`] has its codes and texts,
-//! which clients compare. [`transport`] is what lies between them and the port.
+//! [`Door`] gives each request its [`Service`](ringfence_service::Service), and each response its
+//! header. Each of etcd's services has its own module. [`errors`] has etcd's codes and texts, which
+//! clients compare. [`transport`] connects the services to the port.
 
 #[cfg(not(madsim))]
 mod auth;

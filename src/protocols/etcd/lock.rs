@@ -13,13 +13,12 @@ use crate::{
     queue::{claim, status},
 };
 
-/// The service.
+/// etcd's `Lock` service.
 pub struct Lock {
     door: Door,
 }
 
 impl Lock {
-    /// Builds it from its parts.
     pub fn new(door: Door) -> Self {
         Self { door }
     }
@@ -34,7 +33,7 @@ impl lock_server::Lock for Lock {
         Ok(Response::new(pb::LockResponse { header: header(service.header(owner.token)), key: owner.key }))
     }
 
-    /// Deletes the key, whatever it is.
+    /// Deletes the key, even if it isn't a lock's.
     async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Result<Response<pb::UnlockResponse>, Status> {
         let service = self.door.service(&request)?;
         let pb::UnlockRequest { key } = request.into_inner();

@@ -1,4 +1,4 @@
-//! Claims for locks and elections: a place in the queue of a name.
+//! Queues the claims of the lock and election services.
 
 use bytes::Bytes;
 use rand::random;
@@ -8,14 +8,14 @@ use tonic::{Code, Status};
 
 use crate::errors::{self, LEASE_NOT_FOUND};
 
-/// How long the lease lives that a claim gets without one of its own. Nobody renews it.
+/// The TTL of the lease that a claim gets if its request names none. No client renews it.
 const OWN_TTL_MS: u64 = 60_000;
 
-/// Claims a name, and waits until the claim is its owner. If the lease has a claim there already,
-/// the call finds it. Dropping the future withdraws it.
+/// Claims a name, and waits until the claim is granted. Reuses the lease's existing claim, if it
+/// has one. Dropping the future withdraws the claim.
 ///
 /// # Errors
-/// The status of what went wrong.
+/// etcd's status for the failure.
 pub async fn claim(service: &Service, name: Bytes, lease: i64, value: Bytes) -> Result<ClaimView, Status> {
     let session = match lease {
         ..0 => return Err(unnamed(LEASE_NOT_FOUND.into())),
@@ -31,13 +31,14 @@ pub async fn claim(service: &Service, name: Bytes, lease: i64, value: Bytes) -> 
     granted.await.map_err(status)
 }
 
-/// The status of an error.
+/// Converts a service error to the status that etcd's lock service would return.
 pub fn status(error: ServiceError) -> Status {
     unnamed(errors::status(error))
 }
 
-/// In etcd these services are clients of the others, and of what those refuse they tell the text
-/// alone. Errors that allow a retry keep their code, by which libraries recognise them.
+/// Replaces the code with `UNKNOWN`. In etcd these services are clients of the other services, and
+/// pass on only an error's text. Retryable errors keep their code, by which libraries recognise
+/// them.
 fn unnamed(status: Status) -> Status {
     match status.code() {
         Code::Unavailable | Code::ResourceExhausted | Code::Unauthenticated | Code::PermissionDenied => status,

@@ -1,6 +1,7 @@
 //! `v3electionpb.Election`.
 //!
-//! The oldest key below the election's name leads, as with clients that campaign by transactions.
+//! The leader is the oldest key under the election's prefix, as for clients that campaign with
+//! transactions.
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -21,13 +22,12 @@ use crate::{
     queue::{claim, status},
 };
 
-/// The service.
+/// etcd's `Election` service.
 pub struct Election {
     door: Door,
 }
 
 impl Election {
-    /// Builds it from its parts.
     pub fn new(door: Door) -> Self {
         Self { door }
     }
@@ -90,7 +90,7 @@ impl election_server::Election for Election {
         let service = self.door.service(&request)?;
         let leader = request.into_inner().leader.ok_or_else(no_leader_key)?;
         let delete = Delete { release_claims: true, ..Delete::new(Span::Key(leader.key.clone())) };
-        // A former leader has nothing to resign.
+        // Resigning succeeds even if the caller is no longer the leader.
         if_created(&service, &leader.key, leader.rev.cast_unsigned(), Op::Delete(delete)).await?;
         Ok(Response::new(pb::ResignResponse { header: header(service.header(0)) }))
     }
@@ -100,7 +100,8 @@ fn no_leader_key() -> Status {
     Status::unknown("\"leader\" field must be provided")
 }
 
-/// Changes the value of a candidate's key. False if it isn't the one that was created then.
+/// Changes the value of a candidate's key. Returns false if the key's create revision isn't
+/// `created`.
 async fn proclaim(
     service: &Service,
     key: &Bytes,
@@ -112,7 +113,7 @@ async fn proclaim(
     if_created(service, key, created, Op::Put(put)).await
 }
 
-/// Does this if the key is the one that was created then, and says whether it is.
+/// Runs `op` if the key's create revision is `created`, and returns whether it did.
 async fn if_created(service: &Service, key: &Bytes, created: Revision, op: Op) -> Result<bool, Status> {
     let is_same = Compare::new(key.clone(), Relation::Equal, Target::CreateRevision(created));
     let txn = Txn { compare: vec![is_same], then: vec![op], otherwise: Vec::new() };

@@ -1,4 +1,4 @@
-//! An election's leader, and the values that it proclaims.
+//! Streams an election's leader, and the values that it proclaims.
 
 use std::collections::VecDeque;
 
@@ -29,33 +29,33 @@ fn candidates(name: &[u8]) -> Span {
     Span::Prefix([name, b"/"].concat().into())
 }
 
-/// The oldest key below the name, with the header of the state that has it.
+/// Reads the election's leader, the oldest key under its prefix, with the header of that state.
 ///
 /// # Errors
-/// The status of why that isn't known.
+/// The status of the failed read.
 pub async fn leader(service: &Service, name: &[u8]) -> Result<(Option<KeyVersion>, Header), Status> {
     let range = Range { sort: Sort::CreateRevision, limit: 1, ..Range::new(Select::Span(candidates(name))) };
     let (answer, header) = service.read_range(range, Freshness::Linearizable).await.map_err(status)?;
     Ok((answer.keys.into_iter().next(), header))
 }
 
-/// Follows an election: the leader, all that it proclaims in order, then the next one.
+/// Follows an election: reports the leader, each value that it proclaims, and then the next leader.
 pub struct Observer {
     service: Service,
     name: Bytes,
     /// The leaders to send before the next read.
     unsent: VecDeque<(KeyVersion, Revision)>,
-    /// The leader's key; without a leader, all of the candidates'.
+    /// The watch on the leader's key, or on all candidates' keys while there is no leader.
     watched: Option<WatchStream>,
 }
 
 impl Observer {
-    /// Of this election.
+    /// Creates an observer of the election `name`.
     pub fn new(service: Service, name: Bytes) -> Self {
         Self { service, name, unsent: VecDeque::new(), watched: None }
     }
 
-    /// All that it sees, until it can't look any more.
+    /// Returns the stream of observations, which ends at the first error.
     pub fn into_stream(self) -> BoxStream<'static, Result<pb::LeaderResponse, Status>> {
         stream::try_unfold(self, |mut observer| async { Ok(Some((observer.next().await?, observer))) }).boxed()
     }
@@ -73,7 +73,7 @@ impl Observer {
         }
     }
 
-    /// Finds out who leads, and watches from there on.
+    /// Reads the current leader, and starts a watch after that revision.
     async fn look(&mut self) -> Result<(), Status> {
         let (leader, at) = leader(&self.service, &self.name).await?;
         let span = leader.as_ref().map_or_else(|| candidates(&self.name), |leader| Span::Key(leader.key.clone()));
@@ -88,8 +88,8 @@ impl Observer {
         Ok(())
     }
 
-    /// Takes what happened next. When a leader is gone, and when what is needed was compacted away,
-    /// nothing is watched any more.
+    /// Handles the watch's next events. Drops the watch if the leader's key is deleted or the
+    /// revision is compacted, so that the leader is read again.
     async fn follow(&mut self, mut watch: WatchStream) -> Result<(), Status> {
         let Step::Events(changes) = watch.next(None).await else { return Ok(()) };
         let nobody_led = !matches!(watch.watching.filter().span, Span::Key(_));

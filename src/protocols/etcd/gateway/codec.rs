@@ -1,4 +1,4 @@
-//! Messages that are known by their descriptors, on the wire of gRPC and in JSON.
+//! Converts dynamic protobuf messages to and from gRPC's wire format and JSON.
 
 use prost::{Message, bytes::Buf};
 use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions};
@@ -9,7 +9,7 @@ use tonic::{
 
 use crate::beside::{LARGE_BYTES, beside};
 
-/// Of calls that are answered with such messages.
+/// The gRPC codec for calls whose response has the type `answer`.
 #[derive(Clone)]
 pub struct Codec {
     pub answer: MessageDescriptor,
@@ -50,27 +50,26 @@ impl Decoder for Codec {
     }
 }
 
-/// Reads a message. Fields may be written in either way, and those that aren't known are passed
-/// over.
+/// Parses a JSON message. Accepts both proto and camelCase field names, and ignores unknown fields.
 ///
 /// # Errors
-/// INVALID_ARGUMENT, with what can't be read.
+/// INVALID_ARGUMENT, with the parser's error.
 pub fn from_json(message: MessageDescriptor, json: &[u8]) -> Result<DynamicMessage, Status> {
     let value = serde_json::from_slice(json).map_err(|error| Status::invalid_argument(error.to_string()))?;
     from_value(message, value)
 }
 
-/// As [`from_json`].
+/// Like [`from_json`], for a parsed value.
 ///
 /// # Errors
-/// As there.
+/// INVALID_ARGUMENT, with the parser's error.
 pub fn from_value(message: MessageDescriptor, value: serde_json::Value) -> Result<DynamicMessage, Status> {
     let options = DeserializeOptions::new().deny_unknown_fields(false);
     DynamicMessage::deserialize_with_options(message, value, &options)
         .map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
-/// Writes a message as etcd does: fields by their own names, and none that is zero.
+/// Writes a message as etcd does: with proto field names, and without default values.
 ///
 /// # Errors
 /// INTERNAL, for a bug.

@@ -1,9 +1,8 @@
-//! etcd's API over HTTP/1.1 and JSON.
+//! etcd's JSON gateway, over HTTP/1.1.
 //!
-//! A request becomes the call of gRPC that it stands for, and goes through all that such a call
-//! goes through. Messages are translated by their descriptors, so that a field is never forgotten.
-//! Beside the calls there is what people and monitors ask of etcd: its version, its health, its
-//! metrics.
+//! Each request becomes the corresponding gRPC call, and takes the same path as one. Messages are
+//! translated by their descriptors, so no field is ever forgotten. The gateway also serves etcd's
+//! version, health and metrics endpoints.
 
 pub(crate) mod codec;
 mod monitoring;
@@ -34,11 +33,11 @@ use tonic::{Code, Status, client::Grpc, metadata::MetadataMap, service::Routes};
 use self::codec::{Codec, from_json, to_json};
 use crate::{Door, beside::beside, transport};
 
-/// Bytes of a request in JSON, where those of a message take a third more.
+/// Maximum bytes of a JSON request. Base64 makes it a third larger than the message.
 const REQUEST_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
-/// Bytes of one of several requests: those of streams are small.
+/// Maximum bytes of one request in a stream. Such requests are small.
 const STREAMED_REQUEST_BYTES_MAX: usize = 64 << 10;
-/// Headers that begin so are metadata of the call, under the rest of their name.
+/// A header with this prefix becomes gRPC metadata, under the rest of its name.
 const METADATA: &str = "grpc-metadata-";
 
 /// The state that all routes share.
@@ -48,7 +47,7 @@ struct Gateway {
     calls: Routes,
 }
 
-/// All paths of this door, for a port.
+/// Returns all HTTP routes of etcd's API.
 pub fn routes(door: &Door) -> Router {
     let gateway = Gateway { door: door.clone(), calls: transport::add(Routes::default(), door).prepare() };
     Router::new()
@@ -63,7 +62,7 @@ pub fn routes(door: &Door) -> Router {
         .with_state(gateway)
 }
 
-/// The descriptors of all messages, which are read when somebody first asks in JSON.
+/// Returns the descriptors of all messages, which are decoded on first use.
 pub(crate) fn descriptors() -> &'static DescriptorPool {
     static POOL: OnceLock<DescriptorPool> = OnceLock::new();
     POOL.get_or_init(|| {
@@ -82,12 +81,12 @@ async fn answer(State(gateway): State<Gateway>, request: Request) -> Response {
     }
 }
 
-/// Version 2 has other calls than version 3, so no single path replaces one of its own.
+/// Refuses a v2 request. Its calls differ from those of v3, so no single path replaces it.
 async fn version_2() -> Response {
     refusal(&Status::not_found("version 2 of etcd's API isn't served; use version 3, such as /v3/kv/range"))
 }
 
-/// Paths of etcd 3.3 and 3.4. Later versions have none of them.
+/// Refuses the `/v3alpha` and `/v3beta` paths of etcd 3.3 and 3.4, which later versions dropped.
 async fn former(request: Request) -> Response {
     let path = request.uri().path();
     let call = path.trim_start_matches('/').split_once('/').map_or("", |(_, call)| call);
@@ -118,7 +117,7 @@ async fn call(gateway: Gateway, method: &MethodDescriptor, request: Request) -> 
         return Ok(lines(answers));
     }
     let (_, answer, extensions) = calls.unary(request, path, codec).await?.into_parts();
-    // A large answer counts until the client has taken it.
+    // A large answer counts against the memory budget until the client has received it.
     let held = extensions.get::<AnswerPermit>().cloned();
     let text = beside(held.is_some(), move || to_json(&answer))?;
     let length = text.len();
@@ -143,7 +142,7 @@ fn metadata(headers: &HeaderMap) -> MetadataMap {
     MetadataMap::from_headers(metadata)
 }
 
-/// The answers of a stream, each in a line of its own; an error is the last one.
+/// Streams responses as JSON, one per line. An error is the last line.
 fn lines(answers: impl Stream<Item = Result<DynamicMessage, Status>> + Send + 'static) -> Response {
     let line = |answer: Result<DynamicMessage, Status>| {
         let line = match answer.and_then(|message| to_json(&message)) {
@@ -180,7 +179,7 @@ fn refusal(status: &Status) -> Response {
     response
 }
 
-/// Requests that stand one behind the other in a body, which may come bit by bit.
+/// Parses consecutive JSON requests from a body that may arrive in pieces.
 struct Asked {
     body: BodyDataStream,
     read: BytesMut,
@@ -188,7 +187,7 @@ struct Asked {
 }
 
 impl Asked {
-    /// The next one, as soon as it is there.
+    /// Returns the next request as soon as it is complete.
     async fn next(&mut self) -> Option<Result<DynamicMessage, Status>> {
         loop {
             let mut values = serde_json::Deserializer::from_slice(&self.read).into_iter::<serde_json::Value>();

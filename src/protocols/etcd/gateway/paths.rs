@@ -1,8 +1,8 @@
-//! Which path stands for which call.
+//! Maps the gateway's HTTP paths to gRPC methods.
 
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 
-/// A service, and its calls, each by what its path has after `/v3/`.
+/// A service's name and its methods, each with its path after `/v3/`.
 type Calls = (&'static str, &'static [(&'static str, &'static str)]);
 
 const CALLS: &[Calls] = &[
@@ -88,7 +88,7 @@ const CALLS: &[Calls] = &[
     ),
 ];
 
-/// The call that a path stands for.
+/// Finds the gRPC method for a path.
 pub fn method(descriptors: &DescriptorPool, path: &str) -> Option<MethodDescriptor> {
     let (service, call) = CALLS.iter().find_map(|(service, calls)| {
         let (_, call) = calls.iter().find(|(own, _)| *own == path)?;

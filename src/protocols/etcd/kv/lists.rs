@@ -1,4 +1,4 @@
-//! Lists of any size, in as many messages as they need.
+//! Streams ranges of any size, in as many messages as they need.
 
 use futures::stream::{self, BoxStream, StreamExt};
 use ringfence_core::query::Range;
@@ -16,14 +16,14 @@ use crate::{
 
 type Answers = BoxStream<'static, Result<pb::RangeStreamResponse, Status>>;
 
-/// Answers a range in the order of keys, each page when the client has room for it.
+/// Streams a range in key order. Reads each page only when the client can accept it.
 ///
 /// # Errors
 /// The range's refusal.
 pub async fn by_pages(service: &Service, range: Range, freshness: Freshness) -> Result<Response<Answers>, Status> {
     let mut pages = Pages::open(service, range, freshness).await.map_err(status)?;
     let held = pages.held.clone();
-    // A range that is refused has no stream.
+    // Read the first page now, so that a refused range fails the call before a stream opens.
     let first = pages.next().await.map_err(status)?;
     let answers = stream::unfold(Some((pages, Some(first))), |rest| async {
         let (mut pages, ready) = rest?;
@@ -42,7 +42,7 @@ pub async fn by_pages(service: &Service, range: Range, freshness: Freshness) -> 
     Ok(response)
 }
 
-/// A message with a page. Only the last one has more than keys.
+/// Builds one page's message. Only the last one has the header, `more` and `count`.
 fn response(part: Part, pages: &Pages) -> pb::RangeStreamResponse {
     let kvs = part.keys.into_iter().map(key_value).collect();
     let response = match part.end {

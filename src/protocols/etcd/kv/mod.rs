@@ -1,7 +1,7 @@
 //! `etcdserverpb.KV`.
 //!
-//! [`requests`] makes commands and questions of what clients ask, and [`responses`] says what came
-//! of it. A transaction that writes nothing never comes into the log.
+//! [`requests`] converts clients' requests to commands and queries, and [`responses`] converts the
+//! results. A read-only transaction never enters the log.
 
 mod lists;
 mod once;
@@ -35,30 +35,29 @@ use crate::{
     proto::etcdserverpb::{self as pb, kv_server},
 };
 
-/// Bytes of one message of a range that comes in several, unless a single key has more.
+/// Maximum bytes of one message of a streamed range, unless a single key is larger.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// An answer with more keys is put together on a thread beside. So many take about a millisecond.
+/// A response with more keys is built on a blocking thread. This many take about a millisecond.
 const KEYS_MANY: usize = 10_000;
 
-/// The service.
+/// etcd's `KV` service.
 pub struct Kv {
     door: Door,
 }
 
 impl Kv {
-    /// Builds it from its parts.
     pub fn new(door: Door) -> Self {
         Self { door }
     }
 }
 
-/// A member's own state, however old, or what is newer than every write acknowledged before.
+/// Maps etcd's `serializable` flag to a freshness: the local state, or a linearizable read.
 pub(crate) fn freshness(serializable: bool) -> Freshness {
     if serializable { Freshness::AtLeast(0) } else { Freshness::Linearizable }
 }
 
-/// All of a range in one message, which counts until the client has it.
+/// Reads a whole range into one response, which counts against the memory budget until it is sent.
 async fn read(service: &Service, range: Range, freshness: Freshness) -> Result<Response<pb::RangeResponse>, Status> {
     let counted = service.read_in_turn(WholeRange(range), freshness).await.map_err(status)?;
     let Counted { answer, header: head, held } = counted;
@@ -74,8 +73,9 @@ async fn read(service: &Service, range: Range, freshness: Freshness) -> Result<R
 
 #[cfg(not(madsim))]
 impl Kv {
-    /// Answers as the call of the same name. The port's table of unary calls takes this one, since
-    /// a type's own methods go before those of its traits.
+    /// Like the trait's `range`, but encodes a large response without blocking other tasks. The
+    /// table of unary calls gets this method, because inherent methods take precedence over trait
+    /// methods.
     pub async fn range(
         &self,
         request: Request<pb::RangeRequest>,
@@ -108,7 +108,7 @@ impl kv_server::Kv for Kv {
         if range.sort == Sort::Key {
             return lists::by_pages(&service, range, freshness).await;
         }
-        // Sorting needs all of it at once.
+        // Sorting needs the whole range in memory.
         let response = read(&service, range, freshness).await?;
         let chunks = responses::chunks(response, CHUNK_BYTES);
         Ok(chunks.map(|chunks| {

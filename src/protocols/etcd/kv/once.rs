@@ -1,5 +1,5 @@
-//! Writes that are done once, however often they are sent: a client that asks for it numbers them
-//! within a lease, in metadata, since etcd's messages have no place for it.
+//! Exactly-once writes. A client opts in by numbering its writes within a lease. The numbers travel
+//! in metadata, since etcd's messages have no field for them.
 
 use ringfence_core::{RequestId, SessionId};
 use tonic::{Code, Request, Status, metadata::MetadataMap};
@@ -8,14 +8,14 @@ use crate::errors::own;
 
 /// The write's number within its lease: 1, 2, 3, …
 const SEQUENCE: &str = "ringfence-sequence";
-/// The lease, as a decimal number. Without it that of the put.
+/// The lease's id in decimal. It defaults to the put's own lease.
 const LEASE: &str = "ringfence-lease";
 
-/// By what a write is known again, if its client numbers it. `lease` is what the write itself binds
-/// to; 0 is none.
+/// Reads the id that identifies a write's retries, if the client sent one. `lease` is the write's
+/// own lease, or 0.
 ///
 /// # Errors
-/// INVALID_ARGUMENT for what is no number, and for a number without a lease.
+/// INVALID_ARGUMENT for a malformed number, and for a sequence number without a lease.
 pub fn request_id<T>(request: &Request<T>, lease: i64) -> Result<Option<RequestId>, Status> {
     let Some(sequence) = number(request.metadata(), SEQUENCE)? else { return Ok(None) };
     let own_lease = u64::try_from(lease).ok().filter(|lease| *lease > 0);

@@ -6,11 +6,10 @@ use ringfence_core::{
 };
 use ringfence_service::authorization::{Guarded, Need};
 
-/// As [`ReadTxn`], where keys with equal values or versions stand in ascending order in every
-/// range.
+/// Like [`ReadTxn`], but ties in a sorted range are always in ascending key order.
 ///
-/// Up to feature level 2 the state lists them the other way round in descending ranges of a
-/// transaction, since its replies to the log must stay as they were.
+/// Up to feature level 2, the state reverses ties in a transaction's descending ranges, because its
+/// replies to log entries must not change.
 pub struct Reads(pub ReadTxn);
 
 impl Query for Reads {

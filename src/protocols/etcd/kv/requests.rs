@@ -1,4 +1,4 @@
-//! What clients ask, as commands and questions of the core.
+//! Converts etcd requests to the state machine's commands and queries.
 
 use bytes::Bytes;
 use ringfence_core::{
@@ -19,10 +19,10 @@ use crate::{
     },
 };
 
-/// The end of a range that has none; as its key, too, the range is all keys.
+/// The `range_end` of an unbounded range. If `key` has this value too, the range covers all keys.
 const NO_END: &[u8] = b"\0";
 
-/// A set of keys.
+/// Converts etcd's `key` and `range_end` to a span.
 ///
 /// # Errors
 /// [`errors::EMPTY_KEY`].
@@ -38,7 +38,8 @@ pub fn span(key: Bytes, range_end: Bytes) -> Result<Span, Status> {
     })
 }
 
-/// The same keys, as a prefix if they are those of one: the state knows them by it, and people do.
+/// Rewrites a range that covers exactly one prefix as that prefix, the form that the state and its
+/// users prefer.
 pub fn as_prefix(span: Span) -> Span {
     match span {
         Span::Between { start, end } if Span::end_of_prefix(&start).as_ref() == Some(&end) => Span::Prefix(start),
@@ -46,10 +47,10 @@ pub fn as_prefix(span: Span) -> Span {
     }
 }
 
-/// A lease that a request names; 0 is none.
+/// Converts a lease id; 0 means none.
 ///
 /// # Errors
-/// [`errors::LEASE_NOT_FOUND`] for a negative one: there are none here.
+/// [`errors::LEASE_NOT_FOUND`] for a negative id, which no lease has here.
 pub fn lease(id: i64) -> Result<Option<SessionId>, Status> {
     match u64::try_from(id) {
         Ok(0) => Ok(None),
@@ -58,7 +59,7 @@ pub fn lease(id: i64) -> Result<Option<SessionId>, Status> {
     }
 }
 
-/// A range, of which nothing but the client's own limit is left out.
+/// Converts a range request. Only the client's own limit truncates the result.
 ///
 /// # Errors
 /// [`errors::EMPTY_KEY`], [`errors::INVALID_SORT`].
@@ -89,16 +90,16 @@ pub fn range(request: pb::RangeRequest) -> Result<Range, Status> {
     })
 }
 
-/// Bounds on revisions: 0 is none.
+/// Converts etcd's revision bounds, in which 0 means unbounded.
 fn bounds(min: i64, max: i64) -> (Revision, Revision) {
     let max = if max == 0 { Revision::MAX } else { u64::try_from(max).unwrap_or_default() };
     (u64::try_from(min).unwrap_or_default(), max)
 }
 
-/// A put, in a transaction with these comparisons.
+/// Converts a put. `compare` holds the comparisons of its transaction, if any.
 ///
 /// # Errors
-/// Of keys, values and leases that are missing, or too many.
+/// For an empty key, a negative lease, or a value or lease together with its `ignore_` flag.
 pub fn put(request: pb::PutRequest, compare: &[pb::Compare]) -> Result<Put, Status> {
     if request.key.is_empty() {
         return Err(errors::EMPTY_KEY.into());
@@ -119,8 +120,8 @@ pub fn put(request: pb::PutRequest, compare: &[pb::Compare]) -> Result<Put, Stat
     })
 }
 
-/// Whether a put is how etcd's clients take a lock, or stand for election: it makes the key
-/// `name/lease`, with the lease in hex, which it is bound to, if there is no such key.
+/// Whether a put follows the pattern by which etcd clients take a lock or campaign: if the key
+/// `name/<lease in hex>` is absent, create it, bound to that lease.
 fn takes_lock(put: &pb::PutRequest, compare: &[pb::Compare]) -> bool {
     let Some(slash) = put.key.iter().rposition(|&byte| byte == b'/').filter(|_| put.lease > 0) else { return false };
     let is_absent = |compare: &pb::Compare| {
@@ -135,13 +136,13 @@ fn takes_lock(put: &pb::PutRequest, compare: &[pb::Compare]) -> bool {
         && is_name(put.key.slice(..slash))
 }
 
-/// Whether a lock can have this name. Otherwise its keys are ordinary ones, which clients of etcd
-/// queue by all the same.
+/// Whether this is a valid lock name. If not, its keys stay ordinary keys, on which etcd clients
+/// can still queue by themselves.
 fn is_name(name: Bytes) -> bool {
     Command::ForceRelease { name, token: 1, reason: String::new() }.check(LEVEL_DOORS).is_ok()
 }
 
-/// A deletion, which releases the locks whose keys it takes.
+/// Converts a deletion. It releases the locks whose keys it deletes.
 ///
 /// # Errors
 /// [`errors::EMPTY_KEY`].
@@ -150,15 +151,16 @@ pub fn delete(request: pb::DeleteRangeRequest) -> Result<Delete, Status> {
     Ok(Delete { span, prev: request.prev_kv, release_claims: true })
 }
 
-/// A transaction.
+/// Converts a transaction.
 ///
 /// # Errors
-/// [`errors::TOO_MANY_OPS`], and what its parts are refused with.
+/// [`errors::TOO_MANY_OPS`], or the error of one of its operations.
 pub fn txn(request: pb::TxnRequest) -> Result<Txn, Status> {
     txn_of(request, TXN_OPS_MAX)
 }
 
-/// The longest list of a transaction takes its length from those in it.
+/// Converts a transaction within `ops_max`. Nested transactions get that limit minus the length of
+/// the longest list.
 fn txn_of(request: pb::TxnRequest, ops_max: usize) -> Result<Txn, Status> {
     let pb::TxnRequest { compare, success, failure } = request;
     let longest = compare.len().max(success.len()).max(failure.len());
@@ -188,7 +190,7 @@ fn comparison(compare: pb::Compare) -> Result<Compare, Status> {
         CompareResult::Greater => Relation::Greater,
         CompareResult::Less => Relation::Less,
     };
-    // An operand that is of another kind than the target counts as none.
+    // An operand of the wrong type for the target counts as zero or empty.
     let operand = compare.target_union;
     let (relation, target) = match (CompareTarget::try_from(compare.target).map_err(unknown)?, operand) {
         (CompareTarget::Value, Some(TargetUnion::Value(value))) => (relation, Target::Value(value)),
@@ -209,8 +211,9 @@ fn comparison(compare: pb::Compare) -> Result<Compare, Status> {
     Ok(Compare { span: span(compare.key, compare.range_end)?, relation, target, value_required: true })
 }
 
-/// A comparison with a number. Nothing is negative here, or as large as a number without a sign can
-/// be: that stands for what is below all.
+/// Converts a numeric comparison. No stored number is negative, so a negative operand gives a
+/// constant result. That is expressed as a comparison with `u64::MAX`, which no stored number
+/// equals.
 fn number_of(relation: Relation, operand: i64, target: fn(u64) -> Target) -> (Relation, Target) {
     match u64::try_from(operand) {
         Ok(operand) => (relation, target(operand)),
@@ -221,7 +224,7 @@ fn number_of(relation: Relation, operand: i64, target: fn(u64) -> Target) -> (Re
     }
 }
 
-/// It writes nothing, whichever of its lists is done.
+/// Whether neither branch of the transaction writes.
 pub fn only_reads(txn: &Txn) -> bool {
     txn.then.iter().chain(&txn.otherwise).all(|op| match op {
         Op::Range(_) => true,
@@ -230,7 +233,7 @@ pub fn only_reads(txn: &Txn) -> bool {
     })
 }
 
-/// It only has reads, which may all be old.
+/// Whether all operations of the transaction are serializable reads.
 pub fn is_serializable(request: &pb::TxnRequest) -> bool {
     let may_be_old =
         |op: &pb::RequestOp| matches!(&op.request, Some(Request::RequestRange(range)) if range.serializable);

@@ -1,4 +1,4 @@
-//! What the core answers, as etcd says it.
+//! Converts the state machine's answers to etcd responses.
 
 use ringfence_core::{OpReply, TxnReply, query::RangeAnswer};
 use tonic::Response;
@@ -17,7 +17,7 @@ pub fn range(answer: RangeAnswer, header: Option<ResponseHeader>) -> pb::RangeRe
     }
 }
 
-/// A range in several messages. The last one has all but the keys of those before.
+/// Splits a range response into messages. Only the last one has the header, `more` and `count`.
 pub fn chunks(response: Response<pb::RangeResponse>, bytes_max: usize) -> Response<Vec<pb::RangeResponse>> {
     response.map(|whole| {
         let (mut chunks, mut bytes) = (Vec::new(), 0);
@@ -37,7 +37,7 @@ pub fn chunks(response: Response<pb::RangeResponse>, bytes_max: usize) -> Respon
     })
 }
 
-/// The answer of a transaction. Inside of it headers have the revision alone.
+/// Converts a transaction's reply. The headers of its operations have only the revision.
 pub fn txn(reply: TxnReply, header: Option<ResponseHeader>) -> pb::TxnResponse {
     let inner = ResponseHeader { revision: signed(reply.revision), ..ResponseHeader::default() };
     let response = |result| pb::ResponseOp { response: Some(op(result, inner)) };
@@ -55,7 +55,7 @@ fn op(reply: OpReply, header: ResponseHeader) -> response_op::Response {
             prev_kvs: prev.into_iter().map(key_value).collect(),
         }),
         OpReply::Range(answer) => Response::ResponseRange(range(answer, header)),
-        // Of these etcd leaves even the revision out.
+        // In a nested transaction's header, etcd omits even the revision.
         OpReply::Txn(reply) => Response::ResponseTxn(txn(reply, Some(ResponseHeader::default()))),
     }
 }

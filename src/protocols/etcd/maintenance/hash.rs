@@ -1,4 +1,4 @@
-//! Hashes by which members are compared.
+//! Hashes for comparing members' states.
 
 use bytes::{BufMut, BytesMut};
 use ringfence_core::{
@@ -7,16 +7,17 @@ use ringfence_core::{
     query::{Page, Range, Select, Stats},
 };
 
-/// A hash of the keys, and how far back they go.
+/// A hash of the keys, with the compacted revision.
 pub struct Hashed {
     pub hash: u32,
     pub compacted: Revision,
 }
 
-/// Hashes all keys as they were at a revision, with their versions: the same on every member.
+/// Hashes all keys at a revision, with their values and metadata. The result is the same on every
+/// member.
 ///
 /// # Errors
-/// If it was compacted, or isn't there yet.
+/// If the revision is compacted or in the future.
 pub fn of_keys(state: &State, revision: Revision) -> Result<Hashed, Refusal> {
     let compacted = state.read(&Stats)?.compacted;
     let (mut hasher, mut from) = (crc32fast::Hasher::new(), BytesMut::new());
@@ -44,7 +45,7 @@ pub fn of_keys(state: &State, revision: Revision) -> Result<Hashed, Refusal> {
     }
 }
 
-/// A hash of 64 bits in 32.
+/// Folds a 64-bit hash into 32 bits.
 pub fn folded(hash: u64) -> u32 {
     #[expect(clippy::cast_possible_truncation, reason = "both halves are in it")]
     let folded = (hash ^ (hash >> 32)) as u32;

@@ -1,7 +1,8 @@
 //! `etcdserverpb.Maintenance`.
 //!
-//! There is nothing to maintain: the state needs no defragmenting, and no quota makes it read-only
-//! until somebody looks. So what was set up to look after etcd succeeds here, at once.
+//! Ringfence needs no such maintenance: the state needs no defragmentation, and no quota alarm
+//! keeps it read-only until an operator clears it. So maintenance jobs written for etcd succeed at
+//! once.
 
 mod hash;
 mod snapshot;
@@ -24,27 +25,26 @@ use crate::{
     proto::etcdserverpb::{self as pb, AlarmType, alarm_request::AlarmAction, maintenance_server},
 };
 
-/// The version of etcd whose API this is. Clients decide by it what they may use.
+/// The etcd version whose API this implements. Clients enable features by it.
 pub const VERSION: &str = "3.6.8";
-/// The one that all members of an etcd cluster have at least.
+/// The cluster version, which in etcd is the lowest version of any member.
 pub const CLUSTER_VERSION: &str = "3.6.0";
 
-/// The service.
+/// etcd's `Maintenance` service.
 pub struct Maintenance {
     door: Door,
     snapshots: Snapshots,
-    /// Alarms that clients raised on this member, each with the member that it is about, 0 for
-    /// none. Nothing heeds them but who lists them.
+    /// The alarms that clients raised on this member, each with the member that it concerns, or 0.
+    /// They can be listed, but have no effect.
     alarms: Mutex<BTreeSet<(u64, i32)>>,
 }
 
 impl Maintenance {
-    /// Builds it from its parts.
     pub fn new(door: Door) -> Self {
         Self { snapshots: Snapshots::new(door.clone()), alarms: Mutex::default(), door }
     }
 
-    /// Does it, and gives the alarms that it is about.
+    /// Lists, activates or deactivates alarms, and returns the affected ones.
     fn alarm(&self, asked: &pb::AlarmRequest) -> Result<Vec<pb::AlarmMember>, Status> {
         let unknown = |_| own(Code::InvalidArgument, "an alarm is of a kind that isn't known");
         let action = AlarmAction::try_from(asked.action).map_err(unknown)?;
@@ -91,7 +91,8 @@ impl maintenance_server::Maintenance for Maintenance {
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
         let service = self.door.service(&request)?;
         let own = self.door.members.own_status();
-        // Clients divide by these. A state may take more memory than it takes on disk.
+        // Keep both sizes above 0, because clients divide by them. The state may take more memory
+        // than disk space.
         let in_use = own.state_memory_bytes.max(1);
         let on_disk = own.disk_bytes.max(in_use);
         let leaderless = (own.leader == 0).then(|| Status::from(errors::NO_LEADER).message().to_owned());

@@ -1,5 +1,5 @@
-//! Snapshots in etcd's own format. etcd's tools check them and make an etcd of them, and
-//! `ringfenced restore` takes them, too.
+//! Streams snapshots in etcd's own format. etcd's tools can verify and restore them, and so can
+//! `ringfenced restore`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,20 +24,20 @@ use crate::{
     proto::etcdserverpb::SnapshotResponse,
 };
 
-/// Snapshots that a member gives at a time: each holds on to a state of its own.
+/// Maximum number of concurrent snapshots per member. Each keeps its own copy of the state alive.
 const SNAPSHOTS_MAX: usize = 2;
-/// Bytes of a message.
+/// Maximum bytes of one message.
 const CHUNK_BYTES: usize = 1 << 20;
-/// Messages that wait for a client who doesn't read.
+/// Maximum number of messages queued for a slow client.
 const CHUNKS_WAITING_MAX: usize = 2;
-/// How long a message may wait: while it does, an old state is held on to.
+/// How long a message may wait for the client, which keeps an old state in memory meanwhile.
 const TAKEN_WITHIN: Duration = Duration::from_secs(60);
 
 /// How long a snapshot waits for a leader to confirm the state. Then it takes the local state, as
 /// etcd always does. Well below the 5 s that scripts usually allow etcdctl.
 const FRESH_WITHIN: Duration = Duration::from_secs(2);
 
-/// Gives snapshots.
+/// Serves snapshot requests.
 pub struct Snapshots {
     door: Door,
     running: Arc<Semaphore>,
@@ -48,10 +48,10 @@ impl Snapshots {
         Self { door, running: Arc::new(Semaphore::new(SNAPSHOTS_MAX)) }
     }
 
-    /// Begins one, of the newest state that this member can get.
+    /// Starts a snapshot of the newest state that this member can get.
     ///
     /// # Errors
-    /// If there are too many, or the state can't be had.
+    /// If too many snapshots are running, or the state can't be read.
     pub async fn begin(
         &self,
         service: &Service,
@@ -67,7 +67,7 @@ impl Snapshots {
         .map_err(status)?;
         let cluster_name = self.door.identity.cluster_name.clone();
         let origin = Origin { cluster: head.cluster, cluster_name, node: head.member, taken_wall_ms: wall_ms() };
-        // It sorts all keys.
+        // Use a blocking thread, because this sorts all keys.
         let snapshot =
             blocking(|| backup_etcd::Snapshot::new(state, origin)).await.flatten().map_err(|error| broken(&error))?;
         let stopping = service.stopping();
@@ -82,7 +82,7 @@ impl Snapshots {
             };
             drop(place);
             if let Err(status) = done {
-                // Nobody may be there any more to hear it.
+                // The client may already be gone.
                 let _ = failed.send(status);
             }
         });
@@ -122,7 +122,7 @@ impl Sending {
             let response = SnapshotResponse { blob, version, remaining_bytes, ..SnapshotResponse::default() };
             match timeout(TAKEN_WITHIN, self.sender.send(response)).await {
                 Ok(Ok(())) => {}
-                // Nobody listens any more.
+                // The client is gone.
                 Ok(Err(_)) => return Err(Status::cancelled("the snapshot isn't read any more")),
                 Err(_) => return Err(own(Code::Aborted, "the snapshot was read too slowly, and is given up")),
             }

@@ -1,4 +1,4 @@
-//! etcd's services, and what their calls go through between the port and them.
+//! Connects etcd's services to the client port.
 
 #[cfg(not(madsim))]
 mod unary;
@@ -55,13 +55,13 @@ pub const LASTING: [&str; 5] = [
     "/etcdserverpb.Watch/Watch",
 ];
 
-/// Whether a call is one of this door's, by its path.
+/// Whether a gRPC path belongs to etcd's API.
 #[cfg(not(madsim))]
 pub fn is_served(path: &str) -> bool {
     PACKAGES.iter().any(|package| path.starts_with(package))
 }
 
-/// All services, for a port.
+/// Returns the handler for all of etcd's gRPC calls on a port.
 #[cfg(not(madsim))]
 pub fn calls(
     door: &Door,
@@ -78,9 +78,9 @@ pub fn calls(
     }
 }
 
-/// Adds all services to others, by their names.
+/// Adds all of etcd's services to these routes.
 pub fn add(routes: Routes, door: &Door) -> Routes {
-    // Nobody has a password in the simulated world.
+    // The simulation has no passwords.
     #[cfg(not(madsim))]
     let routes =
         routes.add_service(AuthServer::new(Auth::new(door.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX));
@@ -100,13 +100,13 @@ pub fn add(routes: Routes, door: &Door) -> Routes {
         ))
 }
 
-/// The transport ends handlers whose caller has gone.
+/// Returns the service unchanged: the real transport cancels handlers whose caller has gone.
 #[cfg(not(madsim))]
 fn served<S>(service: S) -> S {
     service
 }
 
-/// As the transport does it.
+/// Wraps the service so that it cancels handlers whose caller has gone, as the real transport does.
 #[cfg(madsim)]
 fn served<S>(service: S) -> Attended<S> {
     Attended { service, late: || crate::errors::TIMED_OUT.into() }

@@ -1,4 +1,4 @@
-//! What a watch is asked for and told, between etcd's messages and the service.
+//! Converts watch requests and events between etcd's messages and the service's types.
 
 use bytes::Bytes;
 use prost::Message;
@@ -11,9 +11,9 @@ use crate::{
     proto::mvccpb::{self, event::EventType},
 };
 
-/// The keys that a watch names; `None` if there can't be any.
+/// Converts a watch's key range; `None` if it is empty.
 ///
-/// Most ranges are those of a prefix. Said so, a watch costs nothing where other keys change.
+/// Most ranges are prefixes. Registered as a prefix, a watch costs nothing when other keys change.
 pub fn span(key: Bytes, end: Bytes) -> Option<Span> {
     let key = if key.is_empty() { Bytes::from_static(&[0]) } else { key };
     match kv::span(key, end).ok()? {
@@ -22,14 +22,14 @@ pub fn span(key: Bytes, end: Bytes) -> Option<Span> {
     }
 }
 
-/// How events are told.
+/// Converts events to etcd's form.
 pub struct Wording;
 
 impl watch::Wording for Wording {
-    /// As much as etcd takes in a request.
+    /// The size of a fragment: etcd's request limit.
     const PART_BYTES: usize = 3 << 19;
-    /// API servers end a watch that isn't told what a key was before. This is only for a deletion
-    /// that would take a large part of the member's memory.
+    /// Kubernetes API servers end a watch that lacks a key's previous value. So this limit is high,
+    /// and only stops a deletion that would take a large part of the member's memory.
     const PREV_BYTES_MAX: usize = 256 << 20;
     const PREV_BYTES_IN_PARTS_MAX: usize = usize::MAX;
 
@@ -45,7 +45,7 @@ impl watch::Wording for Wording {
     }
 }
 
-/// The event that made this version, without the one before.
+/// Builds the event that created this version, without the previous version.
 pub fn change(version: KeyVersion) -> mvccpb::Event {
     let kind = if version.deleted { EventType::Delete } else { EventType::Put };
     mvccpb::Event { r#type: kind.into(), kv: Some(key_value(version)), prev_kv: None }
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_of_a_prefix_are_known_as_such() {
+    fn ranges_that_cover_a_prefix_become_prefixes() {
         let span = |key, end| span(Bytes::from_static(key), Bytes::from_static(end));
         let prefix = |prefix| Some(Span::Prefix(Bytes::from_static(prefix)));
         assert_eq!(span(b"a/", b"a0"), prefix(b"a/"));

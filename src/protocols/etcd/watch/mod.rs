@@ -1,8 +1,8 @@
 //! `etcdserverpb.Watch`.
 //!
-//! Clients have all their watches on one stream. When it breaks they go on elsewhere, from the last
-//! event or from the revision in the last header. So no header names a revision of which its watch
-//! wasn't told all.
+//! Clients put all their watches on one stream. When it breaks, they resume on another member, from
+//! the last event or from the revision in the last header. So a header never names a revision whose
+//! events its watch hasn't all received.
 
 mod convert;
 mod watches;
@@ -22,13 +22,12 @@ use crate::{
     proto::etcdserverpb::{self as pb, watch_server},
 };
 
-/// The service.
+/// etcd's `Watch` service.
 pub struct Watch {
     door: Door,
 }
 
 impl Watch {
-    /// Builds it from its parts.
     pub fn new(door: Door) -> Self {
         Self { door }
     }
@@ -43,8 +42,8 @@ impl watch_server::Watch for Watch {
     async fn watch(&self, request: Request<Streaming<pb::WatchRequest>>) -> Result<Response<Responses>, Status> {
         let service = self.door.service(&request)?;
         let (ends, leaving) = (self.door.ends(&request), service.leaving());
-        // Go's client cancels the program's watches for this text alone. After any other one it
-        // opens them again at another member, and the program hears nothing.
+        // The Go client cancels the application's watches only for the text "no leader". After any
+        // other text it silently reopens them on another member.
         let lost = if needs_leader(&request) { NO_LEADER.into() } else { own(Code::Unavailable, "unhealthy cluster") };
         let ends = async move {
             tokio::select! {
@@ -53,8 +52,8 @@ impl watch_server::Watch for Watch {
                 Leaving::CutOff = leaving => lost,
             }
         };
-        // A client is asked for the next message when it has room for one, and only then is looked
-        // what there is to say: one that doesn't read costs the connection's window and each
+        // The stream is polled only when the client can accept a message, and builds the message
+        // only then. So a client that doesn't read costs only the connection's window and each
         // watch's buffer.
         let watches = Watches::new(service, request.into_inner().boxed());
         let responses = stream::unfold(watches, |mut watches| async { Some((watches.next().await?, watches)) });

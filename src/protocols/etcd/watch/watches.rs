@@ -22,20 +22,20 @@ use crate::{
     },
 };
 
-/// Watches of one client. Those of etcd's libraries put all that a program has on one stream.
+/// Maximum number of watches on one stream. etcd's libraries put all of a program's watches on one.
 const WATCHES_MAX: usize = 100_000;
 
-/// How often a watch is told its progress that asked for that, unless it is told events.
+/// The interval of progress notifications, for a watch that asked for them and got no events.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
-/// Go's client opens a failed stream again at once, so the member sets the pace.
+/// The pause before a stream fails. The Go client reopens it at once, so the member sets the pace.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// Why a watch doesn't begin.
+/// Why a watch can't be created.
 enum Refused {
-    /// The watch is cancelled, and clients give it up.
+    /// A permanent refusal: the server cancels the watch, and clients don't retry it.
     ForGood(String),
-    /// The stream ends, and clients open its watches again.
+    /// A temporary refusal: the server ends the stream, and clients reopen its watches.
     ForNow(Status),
 }
 
@@ -48,7 +48,7 @@ impl From<&str> for Refused {
 impl From<Status> for Refused {
     fn from(status: Status) -> Self {
         if status.code() == Code::Unavailable {
-            // Go's client gives its watches up after etcd's own "no leader".
+            // Change the text: the Go client gives up its watches after etcd's own "no leader".
             Self::ForNow(Status::unavailable(format!("the watch can't begin now: {}", status.message())))
         } else {
             status.message().into()
@@ -56,7 +56,7 @@ impl From<Status> for Refused {
     }
 }
 
-/// Stands where an answer is for no watch, or for all.
+/// The watch id of a response that is for no watch, or for all.
 const NO_WATCH: i64 = -1;
 
 /// The client's messages.
@@ -65,45 +65,46 @@ pub type Requests = BoxStream<'static, Result<pb::WatchRequest, Status>>;
 /// A watch's progress settings.
 #[derive(Clone, Copy)]
 struct Progress {
-    /// It wants to be told its progress.
+    /// The watch asked for progress notifications.
     wanted: bool,
-    /// It was told events since it was last looked at.
+    /// The watch got events since the last progress check.
     got_events: bool,
 }
 
-/// See the module.
+/// The watches of one client's stream.
 pub struct Watches {
     service: Service,
-    /// Until the client has ended its side.
+    /// The client's requests; `None` once it has closed its side.
     requests: Option<Requests>,
-    /// By their ids, taken for numbers without a sign.
+    /// The open watches, by their ids cast to unsigned.
     open: Turns<Wording, Progress>,
-    /// From here on an id is looked for, where a client leaves that to the server.
+    /// The next id to try for a watch whose client lets the server choose.
     next_id: i64,
-    /// The client asked how far all its watches are, and wasn't told yet.
+    /// The client sent a progress request that hasn't been answered yet.
     all_asked: bool,
-    /// Watches that are to be told how far they are, if they are as far as this member.
+    /// The watches that are due a progress notification, if they have caught up with this member.
     due: Vec<u64>,
-    /// When that is looked at again.
+    /// The time of the next progress check.
     look_at: Instant,
     /// The caller's credentials no longer allow these watches.
     rules_changed: bool,
 }
 
 impl Watches {
-    /// None yet, for a client that sends these requests.
+    /// Starts without watches, for a client that sends these requests.
     pub fn new(service: Service, requests: Requests) -> Self {
         let (open, look_at) = (Turns::new(service.clone()), Instant::now() + PROGRESS_EVERY);
         let (due, rules_changed) = (Vec::new(), false);
         Self { service, requests: Some(requests), open, next_id: 0, all_asked: false, due, look_at, rules_changed }
     }
 
-    /// Waits for the next message; `None` at the end. If it is cancelled, the stream is over.
+    /// Waits for the next response; `None` at the end. Not cancel safe: drop the stream after
+    /// cancelling.
     pub async fn next(&mut self) -> Option<Result<pb::WatchResponse, Status>> {
         loop {
             if self.rules_changed {
-                // Clients log in again then, and go on where they were. Those that still may not
-                // are told so.
+                // Clients then log in again and resume. Those that are still forbidden get that
+                // error.
                 return Some(Err(errors::own(Code::Unavailable, "the rules have changed: watch again")));
             }
             if let Some(response) = self.progress() {
@@ -125,9 +126,9 @@ impl Watches {
                         Ok(response) => response,
                         Err(status) => return Some(Err(status)),
                     },
-                    // The connection is gone, and nobody hears of it.
+                    // The connection is gone, so the client won't receive this status.
                     Some(Err(status)) => return Some(Err(status)),
-                    // The client has said all it had to say, and may go on listening.
+                    // The client has closed its side, but may keep reading.
                     None => {
                         self.requests = None;
                         None
@@ -150,7 +151,7 @@ impl Watches {
         }
     }
 
-    /// An answer without events, of a revision up to which everything was told.
+    /// Returns a due progress notification, at a revision up to which all events were sent.
     fn progress(&mut self) -> Option<pb::WatchResponse> {
         if self.all_asked
             && let Some(revision) = self.open.all_sent()
@@ -193,7 +194,7 @@ impl Watches {
         }
     }
 
-    /// Opens a watch, or says why not.
+    /// Creates a watch, or returns the reason for refusing it.
     async fn create(&mut self, create: pb::WatchCreateRequest) -> Result<pb::WatchResponse, Refused> {
         let begin = match u64::try_from(create.start_revision) {
             Ok(0) => Begin::Next,
@@ -212,20 +213,21 @@ impl Watches {
             return Err(Refused::ForGood(text(TOO_MANY_REQUESTS)));
         }
         if begin == Begin::Next {
-            // "Now" is not before what the client knows to be done. Without a leader it is what
-            // this member knows.
+            // Catch up, so that the watch starts after every write that the client has seen
+            // acknowledged. Without a leader, it starts at this member's revision.
             let _ = self.service.fresh(Freshness::Linearizable).await;
         }
         let delivery = if create.fragment { Delivery::InParts } else { Delivery::Whole(usize::MAX) };
         let progress = Progress { wanted: create.progress_notify, got_events: false };
         let opened = self.open.begin(id.cast_unsigned(), filter, begin, delivery, progress).await;
         let next = opened.map_err(errors::status)?.next_revision();
-        // A client that loses the stream before the first event resumes from there.
+        // A client that loses the stream before the first event resumes from this header's
+        // revision.
         let response = if begin == Begin::Next { self.response(id, next - 1) } else { self.response_now(id) };
         Ok(pb::WatchResponse { created: true, ..response })
     }
 
-    /// The id that a client names, or a free one for 0; `None` if it is taken.
+    /// Returns the id that the client chose, or a free one for 0; `None` if it is taken.
     fn id(&mut self, named: i64) -> Option<i64> {
         if named != 0 {
             return (!self.open.contains(named.cast_unsigned())).then_some(named);
@@ -237,13 +239,13 @@ impl Watches {
         Some(self.next_id - 1)
     }
 
-    /// The message of the watch whose turn it is.
+    /// Returns the response of the next watch in turn.
     async fn take(&mut self) -> Option<pb::WatchResponse> {
         let (number, update) = self.open.take().await?;
         match update {
             Update::Events(Portion { events, more }) => self.events(number, events, more),
             Update::Over(end, open) => self.over(number, end, open).await,
-            // None asked for that.
+            // etcd watches never ask for an initial snapshot.
             Update::Snapshot { .. } => None,
         }
     }
@@ -254,12 +256,13 @@ impl Watches {
         Some(pb::WatchResponse { events, fragment: more, ..self.response(number.cast_signed(), revision) })
     }
 
-    /// A watch can't go on. Unless all that it needs of what was compacted is the newest revision:
-    /// etcd still tells that one.
+    /// Ends a watch that can't continue. A watch that lacks only the compacted revision itself
+    /// resumes instead, because etcd still delivers that revision.
     async fn over(&mut self, number: u64, end: End, open: Open<Progress>) -> Option<pb::WatchResponse> {
         let canceled = pb::WatchResponse { canceled: true, ..self.response_now(number.cast_signed()) };
         let (End::Compacted { compacted } | End::Slow { compacted }) = end else {
-            // Whole revisions of any size are told, so it's the rules that don't allow it any more.
+            // Revisions of any size are delivered, so the only other cause is that the rules now
+            // forbid the watch.
             self.rules_changed = true;
             return None;
         };
@@ -274,8 +277,8 @@ impl Watches {
         Some(pb::WatchResponse { compact_revision: signed(compacted), ..canceled })
     }
 
-    /// An answer as of now. Not for a watch that goes on: there may be something that it wasn't
-    /// told.
+    /// Builds a response at the current revision. Don't use it for a watch that continues, which
+    /// may not have received all events yet.
     fn response_now(&self, watch_id: i64) -> pb::WatchResponse {
         self.response(watch_id, self.service.header(0).revision)
     }

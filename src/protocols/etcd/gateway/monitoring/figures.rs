@@ -1,7 +1,7 @@
-//! Metrics under etcd's names, so that its alerts and dashboards go on working.
+//! Metrics under etcd's names, so that its alerts and dashboards keep working.
 //!
-//! Each is a measurement of this member. What has no counterpart here is left out, rather than
-//! shown as a zero that means nothing.
+//! Each is a real measurement of this member. Metrics without a counterpart here are omitted,
+//! rather than shown as a meaningless zero.
 
 use axum::{extract::State, http::header::CONTENT_TYPE, response::IntoResponse};
 use prost_reflect::{MethodDescriptor, ServiceDescriptor};
@@ -45,7 +45,7 @@ fn write_figures(text: &mut Text, members: &Members) {
             "Raft's term, which grows with every election.",
             status.term,
         ),
-        // etcd, too, calls these two gauges.
+        // etcd also declares these two as gauges, despite their names.
         (
             "etcd_server_proposals_committed_total",
             "gauge",
@@ -75,8 +75,8 @@ fn write_figures(text: &mut Text, members: &Members) {
     }
 }
 
-/// etcd syncs a change twice, first in its log and later in its database. Here one sync of the log
-/// is all that a change waits for, so that both names tell of it.
+/// etcd syncs a change twice: to its WAL, and later to its database. Here a change waits only for
+/// one log sync, so both metrics report that sync.
 fn write_disk(text: &mut Text) {
     for name in ["etcd_disk_wal_fsync_duration_seconds", "etcd_disk_backend_commit_duration_seconds"] {
         text.family(name, "histogram", "Writing a batch to the log and syncing it.");
@@ -84,8 +84,8 @@ fn write_disk(text: &mut Text) {
     }
 }
 
-/// Calls of etcd's API over gRPC. Methods that nobody has called are told, too: a counter that
-/// begins with its first error hides that one from `rate()`.
+/// Writes the counts of etcd's gRPC calls. Unused methods are listed too, because `rate()` misses
+/// the first error of a counter that appears only then.
 fn write_calls(text: &mut Text) {
     let services: Vec<_> = descriptors().services().collect();
     let methods: Vec<Called> = services.iter().flat_map(ServiceDescriptor::methods).map(Called::new).collect();
@@ -110,7 +110,7 @@ fn write_calls(text: &mut Text) {
     }
 }
 
-/// A method of etcd's API, with the calls that were made of it.
+/// A method of etcd's API, with its call statistics.
 struct Called {
     method: MethodDescriptor,
     service: ServiceDescriptor,

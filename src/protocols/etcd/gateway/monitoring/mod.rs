@@ -1,4 +1,4 @@
-//! What people and monitors ask of etcd beside its calls: its version, its health, its metrics.
+//! etcd's monitoring endpoints: version, health and metrics.
 
 mod figures;
 mod probes;
@@ -27,9 +27,8 @@ pub async fn version() -> impl IntoResponse {
     (JSON, versions.to_string())
 }
 
-/// Healthy is a member that can serve linearizable reads. With `serializable=true` one that can
-/// read its own state is, too: a probe for liveness asks so, since no restart brings a lost
-/// majority back.
+/// Reports a member as healthy if it can serve linearizable reads. With `serializable=true`, a
+/// local read is enough. Liveness probes use that, since no restart brings a lost majority back.
 pub async fn health(State(gateway): State<Gateway>, RawQuery(query): RawQuery) -> impl IntoResponse {
     let is_local = query.unwrap_or_default().split('&').any(|pair| pair == "serializable=true");
     let read = if is_local { serializable_read(&gateway) } else { linearizable_read(&gateway).await };
@@ -44,13 +43,12 @@ pub async fn health(State(gateway): State<Gateway>, RawQuery(query): RawQuery) -
     (status, JSON, json!({ "health": health, "reason": reason }).to_string())
 }
 
-/// Reads what this member has applied.
+/// Checks that this member can read its local state.
 fn serializable_read(gateway: &Gateway) -> Result<(), Status> {
     gateway.door.service(&Request::new(()))?.look(&Stats).map(drop).map_err(errors::status)
 }
 
-/// Has a leader and a majority confirm how fresh the state must be. Without a leader it fails at
-/// once.
+/// Checks that this member can serve a linearizable read. Fails at once without a leader.
 async fn linearizable_read(gateway: &Gateway) -> Result<(), Status> {
     match gateway.door.members.check_ready() {
         Err(NotReady::Waits(why)) => return Err(errors::status(ServiceError::Apart(why))),
@@ -60,7 +58,7 @@ async fn linearizable_read(gateway: &Gateway) -> Result<(), Status> {
         Err(why) => return Err(errors::own(Code::Unavailable, why)),
     }
     match gateway.door.service(&Request::new(()))?.fresh(Freshness::Linearizable).await {
-        // That callers without a name ask too much is no fault of this member.
+        // The anonymous user's rate limit doesn't make this member unhealthy.
         Ok(()) | Err(ServiceError::Bounded { .. }) => Ok(()),
         Err(error) => Err(errors::status(error)),
     }

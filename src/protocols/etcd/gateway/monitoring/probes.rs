@@ -1,5 +1,5 @@
-//! `/livez` and `/readyz`, as etcd 3.6 answers them: each runs some checks, which have paths of
-//! their own below it.
+//! `/livez` and `/readyz`, as in etcd 3.6. Each runs several checks, which also have their own
+//! paths below it.
 
 use axum::{
     Router,
@@ -14,7 +14,7 @@ use tonic::Status;
 use super::{linearizable_read, serializable_read};
 use crate::gateway::Gateway;
 
-/// The paths of both.
+/// Returns the routes of both probes.
 pub fn probes() -> Router<Gateway> {
     let mut routes = Router::new();
     for (path, checks) in [("/livez", LIVEZ), ("/readyz", READYZ)] {
@@ -36,7 +36,7 @@ pub fn probes() -> Router<Gateway> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
     /// Fails if this member's state differs from the others'. A member that finds damage on its
-    /// disk ends by itself.
+    /// disk exits instead.
     DataCorruption,
     SerializableRead,
     LinearizableRead,
@@ -93,8 +93,7 @@ impl Asked {
     }
 }
 
-/// Runs the checks that aren't excluded. The answer lists them if one fails, or if that is asked
-/// for.
+/// Runs the checks that aren't excluded. The response lists them if one fails, or with `verbose`.
 async fn run(gateway: &Gateway, checks: &[Check], asked: &Asked) -> Response {
     let (mut lines, mut all_well) = (String::new(), true);
     for check in checks.iter().filter(|check| !asked.excluded.iter().any(|name| name == check.name())) {
@@ -118,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parameters_may_stand_without_a_value_and_again_and_again() {
+    fn parameters_may_repeat_and_lack_a_value() {
         assert_eq!(Asked::of(None), Asked::default());
         let excluded = ["non_learner", "data_corruption"].map(str::to_owned).to_vec();
         let asked = Asked::of(Some("verbose&exclude=non_learner&exclude=data_corruption&other=1"));
