@@ -21,13 +21,13 @@ static BINARIES: LazyLock<(PathBuf, PathBuf)> = LazyLock::new(|| {
     (find("ringfenced", binary::VARIABLE), find("ringfence", CLI_VARIABLE))
 });
 
-/// `ringfenced`.
+/// The path of `ringfenced`.
 #[must_use]
 pub fn server() -> &'static Path {
     &BINARIES.0
 }
 
-/// `ringfence`.
+/// The path of `ringfence`.
 #[must_use]
 pub fn cli() -> &'static Path {
     &BINARIES.1

@@ -14,7 +14,7 @@ use tokio::{
 
 use super::{TestCluster, binaries, raw::text, wait::within};
 
-/// What a program prints, line by line.
+/// A program's standard output, line by line.
 pub type Printed = Lines<BufReader<ChildStdout>>;
 
 /// The command line for one cluster.
@@ -25,7 +25,7 @@ pub struct Cli {
 }
 
 impl Cli {
-    /// For all nodes of a cluster, with its client's certificate if it has TLS.
+    /// Targets all nodes of a cluster, with the client certificate if it has TLS.
     #[must_use]
     pub fn of(world: &TestCluster) -> Self {
         let mut environment = Vec::new();
@@ -38,7 +38,7 @@ impl Cli {
         Self { endpoints: world.endpoints().join(","), environment }
     }
 
-    /// For these endpoints, without TLS.
+    /// Targets these endpoints, without TLS.
     #[must_use]
     pub fn plain(endpoints: &str) -> Self {
         Self { endpoints: endpoints.to_owned(), environment: Vec::new() }

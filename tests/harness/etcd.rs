@@ -68,7 +68,8 @@ impl Etcd {
         self.members[self.at.load(Ordering::Relaxed) % self.members.len()].clone()
     }
 
-    /// One call, at one member. After a failure the next call goes to the next one.
+    /// Makes one call to the current member. After a failure, the next call goes to the next
+    /// member.
     async fn call<T>(
         &self,
         patience: Duration,
@@ -172,7 +173,7 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Grants one.
+    /// Grants a lease, and starts renewing it.
     ///
     /// # Errors
     /// The server's status.
@@ -253,7 +254,7 @@ pub struct Held {
 }
 
 impl Etcd {
-    /// Waits until it owns a name.
+    /// Takes a lock or leadership, and waits until it is granted.
     ///
     /// # Errors
     /// The server's status.
@@ -296,7 +297,7 @@ impl Etcd {
         }
     }
 
-    /// Waits until no older key is below a name.
+    /// Waits until no key under the name is older than this one.
     async fn turn(&self, name: &str, key: &str, created: i64) -> Result<(), Status> {
         loop {
             let older = RangeRequest {

@@ -5,7 +5,7 @@ use ringfence_simulation::{checkers, history::History};
 /// Runs all checkers on a history.
 ///
 /// # Panics
-/// If a promise was broken.
+/// If a guarantee was violated.
 pub fn judge(history: &History) {
     let broken = checkers::check(history).broken;
     let all: Vec<String> = broken.iter().map(|broken| format!("{}: {}", broken.checker, broken.what)).collect();

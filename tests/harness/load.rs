@@ -33,7 +33,7 @@ pub const REGISTER: &str = "w/register";
 const END: &str = "w/end";
 /// The client that watches, and writes last.
 const WATCHER: ClientId = 0;
-/// Short, so that a lost owner doesn't block the others for long.
+/// The locks' TTL. It is short, so that a lost owner doesn't block the others for long.
 const TTL: Duration = Duration::from_secs(2);
 
 /// Clients and a watcher that work until they are stopped.
@@ -99,11 +99,11 @@ impl Load {
         .await;
     }
 
-    /// Stops the clients, and checks everything: what they saw, what the watcher saw, and what the
-    /// members hold. All members must run.
+    /// Stops the clients, and checks everything: their calls, the watcher's events, and the
+    /// members' states. All members must run.
     ///
     /// # Panics
-    /// If a promise was broken.
+    /// If a guarantee was violated.
     pub async fn check(self, world: &TestCluster) {
         self.shared.stopping.store(true, Ordering::SeqCst);
         for client in self.clients {

@@ -53,7 +53,7 @@ impl Raw {
         Self::on(channel)
     }
 
-    /// The services on a connection.
+    /// Creates the clients of all services on one connection.
     #[must_use]
     pub fn on(channel: Channel) -> Self {
         // Keep gRPC's default limits: tests may send oversized requests, but responses must fit.

@@ -41,7 +41,7 @@ pub struct Everything {
     pub sessions: Vec<(u64, u64, u64)>,
 }
 
-/// Reads all of it.
+/// Reads all that a client can see of the state.
 ///
 /// # Panics
 /// If the node refuses.

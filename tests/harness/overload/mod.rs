@@ -36,7 +36,7 @@ pub struct Report {
     pub done: u64,
     /// Its calls that were refused as overload.
     pub refused: u64,
-    /// What the witness saw.
+    /// The latencies that the witness saw.
     pub seen: Seen,
     /// The most resident memory of any server, in bytes.
     pub memory: u64,

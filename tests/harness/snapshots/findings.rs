@@ -82,13 +82,13 @@ pub struct Findings {
     /// The slowest write of each period with a snapshot, shortest first. Overlapping snapshots of
     /// several members form one period.
     pub worst_during: Vec<Duration>,
-    /// The slowest write of each window without one, likewise.
+    /// The slowest write of each window without a snapshot, shortest first.
     pub worst_without: Vec<Duration>,
     /// The length of those windows, which is the median length of the periods with a snapshot.
     pub window: Duration,
     /// The writes during snapshots.
     pub during: Waits,
-    /// All others.
+    /// The writes outside snapshots.
     pub without: Waits,
     /// The number of failed writes. Their latencies count too.
     pub failed: usize,

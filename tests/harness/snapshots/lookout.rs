@@ -19,7 +19,7 @@ use super::findings::Span;
 
 /// The time between two polls.
 const PAUSE: Duration = Duration::from_millis(2);
-/// In a member's data directory.
+/// The snapshot folder in a member's data directory.
 const FOLDER: &str = "snapshots";
 const UNFINISHED: &str = ".tmp";
 const WHOLE: &str = ".snapshot";
@@ -31,7 +31,7 @@ pub struct Lookout {
     looking: Option<JoinHandle<()>>,
 }
 
-/// What was seen.
+/// The snapshots observed so far.
 #[derive(Debug, Default)]
 struct Seen {
     written: Vec<Span>,
