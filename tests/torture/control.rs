@@ -32,7 +32,7 @@ pub struct Control {
     wanted: Mutex<Wanted>,
 }
 
-/// Where the library is, if it was built.
+/// Returns the library's path, if it was built.
 #[must_use]
 pub fn library() -> Option<PathBuf> {
     let own = std::env::current_exe().ok()?;

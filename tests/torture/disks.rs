@@ -11,7 +11,7 @@ use rustix::io::Errno;
 
 use crate::net::run;
 
-/// More than a server needs in a round, and little enough to be filled at once.
+/// Each disk's size: more than a server needs in a round, but small enough to fill quickly.
 const SIZE_MIB: u64 = 96;
 /// The servers' disk reserve. The default is larger than these disks, which would always count as
 /// full.

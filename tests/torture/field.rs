@@ -20,14 +20,14 @@ use crate::{machines, servers::Servers};
 
 type Listener = mpsc::UnboundedSender<(Time, Server, Happening)>;
 
-/// See the module.
+/// The servers, clients and watcher of one round.
 #[derive(Debug)]
 pub struct Field {
     /// The servers.
     pub servers: Servers,
     /// The recorder of the history.
     pub recorder: Recorder,
-    /// Where clients' tasks run.
+    /// The machine on which each client's tasks run.
     pub clients: BTreeMap<ClientId, machines::Machine>,
     /// The machine for the watcher's tasks. No fault cuts it off.
     pub watcher: machines::Machine,
@@ -39,7 +39,7 @@ pub struct Field {
 }
 
 impl Field {
-    /// With these servers, clients and watcher.
+    /// Creates the environment from these servers, clients and watcher.
     #[must_use]
     pub fn new(
         servers: Servers,
@@ -71,7 +71,7 @@ impl Field {
         self.clients.values().chain([&self.watcher]).for_each(machines::Machine::end);
     }
 
-    /// A server says that it leads in this term.
+    /// Records that a server reports itself as leader in this term.
     pub fn leads(&self, server: Server, raft: u64) {
         let this = term(raft, server);
         self.recorder.leads(server, this);

@@ -35,14 +35,14 @@ pub struct Dropped {
 }
 
 impl Dropped {
-    /// Those on these links.
+    /// The number of packets dropped on these links.
     #[must_use]
     pub fn on(&self, links: &[Link]) -> u64 {
         let links: BTreeSet<&Link> = links.iter().collect();
         links.into_iter().filter_map(|link| self.cut.get(link)).sum()
     }
 
-    /// All of them.
+    /// The total number of dropped packets.
     #[must_use]
     pub fn all(&self) -> u64 {
         self.cut.values().sum::<u64>() + self.lost
@@ -94,7 +94,7 @@ impl Firewall {
         Ok(())
     }
 
-    /// What was dropped so far.
+    /// Returns the counts of packets dropped so far.
     ///
     /// # Errors
     /// If the counters can't be read.

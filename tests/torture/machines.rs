@@ -72,7 +72,7 @@ impl Machine {
         Ok(Self { handle, ice: Arc::default(), running: Mutex::new(Some(Running { end, thread })) })
     }
 
-    /// Where its tasks run.
+    /// The runtime that runs the machine's tasks.
     #[must_use]
     pub fn handle(&self) -> &Handle {
         &self.handle

@@ -156,7 +156,7 @@ pub fn members(servers: u8) -> Vec<MemberSettings> {
     (1..=u64::from(servers)).map(member).collect()
 }
 
-/// Which machine has this address.
+/// Finds the machine with this address.
 #[must_use]
 pub fn machine_at(address: Ipv4Addr) -> Option<Machine> {
     match address.octets() {

@@ -6,7 +6,7 @@ use crate::faults::{Means, can};
 
 /// The profiles that the seeds use in turn.
 const PROFILES: [Profile; 5] = [Profile::Storm, Profile::Network, Profile::Default, Profile::Disk, Profile::Five];
-/// The lowest value that the servers accept.
+/// The lowest `snapshot_entries` that the servers accept.
 const SNAPSHOT_ENTRIES_MIN: u64 = 100;
 /// The factor for Raft's timeouts. A real leader on a shared machine is silent for longer than a
 /// simulated one.

@@ -50,7 +50,7 @@ const POLL: Duration = Duration::from_millis(100);
 /// The configuration of a round.
 #[derive(Debug)]
 pub struct Plan {
-    /// Faults, servers, clients, times.
+    /// The round's schedule: its faults, servers, clients and times.
     pub schedule: Schedule,
     /// The networks, if there are any.
     pub net: Option<Net>,
@@ -65,7 +65,7 @@ pub struct Plan {
 /// The result of a round.
 #[derive(Debug)]
 pub struct Outcome {
-    /// All that happened, as far as it is seen from outside.
+    /// All events of the round that are visible from outside the servers.
     pub history: History,
     /// The checkers' verdict, plus failures that the history doesn't show.
     pub verdict: Verdict,

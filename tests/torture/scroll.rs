@@ -16,11 +16,11 @@ use ringfence_simulation::{
 
 use crate::field::Field;
 
-/// The pause before a follower reconnects.
+/// The pause before a watch reconnects.
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// The interval of a follower's progress notices.
+/// The interval between a watch's progress notices.
 const PROGRESS: Duration = Duration::from_millis(500);
-/// The most differences that are reported.
+/// Maximum number of reported differences.
 const DIFFERENT_MAX: usize = 10;
 
 /// The changes that the followers have received. Clones share them.
@@ -32,9 +32,9 @@ pub struct Scroll {
 #[derive(Debug)]
 struct Book {
     told: ByRevision,
-    /// Every revision up to this one has reached some follower.
+    /// Every revision up to this one has reached at least one watch.
     whole: u64,
-    /// The times at which followers learned of revisions.
+    /// The times at which the watches learned of revisions.
     heard: Vec<(Time, u64)>,
     different: Vec<Broken>,
 }
@@ -46,13 +46,13 @@ impl Scroll {
         self.book().told.clone()
     }
 
-    /// Every revision up to this one has reached some follower.
+    /// Returns the revision up to which every revision has reached at least one watch.
     #[must_use]
     pub fn whole(&self) -> u64 {
         self.book().whole
     }
 
-    /// The times at which followers learned of revisions.
+    /// Returns the times at which the watches learned of revisions.
     #[must_use]
     pub fn heard(&self) -> Vec<(Time, u64)> {
         self.book().heard.clone()

@@ -17,7 +17,7 @@ use ringfence_simulation::{
 };
 use tokio::sync::Mutex as Turns;
 
-/// How long a process that ended may take to be gone.
+/// How long to wait for an exited process to disappear.
 const GONE_WITHIN: Duration = Duration::from_secs(2);
 /// The number of log lines shown for a server that exited by itself.
 const LOG_LINES: usize = 12;
@@ -59,7 +59,7 @@ impl Servers {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Their ids.
+    /// The servers' ids.
     #[must_use]
     pub fn ids(&self) -> Vec<u64> {
         self.inner.lives.keys().copied().collect()
@@ -232,7 +232,7 @@ impl Servers {
         self.inner.notes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Kills all.
+    /// Kills all servers.
     pub async fn end_all(&self) {
         for id in self.ids() {
             self.kill(id).await;

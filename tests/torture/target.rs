@@ -22,10 +22,10 @@ use crate::{
     net::{self, Host, LINK, Net},
 };
 
-/// Losing all packets would be a cut, which is a separate fault.
+/// The highest packet loss rate. Losing all packets would be a cut, which is a separate fault.
 const LOST_PERMILLE_MAX: u32 = 500;
 
-/// See the module. Clones share their state.
+/// The target of a round's faults. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct ProcessTarget {
     field: Arc<Field>,
@@ -84,7 +84,8 @@ impl ProcessTarget {
         self.must("slow link", shaped).is_some()
     }
 
-    /// Fills a disk to the last byte, or makes room again. True if that changed anything.
+    /// Fills a disk to the last byte, or frees the space again. Returns whether that changed
+    /// anything.
     fn set_full(&self, server: Server, full: bool) -> bool {
         let Some(disk) = self.inner.disks.get(&server).filter(|disk| disk.is_small()) else { return false };
         if full {
@@ -266,8 +267,8 @@ impl Target for ProcessTarget {
 
     async fn special(injection: &Injection<Self>, fault: &Fault, _: Option<Server>, record: Record) {
         record.effective(match fault {
-            // We can't change a clock's rate here. Instead, the wall clock jumps by `ppm` seconds,
-            // forward or back.
+            // A real clock's rate can't be changed here, so make the wall clock jump by `ppm`
+            // seconds instead, forward or back.
             Fault::Clock { node: Machine::Server(server), ppm } => {
                 injection.target.control(*server, |told| told.ahead_ms = ppm * 1000)
             }

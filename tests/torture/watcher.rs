@@ -13,7 +13,7 @@ use crate::field::Field;
 
 /// How often each server is asked.
 const ASK_EVERY: Duration = Duration::from_millis(250);
-/// How long it may take to answer.
+/// The timeout for a server's answer.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1000);
 
 /// Polls one server until the future is dropped. Run it on the watcher's machine.
@@ -72,7 +72,7 @@ impl Lives {
 async fn ask(client: &Client, id: u64) -> Option<MemberStatus> {
     let asked = tokio::time::timeout(ANSWER_WITHIN, client.cluster().status(true)).await;
     let status = asked.ok()?.ok()?;
-    // The client may have gone to another server in the end.
+    // The client may have failed over to another server, so find this server's status by its id.
     status.members.into_iter().find(|status| status.member.id == id)
 }
 

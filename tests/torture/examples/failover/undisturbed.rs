@@ -7,7 +7,7 @@ use ringfence_cluster::Cluster;
 
 use crate::{arguments::Arguments, clients::Clients};
 
-/// The number of writers, and also of lockers. None of them pauses.
+/// The number of clients that write, and also of clients that take locks. None of them pauses.
 const CLIENTS: usize = 64;
 /// The interval at which their successes are counted and cleared.
 const PERIOD: Duration = Duration::from_secs(1);
