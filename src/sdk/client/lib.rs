@@ -19,16 +19,16 @@
 //!
 //! - **Nothing is done twice.** A call is repeated only where that is safe: reads; writes that are
 //!   the same done twice, such as claims; writes that surely weren't done; and writes through
-//!   [`Session::kv`], which carry a number by which the cluster knows them again. A plain write
+//!   [`Session::kv`], which carry a number by which the cluster detects retries. A plain write
 //!   whose answer was lost is [`Error::Unknown`], never repeated.
-//! - **What is held here is held in the cluster.** A session's lease is counted from the moment its
+//! - **Leases end in the client first.** A session's lease is counted from the moment its
 //!   last acknowledged renewal was *sent*, less an allowance for clocks' drift.
 //!   [`LockGuard::is_valid`] and [`LeaderLatch::has_leadership`] end before the cluster could give
 //!   the lock or the leadership to somebody else, as long as clocks' rates differ by less than the
 //!   allowance. Beyond that the fencing token protects what the lock protects.
 //! - **A watch misses nothing and doubles nothing**, over broken connections and dead members: see
 //!   [`Watcher`].
-//! - **What is dropped is given up.** A guard, a session, a latch, or the future of a wait that is
+//! - **Dropping releases.** A guard, a session, a latch, or the future of a wait that is
 //!   dropped releases what it had in the background; each also has a call that says when that is
 //!   done.
 //! - **Every future is cancel safe** in that dropping it leaks nothing. A write that was sent may
@@ -42,21 +42,20 @@
 //!
 //! # The modules
 //!
-//! Each knows those below it, and none above:
+//! Each module depends only on the modules below it:
 //!
 //! | module | what it does |
 //! |---|---|
 //! | `environment` | finds endpoints, certificates and credentials as the command line does |
 //! | `fence` | holds the SQL that makes a database check tokens |
-//! | `recipes` | what applications do together: locks, elections, runs that succeed once |
+//! | `recipes` | coordination recipes: locks, elections, runs that succeed once |
 //! | `api` | the cluster's calls: keys, watches, access, backups, members |
 //! | `session` | the client and its sessions, whose leases it counts and renews |
-//! | `call` | picks a member, judges what a failure means, and asks again where that is safe |
+//! | `call` | picks a member, classifies failures, and retries if that is safe |
 //! | `wire` | connections to one member: links, and gRPC for what can't go on one |
 //!
-//! So a recipe adds its own way in to [`Client`], which stands below it: `client.lock(…)` is
-//! written beside [`Lock`]. What messages mean is converted in `api`, too, since that is where
-//! their meanings are; `wire` passes them on as they are.
+//! So each recipe adds its own methods to [`Client`]: `client.lock(…)` is defined beside [`Lock`].
+//! `api` converts protocol messages to public types; `wire` passes them on unchanged.
 
 #![warn(missing_docs)]
 

@@ -17,7 +17,7 @@ pub struct Access {
     client: Client,
 }
 
-/// What may be done with keys, and with locks and elections of such names.
+/// Permissions on keys, and on the locks and elections with the same names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rights {
     /// Read and watch.
@@ -26,36 +26,37 @@ pub struct Rights {
     pub write: bool,
     /// Claim and release.
     pub lock: bool,
-    /// Everything else: members, rules, backups, release by force. Counts in rules about all keys.
+    /// All other operations: membership, rules, backups and forced releases. Applies only in rules
+    /// that cover all keys.
     pub admin: bool,
 }
 
 impl Rights {
-    /// Everything.
+    /// All permissions.
     pub const ALL: Self = Self { read: true, write: true, lock: true, admin: true };
 }
 
 /// Keys, and names of locks and elections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Keys {
-    /// This one.
+    /// A single key.
     One(Bytes),
-    /// All that begin so; empty: all.
+    /// All keys with this prefix. An empty prefix means all keys.
     Prefix(Bytes),
-    /// All from the first on and below the second.
+    /// The keys from the first (inclusive) to the second (exclusive).
     Range(Bytes, Bytes),
 }
 
-/// What may be done with some keys.
+/// Grants permissions on a set of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// Which.
+    /// The keys that the rule covers.
     pub keys: Keys,
-    /// What.
+    /// The permissions that the rule grants.
     pub rights: Rights,
 }
 
-/// Rules under a name: what any of them allows is allowed.
+/// A named set of rules. The role allows an operation if any of its rules does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Role {
     /// Its name.
@@ -64,7 +65,7 @@ pub struct Role {
     pub rules: Vec<Rule>,
 }
 
-/// Somebody with roles.
+/// A user and its roles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct User {
@@ -72,7 +73,7 @@ pub struct User {
     pub name: String,
     /// Names of its roles.
     pub roles: Vec<String>,
-    /// It can log in.
+    /// True if the user has a password to log in with.
     pub has_password: bool,
 }
 
@@ -82,23 +83,23 @@ pub struct User {
 pub struct AccessState {
     /// Rules are enforced. Otherwise everybody may do everything.
     pub enforced: bool,
-    /// In the order of their names.
+    /// The users, sorted by name.
     pub users: Vec<User>,
-    /// In the order of their names.
+    /// The roles, sorted by name.
     pub roles: Vec<Role>,
 }
 
-/// For whom the cluster takes this client.
+/// The client's identity, as the cluster sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WhoAmI {
-    /// Empty for nobody in particular.
+    /// The user's name; empty for the anonymous user.
     pub principal: String,
     /// Names of its roles.
     pub roles: Vec<String>,
-    /// It may do everything, by its roles.
+    /// The user's roles allow everything.
     pub admin: bool,
-    /// It has the token of the machine, and may do everything through that member.
+    /// The client has a member's machine token, and may do everything through that member.
     pub machine: bool,
     /// Rules are enforced.
     pub enforced: bool,
@@ -112,8 +113,9 @@ impl Client {
 }
 
 impl Access {
-    /// A token for a user's password, good for so long, a year at most. Every member takes it,
-    /// until the password is changed: see [`Credentials`](crate::Credentials).
+    /// Exchanges a user's password for a token that is valid for `life`, at most a year. Every
+    /// member accepts the token until the password changes; see
+    /// [`Credentials`](crate::Credentials).
     ///
     /// # Errors
     /// Refusal `UNIDENTIFIED`.
@@ -123,7 +125,7 @@ impl Access {
         Ok(self.client.call(self.client.read("log in"), request).await?.body.token)
     }
 
-    /// For whom the cluster takes this client.
+    /// Returns this client's identity and roles.
     ///
     /// # Errors
     /// Refusal `UNIDENTIFIED`.
@@ -133,11 +135,11 @@ impl Access {
         Ok(WhoAmI { principal, roles, admin, machine, enforced })
     }
 
-    /// Whether somebody may do all this with all of these keys, by the rules as they stand,
-    /// enforced or not.
+    /// Checks whether the current rules give `principal` all these rights on all these keys, even
+    /// if the rules aren't enforced.
     ///
     /// # Errors
-    /// Refusal `FORBIDDEN`, if it is about others and this client is no admin.
+    /// Refusal `FORBIDDEN` if this client asks about another user and isn't an admin.
     pub async fn can(&self, principal: &str, rights: Rights, keys: Keys) -> Result<bool> {
         let (key, range_end, prefix) = keys.into_fields();
         let (principal, rights) = (principal.to_owned(), Some(rights.into()));
@@ -159,11 +161,11 @@ impl Access {
         })
     }
 
-    /// Adds a user with these roles. Without a password others say who it is: a certificate, or a
-    /// token.
+    /// Adds a user with these roles. A user without a password authenticates with a certificate or
+    /// a token.
     ///
     /// # Errors
-    /// Refusals `INVALID_ARGUMENT` if there is such a user, `ROLE_UNKNOWN`, `FORBIDDEN`.
+    /// Refusals `INVALID_ARGUMENT` if the user exists, `ROLE_UNKNOWN`, `FORBIDDEN`.
     pub async fn add_user(&self, name: &str, password: Option<&str>, roles: &[String]) -> Result<()> {
         let request = v1::AccessPutUserRequest {
             name: name.to_owned(),
@@ -175,7 +177,7 @@ impl Access {
         self.change("add user", request).await
     }
 
-    /// Gives a user roles, and takes others away.
+    /// Grants and revokes a user's roles.
     ///
     /// # Errors
     /// Refusals `USER_UNKNOWN`, `ROLE_UNKNOWN`, `LOCKS_OUT`, `FORBIDDEN`.
@@ -190,7 +192,7 @@ impl Access {
         self.change("change roles", request).await
     }
 
-    /// Changes a user's password, or takes it away. Its tokens are no good any more.
+    /// Changes or removes a user's password. This invalidates the user's tokens.
     ///
     /// # Errors
     /// Refusals `USER_UNKNOWN`, `FORBIDDEN`.
@@ -205,8 +207,8 @@ impl Access {
         self.change("set password", request).await
     }
 
-    /// Changes a password for whoever knows the present one, and needs no right. Tokens that were
-    /// given for that are no good any more.
+    /// Changes a password. The caller needs the current password, but no permission. Tokens issued
+    /// for the old password become invalid.
     ///
     /// # Errors
     /// Refusal `UNIDENTIFIED`.
@@ -229,7 +231,7 @@ impl Access {
         self.change("delete user", v1::AccessDeleteUserRequest { name: name.to_owned() }).await
     }
 
-    /// Adds a role, or puts it in the place of the one with this name.
+    /// Adds a role, or replaces the role with the same name.
     ///
     /// # Errors
     /// Refusals `LOCKS_OUT`, `FORBIDDEN`.
@@ -246,10 +248,11 @@ impl Access {
         self.change("delete role", v1::AccessDeleteRoleRequest { name: name.to_owned() }).await
     }
 
-    /// Enforces the rules, or no longer.
+    /// Turns enforcement of the rules on or off.
     ///
     /// # Errors
-    /// Refusals `LOCKS_OUT`, if nobody could change them then, or not this client; `FORBIDDEN`.
+    /// Refusals `LOCKS_OUT`, if this client or all clients would lose the right to change the
+    /// rules; `FORBIDDEN`.
     pub async fn enforce(&self, enforced: bool) -> Result<()> {
         self.change("enforce rules", v1::AccessEnforceRequest { enforced }).await
     }

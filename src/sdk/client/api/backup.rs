@@ -14,13 +14,15 @@ use crate::{
     wire::{Address, HasHeader, LongCall, MESSAGE_BYTES_MAX, Member, NO_ANSWER},
 };
 
-/// A member that gives nothing for so long is left: it takes milliseconds for the next part.
+/// The client gives up on a member that is silent for this long. A part normally takes
+/// milliseconds.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
-/// A backup that is being given, by one member. From [`Cluster::backup`](crate::Cluster::backup).
-/// Dropping it ends it.
+/// A backup that one member is streaming. From [`Cluster::backup`](crate::Cluster::backup).
+/// Dropping it cancels the stream.
 ///
-/// It is whole only once [`Backup::next`] gave `None`: write it under another name until then.
+/// The file is complete only once [`Backup::next`] returns `None`. Write it under a temporary name
+/// until then.
 #[derive(Debug)]
 pub struct Backup {
     parts: Streaming<v1::ClusterBackupResponse>,
@@ -39,7 +41,7 @@ pub struct Backup {
     complete: bool,
 }
 
-/// A backup with its first answer.
+/// A backup stream and its first response.
 struct BegunBackup {
     first: v1::ClusterBackupResponse,
     parts: Streaming<v1::ClusterBackupResponse>,
@@ -66,8 +68,8 @@ impl BegunBackup {
 }
 
 impl Cluster {
-    /// The whole state at one revision, with all that was acknowledged before this call, as the
-    /// bytes of a file. Any member gives it and goes on meanwhile.
+    /// Streams a backup file of the whole state at one revision. It includes every write that was
+    /// acknowledged before this call. Any member can send it, and keeps serving meanwhile.
     ///
     /// # Errors
     /// [`Error::Unavailable`]; refusal `BACKUPS_RUNNING`.
@@ -107,11 +109,11 @@ impl Cluster {
 }
 
 impl Backup {
-    /// The next bytes of the file; `None` once it is whole.
+    /// Returns the next bytes of the file, or `None` once it is complete.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if the member goes or says nothing: what was given so far is no
-    /// backup, begin anew. Refusal `BACKUP_TOO_SLOW`.
+    /// [`Error::Unavailable`] if the member fails or stays silent: discard the bytes so far and
+    /// start again. Refusal `BACKUP_TOO_SLOW`.
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
         while !self.complete {
             let part = match timeout(SILENCE_MAX, self.parts.next()).await {
@@ -139,7 +141,7 @@ impl Backup {
     }
 }
 
-/// What a backup file says of itself, all of it read and checked.
+/// The summary of a backup file that was fully read and verified.
 #[cfg(feature = "backup-files")]
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
@@ -150,21 +152,21 @@ pub struct BackupSummary {
     pub cluster_id: u64,
     /// The cluster's name.
     pub cluster: String,
-    /// The member that gave it.
+    /// The member that made the backup.
     pub node: u64,
-    /// Its version.
+    /// That member's server version.
     pub version: String,
     /// The state's revision.
     pub revision: Revision,
-    /// That member's wall clock, for people.
+    /// That member's wall clock at the backup, milliseconds since 1970. For display only.
     pub taken_wall_ms: u64,
     /// Keys, claims included.
     pub keys: u64,
     /// Sessions.
     pub sessions: u64,
-    /// Names that somebody claims: locks and elections.
+    /// Number of locks and elections that have claims.
     pub locks: u64,
-    /// Claims under them.
+    /// Number of claims in all locks and elections.
     pub claims: u64,
     /// Bytes of the file.
     pub bytes: u64,
@@ -180,7 +182,7 @@ pub struct BackupSummary {
 /// # Errors
 /// [`std::io::ErrorKind::Unsupported`] for a snapshot of an etcd;
 /// [`std::io::ErrorKind::InvalidData`] or [`std::io::ErrorKind::UnexpectedEof`] if it is damaged or
-/// cut off, with the place; else what the disk says.
+/// truncated, with the position; otherwise the reader's error.
 #[cfg(feature = "backup-files")]
 pub fn inspect_backup(input: impl std::io::Read) -> std::io::Result<BackupSummary> {
     let ringfence_proto::backup::Summary { header, bytes, claims, checksum } = ringfence_proto::backup::inspect(input)?;

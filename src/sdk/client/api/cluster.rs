@@ -26,8 +26,8 @@ impl Client {
 }
 
 impl Cluster {
-    /// How the cluster is, as one member sees it; that asks the others too, a second at most,
-    /// unless `local`. Never waits for a leader.
+    /// Returns the cluster's status as one member sees it. Unless `local` is set, that member also
+    /// asks the others, for up to a second. Never waits for a leader.
     ///
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if no member answers.
@@ -66,8 +66,8 @@ impl Cluster {
         self.change(self.client.write("promote", Safety::Once), request).await
     }
 
-    /// Takes a member out, with `force` even if the voters left don't answer: until a majority of
-    /// them does, nothing is written then. One that leads hands leadership over first.
+    /// Removes a member. A leader transfers its leadership first. With `force` it succeeds even if
+    /// the remaining voters don't answer; writes then stop until a majority of them does.
     ///
     /// # Errors
     /// Refusals `MEMBER_UNKNOWN`, `LAST_VOTER`, `QUORUM_AT_RISK`.
@@ -76,8 +76,8 @@ impl Cluster {
         self.change(self.client.write("remove", Safety::Once), request).await
     }
 
-    /// Hands leadership to a voter, `None`: to whoever is best up to date. Gives the new leader's
-    /// id.
+    /// Transfers leadership to a voter, or with `None` to the most up-to-date one. Returns the new
+    /// leader's id.
     ///
     /// # Errors
     /// Refusals `MEMBER_UNKNOWN`, `NOT_A_VOTER`.
@@ -88,7 +88,7 @@ impl Cluster {
         Ok(answer.body.leader)
     }
 
-    /// Changes the members. What the answer says of them is of use to later calls, too.
+    /// Sends a membership change, and updates the client's member list from the response.
     async fn change<Q>(&self, plan: Plan, request: Q) -> Result<Members>
     where
         Q: UnaryRequest<Answer = v1::ClusterMembersResponse>,

@@ -36,21 +36,21 @@ const START_TIMEOUT: Duration = Duration::from_secs(3);
 /// 64 MiB of former versions.
 const REVISION_BYTES_MAX: usize = 128 << 20;
 
-/// An item, and where the watch stands after it.
+/// An item, and the watch's position after it.
 #[derive(Debug)]
 pub(crate) struct Step {
     pub(crate) item: WatchItem,
     pub(crate) next: Revision,
 }
 
-/// Where the watch stands.
+/// The watch's position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Position {
-    /// It begins as the options say.
+    /// The watch starts as its options say.
     Start,
-    /// Amid the snapshot of this revision.
+    /// The watch is receiving the snapshot of this revision.
     Snapshot(Revision),
-    /// From this revision on.
+    /// The watch continues from this revision.
     From(Revision),
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Follower {
     items: mpsc::Sender<Result<Step>>,
     ready: Option<oneshot::Sender<Result<Revision>>>,
     position: Position,
-    /// Of a revision whose last part isn't there yet.
+    /// The events of a revision whose last part hasn't arrived yet.
     parts: Parts,
     backoff: Backoff,
     tried: Vec<Address>,
@@ -86,13 +86,13 @@ struct Parts {
 
 /// Why a stream is given up.
 enum StreamEnd {
-    /// Nobody reads any more.
+    /// The watcher was dropped or closed.
     Unread,
-    /// For good.
+    /// The watch ends with this error.
     Failed(Error),
-    /// To begin anew, from a new snapshot.
+    /// The watch starts over from a new snapshot.
     Restart,
-    /// To go on elsewhere.
+    /// The watch resumes on another member.
     Broken(Trouble),
 }
 
@@ -172,7 +172,7 @@ impl Follower {
         }
     }
 
-    /// Follows on one member for as long as that works.
+    /// Streams the watch from one member until the stream ends.
     async fn follow_at(&mut self, address: &Address) -> StreamEnd {
         if matches!(self.position, Position::Snapshot(_)) {
             self.position = Position::Start;
@@ -212,7 +212,7 @@ impl Follower {
         }
     }
 
-    /// By mistake it goes on a revision too early, or too late.
+    /// Injected bug: resumes the watch one revision too early or too late.
     #[cfg(madsim)]
     fn misplace(&mut self) {
         use ringfence_probes::{Bug, on};
@@ -266,7 +266,7 @@ impl Follower {
             Some(Response::Events(events)) => self.events(events).await,
             Some(Response::Progress(progress)) => self.progress(progress.revision),
             Some(Response::Canceled(canceled)) => Err(self.canceled(canceled)),
-            // It answers the question whether it is there.
+            // An empty message is the member's answer to a liveness check.
             None if answer.header.is_none() => Ok(()),
             None => Err(StreamEnd::Failed(Error::Protocol { message: "watch: an empty message".to_owned() })),
         }
@@ -309,7 +309,7 @@ impl Follower {
             // Another revision: the member began anew, since history was compacted away under the
             // snapshot.
             Position::Snapshot(revision) => part.revision != revision,
-            // Likewise, when this watch was read too slowly.
+            // The member also starts over if this watch was read too slowly.
             Position::From(_) if self.options.snapshot => true,
             Position::From(_) => {
                 return Err(StreamEnd::Failed(Error::Protocol {
@@ -383,7 +383,7 @@ impl Follower {
 }
 
 impl Parts {
-    /// The parts that a broken stream left behind.
+    /// Injected bug: keeps the parts that a broken stream left behind.
     #[cfg(madsim)]
     fn kept_by_mistake(&mut self) -> Option<Self> {
         if !self.events.is_empty() {

@@ -1,8 +1,8 @@
-//! Which keys: the same for reading, deleting and watching.
+//! Key selectors, shared by reads, deletions and watches.
 
 use bytes::Bytes;
 
-/// What callers lend, as messages have it.
+/// Copies a borrowed argument into the `Bytes` that messages need.
 pub(crate) fn copy(bytes: impl AsRef<[u8]>) -> Bytes {
     Bytes::copy_from_slice(bytes.as_ref())
 }
@@ -16,7 +16,7 @@ pub(crate) enum KeySelector {
     From(Bytes),
 }
 
-/// A selector in the fields that several requests have.
+/// A selector as the wire fields that several requests share.
 pub(crate) struct RangeFields {
     pub(crate) key: Bytes,
     pub(crate) range_end: Bytes,

@@ -19,14 +19,14 @@ use crate::{
 };
 
 impl Client {
-    /// Keys.
+    /// Returns the key-value API.
     pub fn kv(&self) -> Kv {
         Kv { client: self.clone(), session: None }
     }
 }
 
 impl Session {
-    /// Keys, with writes that have exactly one effect: each carries the session's next sequence
+    /// Returns the key-value API with exactly-once writes: each carries the session's next sequence
     /// number, and is retried until it is answered, as long as the call's deadline and the session
     /// allow.
     pub fn kv(&self) -> Kv {
@@ -34,8 +34,8 @@ impl Session {
     }
 }
 
-/// The keys. From [`Client::kv`], or, with exactly-once writes, from [`Session::kv`]. Cheap to
-/// clone.
+/// The key-value API. From [`Client::kv`], or, with exactly-once writes, from [`Session::kv`].
+/// Cheap to clone.
 ///
 /// Dropping a call's future stops waiting; a write that was sent may still be done.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ pub struct Kv {
 }
 
 impl Kv {
-    /// The same keys with another deadline for their calls.
+    /// Returns a copy whose calls have another deadline.
     ///
     /// Give [`Session::kv`] a long one to wait out outages while the lease lasts: each write still
     /// takes effect once. Await [`Session::lost`] beside the call.
@@ -74,9 +74,10 @@ impl Kv {
     /// Writes one key.
     ///
     /// # Errors
-    /// [`Error::Unknown`] if it can't be known whether it was done; [`Error::Unavailable`] if it
-    /// surely wasn't; refusals. With [`Session::kv`] the outcome is unknown only if an attempt got
-    /// no answer, and then time, the session, the caller's right or the state's room ran out.
+    /// [`Error::Unknown`] if the write may have been applied; [`Error::Unavailable`] if it
+    /// certainly wasn't; refusals. With [`Session::kv`] the outcome is unknown only if an attempt
+    /// got no answer, and then the deadline passed, the session ended, the caller lost its
+    /// permission or the state became full.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<PutResult> {
         self.put_with(key, value, PutOptions::new()).await
     }
@@ -129,10 +130,10 @@ impl Kv {
         Ok(delete_result(answer.map_err(written)?.body))
     }
 
-    /// Does a transaction. One without writes is read only, and retried like a read.
+    /// Runs a transaction. A transaction without writes is retried like a read.
     ///
     /// # Errors
-    /// As [`Kv::put`]. That the comparisons didn't hold is no error: see [`TxnResult::succeeded`].
+    /// As [`Kv::put`]. A failed comparison isn't an error: see [`TxnResult::succeeded`].
     pub async fn txn(&self, txn: Txn) -> Result<TxnResult> {
         let bound = txn.bound();
         let reads = txn.only_reads();
@@ -151,8 +152,8 @@ impl Kv {
         txn_result(answer.map_err(written)?.body)
     }
 
-    /// Forgets all versions that are not the newest at `revision`, for everybody. Reads and watches
-    /// from below it are refused afterwards. Gives the revision of the cluster.
+    /// Discards all versions that were superseded at `revision`. The cluster then refuses reads and
+    /// watches of earlier revisions. Returns the cluster's revision.
     ///
     /// # Errors
     /// [`Error::Compacted`] if that is compacted already; refusals.
@@ -169,8 +170,8 @@ impl Kv {
     }
 
     /// Advances the cluster to a revision without a change of keys, and counts all history up to it
-    /// as compacted: later changes have greater revisions. Gives the revision of the cluster, which
-    /// may be there already.
+    /// as compacted: later changes have greater revisions. Returns the cluster's revision, which
+    /// may have reached `revision` already.
     ///
     /// # Errors
     /// Refusals.
@@ -191,12 +192,12 @@ impl Kv {
         Ok(history(self.client.call(self.client.read("history"), request).await?.body))
     }
 
-    /// The cluster has the feature level that a write needs.
+    /// Checks that the cluster has the feature level that a write needs.
     async fn require(&self, request: &impl NeedsLevel) -> Result<()> {
         self.client.require_level(request.level(), v1::Consistency::Linearizable.into()).await
     }
 
-    /// The number of a write, where it has one.
+    /// Takes the session's next sequence number, or returns `None` without a session.
     async fn number(&self) -> Result<Option<WriteNumber<'_>>> {
         match &self.session {
             Some(session) => Ok(Some(session.number_write().await?)),
@@ -204,8 +205,7 @@ impl Kv {
         }
     }
 
-    /// A write within a session has one effect, however often it is sent; another may be sent only
-    /// once.
+    /// Plans a write. A write within a session is safe to retry; any other write is sent only once.
     fn plan(&self, what: &'static str, bound: Option<SessionId>) -> Plan {
         let own = self.session.as_ref().map(Session::id);
         let safety = match own {
@@ -217,8 +217,8 @@ impl Kv {
     }
 }
 
-/// Refusals that the state doesn't remember under the write's number, and that another attempt
-/// needn't get.
+/// Transient refusals. The cluster doesn't store them under the write's sequence number, so another
+/// attempt may get a different result.
 const PASSING_REFUSALS: &[&str] = &[
     "FORBIDDEN",
     "LEVEL_TOO_LOW",
@@ -230,7 +230,8 @@ const PASSING_REFUSALS: &[&str] = &[
     "UNIDENTIFIED",
 ];
 
-/// The error of a write. A passing refusal says nothing about an earlier attempt without an answer.
+/// Converts a write's failure to its error. A transient refusal doesn't prove that an earlier,
+/// unanswered attempt failed.
 fn written(failure: Failure) -> Error {
     let is_passing = match &failure.error {
         #[cfg(madsim)]

@@ -1,18 +1,18 @@
-//! Which feature level of the cluster a request needs. The protocol marks the fields.
+//! The feature level that each request needs. The protocol definition marks the fields concerned.
 
 use ringfence_proto::v1::{self, range_request::Sort, txn_op::Op};
 
-/// The level of nested transactions, and of what came with them.
+/// The feature level that added nested transactions and the other fields checked below.
 pub(super) const LEVEL_DOORS: u32 = 2;
 /// The level of ZooKeeper's tree, and of reasons for forced releases.
 pub(super) const LEVEL_TREE: u32 = 3;
 
-/// A request that may say what members of earlier versions don't know.
+/// A request that may use fields that older members don't know.
 pub(super) trait NeedsLevel {
-    /// It does.
+    /// Whether the request uses such a field.
     fn is_new(&self) -> bool;
 
-    /// The least level that it needs.
+    /// The lowest feature level that the request needs.
     fn level(&self) -> u32 {
         if self.is_new() { LEVEL_DOORS } else { 0 }
     }

@@ -1,4 +1,4 @@
-//! Looking at locks, anybody's, and releasing them.
+//! Inspects and releases any client's locks.
 
 use bytes::Bytes;
 use ringfence_proto::v1;
@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl Client {
-    /// Locks, anybody's.
+    /// Returns the API to inspect and release any client's locks.
     pub fn locks(&self) -> Locks {
         Locks { client: self.clone() }
     }
@@ -57,8 +57,8 @@ impl Locks {
         Ok(self.describe(name, 0).await?.owners)
     }
 
-    /// Names that somebody claims and that begin with `prefix`, above `after` (empty: from the
-    /// beginning), in order, at most `limit` (1 to 1000; 0 means 1000).
+    /// Lists the claimed names that begin with `prefix`, after `after` (empty: from the beginning),
+    /// in order, at most `limit` (1 to 1000; 0 means 1000).
     ///
     /// # Errors
     /// As any read.
@@ -81,8 +81,8 @@ impl Locks {
         Ok(Page { items: body.locks.into_iter().map(summary).collect(), more: body.more })
     }
 
-    /// Is this token a current owner? For those who protect something without writing to Ringfence;
-    /// who writes to it uses [`Txn::when_holds`](crate::Txn::when_holds).
+    /// Checks whether this token currently owns the lock. Use it to protect an external resource.
+    /// For writes to Ringfence, use [`Txn::when_holds`](crate::Txn::when_holds).
     ///
     /// # Errors
     /// As any read.
@@ -94,7 +94,7 @@ impl Locks {
         Ok(Validation { owner: body.owner, current_token: body.current_token })
     }
 
-    /// Gives up the claim with this token for its session, and says what it was.
+    /// Releases the session's claim with this token, and returns the claim.
     ///
     /// # Errors
     /// [`Error::NotHeld`] if there is no such claim.
@@ -105,8 +105,8 @@ impl Locks {
         claim_in(answer.map_err(gone)?.body.claim, "release")
     }
 
-    /// Takes a claim away from whoever has it, and says what it was. The token makes sure that
-    /// nobody else's is hit.
+    /// Releases any session's claim by force, and returns the claim. The token ensures that no
+    /// other claim is released.
     ///
     /// # Errors
     /// [`Error::NotHeld`] if there is no such claim.
@@ -128,14 +128,14 @@ impl Locks {
         claim_in(answer.map_err(gone)?.body.claim, "force release")
     }
 
-    /// Says how many owners a semaphore has, whatever number its claims name: now and from now on,
-    /// also while nobody claims it. So a limit is raised or lowered while clients go on; owners
-    /// above a smaller number stay until they leave. `None` lets claims say it again.
+    /// Sets a semaphore's number of permits, overriding the number in its claims. The setting stays
+    /// even while the semaphore has no claims. Use it to change a limit while clients run; owners
+    /// above a lower limit stay until they release. `None` removes the override.
     ///
     /// # Errors
-    /// [`Error::Unknown`] if it can't be known whether it was done. Refusals:
-    /// `LEVEL_TOO_LOW` before the cluster has feature level 2; `INVALID_ARGUMENT` for `None` while
-    /// claims are counted by the number that was set.
+    /// [`Error::Unknown`] if the outcome is unknown. Refusals: `LEVEL_TOO_LOW` before the cluster
+    /// has feature level 2; `INVALID_ARGUMENT` for `None` while the override applies to existing
+    /// claims.
     pub async fn set_permits(&self, name: impl AsRef<[u8]>, permits: Option<u32>) -> Result<()> {
         if permits == Some(0) {
             let message = "a semaphore has at least one permit; `None` lets claims say how many".to_owned();
@@ -148,7 +148,7 @@ impl Locks {
     }
 }
 
-/// A claim that isn't there when a release is repeated may have gone by the first attempt.
+/// Converts a release's failure. If a retry finds no claim, the first attempt may have released it.
 fn gone(failure: Failure) -> Error {
     match (failure.repeated, failure.error) {
         (true, Error::NotHeld { message, .. }) => {

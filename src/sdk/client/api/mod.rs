@@ -1,4 +1,4 @@
-//! The cluster's API, call by call, for programs: no call here takes part in anything.
+//! The cluster's API, one method per call. Taking locks and joining elections is in `recipes`.
 //!
 //! - Keys: [`Kv`] with its options and transactions, and the [`Watcher`], whose `follower` moves
 //!   from member to member.

@@ -14,8 +14,8 @@ use crate::{
 const LEVEL_SUPERUSER: u32 = 4;
 
 impl Client {
-    /// Replaces the ACL of a ZooKeeper node, whatever that ACL allows, and returns how many nodes
-    /// got it. With `recursive` those are also all nodes below it. Only an admin may.
+    /// Replaces the ACL of a ZooKeeper node, whatever that ACL allows, and returns the number of
+    /// nodes changed. With `recursive` it also changes all descendants. Requires an admin.
     ///
     /// # Errors
     /// A refusal if the node doesn't exist, the ACL is invalid, or the cluster is below feature

@@ -29,24 +29,24 @@ pub struct GetOptions {
     modified: Revisions,
 }
 
-/// What the entries of a read are in the order of; of equal ones the order of keys decides.
+/// The sort order of a range read. Ties are ordered by key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum SortBy {
-    /// Their keys.
+    /// By key.
     #[default]
     Key,
-    /// How often they were written since they were created.
+    /// By the number of writes since the key was created.
     Version,
-    /// When they were created.
+    /// By the revision that created the key.
     CreateRevision,
-    /// When they were last changed.
+    /// By the revision of the last change.
     ModRevision,
-    /// Their values, byte by byte.
+    /// By value, byte by byte.
     Value,
 }
 
-/// The least revision, and the greatest, if there is such a bound.
+/// An inclusive range of revisions: the minimum, and an optional maximum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Revisions(Revision, Option<Revision>);
 
@@ -60,7 +60,7 @@ impl Revisions {
         let greatest = match range.end_bound() {
             Bound::Unbounded => None,
             Bound::Included(greatest) => Some(*greatest),
-            // No key is of revision 0, so that nothing is below 1.
+            // Saturating is safe: no key has revision 0, so the range still matches nothing.
             Bound::Excluded(above) => Some(above.saturating_sub(1)),
         };
         Self(least, greatest)
@@ -88,12 +88,12 @@ impl GetOptions {
         Self::new(KeySelector::key(key))
     }
 
-    /// All keys from `start` on and below `end`.
+    /// All keys from `start` (inclusive) to `end` (exclusive).
     pub fn range(start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> Self {
         Self::new(KeySelector::range(start, end))
     }
 
-    /// All keys that begin so; empty: all keys.
+    /// All keys with this prefix. An empty prefix means all keys.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
         Self::new(KeySelector::prefix(prefix))
     }
@@ -109,7 +109,7 @@ impl GetOptions {
         Self::new(KeySelector::children(path))
     }
 
-    /// At most so many entries, 1 to 10000, which is also the default.
+    /// Returns at most this many entries, 1 to 10000. The default is 10000.
     pub fn limit(mut self, limit: u32) -> Self {
         self.limit = limit;
         self
@@ -133,7 +133,7 @@ impl GetOptions {
         self
     }
 
-    /// Answered by whichever member is asked from what it has; see [`Freshness::Stale`].
+    /// Lets any member answer from its local state; see [`Freshness::Stale`].
     pub fn stale(self) -> Self {
         self.freshness(Freshness::Stale { min_revision: 0 })
     }
@@ -149,15 +149,15 @@ impl GetOptions {
         self
     }
 
-    /// Greatest first.
+    /// Sorts in descending order.
     pub fn descending(mut self) -> Self {
         self.descending = true;
         self
     }
 
-    /// In another order than that of keys. The cluster looks at all keys of the range then,
-    /// whatever the limit, and what is over it can't be asked for by pages. Not with
-    /// [`GetOptions::children`]. Needs feature level 2.
+    /// Sorts by a field other than the key. The cluster then scans the whole range regardless of
+    /// the limit, and the result can't be paginated. Not with [`GetOptions::children`]. Needs
+    /// feature level 2.
     ///
     /// ```
     /// use ringfence_client::{GetOptions, SortBy};
@@ -169,8 +169,8 @@ impl GetOptions {
         self
     }
 
-    /// Only keys that were created in these revisions: `100..`, `..=200`, `100..200`. The others
-    /// are counted all the same. Not with [`GetOptions::children`]. Needs feature level 2.
+    /// Only keys that were created in these revisions: `100..`, `..=200`, `100..200`. The count
+    /// still includes the other keys. Not with [`GetOptions::children`]. Needs feature level 2.
     pub fn created_in(mut self, revisions: impl RangeBounds<Revision>) -> Self {
         self.created = Revisions::new(revisions);
         self
@@ -231,7 +231,7 @@ impl PutOptions {
         Self::default()
     }
 
-    /// Binds the key to a session: it goes when that ends.
+    /// Binds the key to a session. The key is deleted when the session ends.
     pub fn bind(self, session: &Session) -> Self {
         self.bind_id(session.id())
     }
@@ -248,14 +248,14 @@ impl PutOptions {
         self
     }
 
-    /// Answers with the version that was replaced.
+    /// Returns the replaced version.
     pub fn prev(mut self) -> Self {
         self.prev = true;
         self
     }
 
-    /// The key must exist, and keeps its value; the one that is given must be empty. So a key is
-    /// bound to another session, or to none. Needs feature level 2.
+    /// Keeps the value of an existing key, to change only its session. The value argument must be
+    /// empty. Needs feature level 2.
     pub fn keep_value(mut self) -> Self {
         self.keep_value = true;
         self
@@ -299,12 +299,12 @@ impl DeleteOptions {
         Self::new(KeySelector::key(key))
     }
 
-    /// All keys from `start` on and below `end`; at most 10000.
+    /// All keys from `start` (inclusive) to `end` (exclusive); at most 10000.
     pub fn range(start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> Self {
         Self::new(KeySelector::range(start, end))
     }
 
-    /// All keys that begin so; not empty; at most 10000.
+    /// All keys with this prefix, which must not be empty; at most 10000.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
         Self::new(KeySelector::prefix(prefix))
     }
@@ -314,7 +314,7 @@ impl DeleteOptions {
         Self::new(KeySelector::from_key(key))
     }
 
-    /// Answers with what was deleted.
+    /// Returns the deleted entries.
     pub fn prev(mut self) -> Self {
         self.prev = true;
         self
@@ -326,7 +326,7 @@ impl DeleteOptions {
     }
 }
 
-/// What to watch, and from where on.
+/// The keys to watch, and the revision to start at.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchOptions {
     pub(crate) select: KeySelector,
@@ -348,17 +348,18 @@ impl WatchOptions {
         Self::new(KeySelector::key(key))
     }
 
-    /// All keys from `start` on and below `end`.
+    /// All keys from `start` (inclusive) to `end` (exclusive).
     pub fn range(start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> Self {
         Self::new(KeySelector::range(start, end))
     }
 
-    /// All keys that begin so; empty: all keys.
+    /// All keys with this prefix. An empty prefix means all keys.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
         Self::new(KeySelector::prefix(prefix))
     }
 
-    /// From this revision on, past ones included; 0, the default, from the next change on.
+    /// Starts at this revision, which may be in the past. The default, 0, starts at the next
+    /// change.
     pub fn from_revision(mut self, revision: Revision) -> Self {
         self.start = revision;
         self
@@ -383,14 +384,14 @@ impl WatchOptions {
         self
     }
 
-    /// With each event the version before it, where history still has it.
+    /// Includes the previous version in each event, unless it was compacted.
     pub fn prev(mut self) -> Self {
         self.prev = true;
         self
     }
 
     /// Gives [`crate::WatchItem::Progress`] at least this often while nothing happens, 100 ms to an
-    /// hour. Without it none are given (the watcher itself asks for them, to resume from).
+    /// hour. By default the watcher uses progress only internally, to resume.
     pub fn progress(mut self, interval: Duration) -> Self {
         self.progress = Some(interval);
         self

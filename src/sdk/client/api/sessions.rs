@@ -1,4 +1,4 @@
-//! Looking at sessions, anybody's.
+//! Inspects and closes any client's sessions.
 
 use ringfence_proto::v1;
 
@@ -18,7 +18,7 @@ pub struct Sessions {
 }
 
 impl Client {
-    /// Sessions, anybody's.
+    /// Returns the API to inspect and close any client's sessions.
     pub fn sessions(&self) -> Sessions {
         Sessions { client: self.clone() }
     }
@@ -52,7 +52,7 @@ impl Sessions {
         Ok(Page { items: body.sessions.into_iter().map(session_info).collect(), more: body.more })
     }
 
-    /// Ends a session, whosever it is. Gives how many keys and claims went with it.
+    /// Closes any client's session. Returns the number of keys and claims deleted with it.
     ///
     /// # Errors
     /// [`Error::SessionLost`] if there is none with this id.

@@ -30,7 +30,7 @@ pub struct Txn {
 }
 
 impl Txn {
-    /// An empty one, which succeeds and does nothing.
+    /// Creates an empty transaction, which succeeds and does nothing.
     pub fn new() -> Self {
         Self::default()
     }
@@ -59,7 +59,7 @@ impl Txn {
         self
     }
 
-    /// It writes nothing, whatever the comparisons say.
+    /// Whether both branches only read.
     pub(super) fn only_reads(&self) -> bool {
         self.then.iter().chain(&self.otherwise).all(|op| match op {
             Op::Range(_) => true,
@@ -115,27 +115,27 @@ enum Operand {
 }
 
 impl Compare {
-    /// Looks at a key's value. An absent key is unequal to any value, and neither less nor greater.
+    /// Compares a key's value. An absent key is unequal to any value, and neither less nor greater.
     pub fn value(key: impl AsRef<[u8]>) -> CompareValue {
         CompareValue { key: copy(key) }
     }
 
-    /// Looks at the revision in which the key was created; 0 for an absent key.
+    /// Compares the revision in which the key was created; 0 for an absent key.
     pub fn create_revision(key: impl AsRef<[u8]>) -> CompareNumber {
         CompareNumber { key: copy(key), what: Operand::CreateRevision }
     }
 
-    /// Looks at the revision of the key's last change; 0 for an absent key.
+    /// Compares the revision of the key's last change; 0 for an absent key.
     pub fn mod_revision(key: impl AsRef<[u8]>) -> CompareNumber {
         CompareNumber { key: copy(key), what: Operand::ModRevision }
     }
 
-    /// Looks at how often the key was written since it was created; 0 for an absent key.
+    /// Compares how often the key was written since it was created; 0 for an absent key.
     pub fn version(key: impl AsRef<[u8]>) -> CompareNumber {
         CompareNumber { key: copy(key), what: Operand::Version }
     }
 
-    /// Looks at the session the key is bound to; 0 for none and for an absent key.
+    /// Compares the session the key is bound to; 0 for none and for an absent key.
     pub fn session(key: impl AsRef<[u8]>) -> CompareNumber {
         CompareNumber { key: copy(key), what: Operand::Session }
     }
@@ -155,8 +155,8 @@ impl Compare {
         Compare { select: KeySelector::key(name), relation: Relation::Equal, operand: Operand::Holds(token) }
     }
 
-    /// Every key that begins with the one that is named must satisfy it, and where there is none,
-    /// an absent key. At most 10000 keys. Needs feature level 2, as the next two do.
+    /// Applies the comparison to every key with the named key as its prefix, or to an absent key if
+    /// there is none. At most 10000 keys. Needs feature level 2, as the next two methods do.
     ///
     /// ```
     /// use ringfence_client::Compare;
@@ -167,13 +167,13 @@ impl Compare {
         self.each(KeySelector::Prefix)
     }
 
-    /// The same of every key from the one that is named on and below `end`.
+    /// Applies the comparison to every key from the named one (inclusive) to `end` (exclusive).
     pub fn each_below(self, end: impl AsRef<[u8]>) -> Compare {
         let end = copy(end);
         self.each(|start| KeySelector::Range { start, end })
     }
 
-    /// The same of the key that is named, and of all above it.
+    /// Applies the comparison to the named key and all keys after it.
     pub fn each_from(self) -> Compare {
         self.each(KeySelector::From)
     }
@@ -203,7 +203,7 @@ impl Compare {
     }
 }
 
-/// A comparison of a value that still wants its operand.
+/// A comparison of a value that still needs its operand.
 #[derive(Clone, Debug)]
 #[must_use = "say what it is compared with"]
 pub struct CompareValue {
@@ -211,12 +211,12 @@ pub struct CompareValue {
 }
 
 impl CompareValue {
-    /// The value is this.
+    /// Holds if the key's value equals `value`.
     pub fn equals(self, value: impl AsRef<[u8]>) -> Compare {
         self.with(Relation::Equal, value)
     }
 
-    /// The value is another, or there is none.
+    /// Holds if the key's value differs from `value`, or the key is absent.
     pub fn differs(self, value: impl AsRef<[u8]>) -> Compare {
         self.with(Relation::NotEqual, value)
     }
@@ -236,7 +236,7 @@ impl CompareValue {
     }
 }
 
-/// A comparison of a number that still wants its operand.
+/// A comparison of a number that still needs its operand.
 #[derive(Clone, Debug)]
 #[must_use = "say what it is compared with"]
 pub struct CompareNumber {
@@ -245,22 +245,22 @@ pub struct CompareNumber {
 }
 
 impl CompareNumber {
-    /// The number is this.
+    /// Holds if the field equals `number`.
     pub fn equals(self, number: u64) -> Compare {
         self.with(Relation::Equal, number)
     }
 
-    /// The number is another.
+    /// Holds if the field differs from `number`.
     pub fn differs(self, number: u64) -> Compare {
         self.with(Relation::NotEqual, number)
     }
 
-    /// The number is less.
+    /// Holds if the field is less than `number`.
     pub fn less_than(self, number: u64) -> Compare {
         self.with(Relation::Less, number)
     }
 
-    /// The number is greater.
+    /// Holds if the field is greater than `number`.
     pub fn greater_than(self, number: u64) -> Compare {
         self.with(Relation::Greater, number)
     }
@@ -280,7 +280,7 @@ pub enum Op {
         key: Bytes,
         /// The value.
         value: Bytes,
-        /// See there.
+        /// The put's options.
         options: PutOptions,
     },
     /// Delete keys.
@@ -288,7 +288,7 @@ pub enum Op {
     /// Read keys; sees what operations before it wrote. Revision and freshness in the options must
     /// be unset.
     Range(GetOptions),
-    /// Do one of two lists, by comparisons of its own.
+    /// Run a nested transaction.
     Txn(Txn),
 }
 
@@ -308,7 +308,7 @@ impl Op {
         Op::Delete(DeleteOptions::key(key))
     }
 
-    /// Deletes several keys, or says what was deleted.
+    /// Deletes keys, with options.
     pub fn delete_with(options: DeleteOptions) -> Op {
         Op::Delete(options)
     }
@@ -323,7 +323,7 @@ impl Op {
         Op::Range(options)
     }
 
-    /// Does a transaction in this one. Its comparisons, too, see the state before any write. At
+    /// Runs a nested transaction. Its comparisons, too, see the state before any write. At
     /// most 16 deep, and 4096 comparisons and operations in all. Needs feature level 2.
     ///
     /// ```

@@ -126,9 +126,9 @@ pub struct LockSummary {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Page<T> {
-    /// In order.
+    /// The page's items, in order.
     pub items: Vec<T>,
-    /// There are further ones: ask again from after the last.
+    /// More items follow. Ask again, starting after the last one.
     pub more: bool,
 }
 
@@ -190,7 +190,7 @@ pub struct RangeResult {
     pub revision: Revision,
     /// The entries.
     pub kvs: Vec<KeyValue>,
-    /// There are further keys: ask again from the last on.
+    /// The range has more keys. Ask again, starting after the last one.
     pub more: bool,
     /// Keys in the whole range, whatever the limit.
     pub count: u64,

@@ -25,7 +25,8 @@ use crate::{
     session::Client,
 };
 
-/// Items that wait to be read. Beyond it the stream isn't read, and the server waits.
+/// Maximum number of unread items. Beyond it the client stops reading the stream, and the server
+/// waits.
 const ITEMS_WAITING_MAX: usize = 16;
 
 /// A stream of changes that resumes by itself over lost connections and members, with no event lost
@@ -75,19 +76,19 @@ impl Client {
 }
 
 impl Watcher {
-    /// The next item. Cancel safe: nothing is lost when the future is dropped. `None` after an
-    /// error or [`Watcher::close`].
+    /// Returns the next item, or `None` after an error or [`Watcher::close`]. Waits out outages.
+    /// Cancel safe: nothing is lost when the future is dropped.
     ///
     /// # Errors
-    /// [`Error::Compacted`] if history from its resume point was compacted away, [`Error::TooSlow`]
-    /// if that happened because it was read too slowly (one that begins with a snapshot starts over
-    /// with a new one instead); refusals. It is over then. Unavailability is waited out.
+    /// [`Error::Compacted`] if history from the resume point was compacted, or [`Error::TooSlow`]
+    /// if that happened because the caller read too slowly. A watch that began with a snapshot
+    /// starts over with a new snapshot instead. Refusals. Any error ends the watch.
     pub async fn next(&mut self) -> Option<Result<WatchItem>> {
         std::future::poll_fn(|context| self.poll(context)).await
     }
 
-    /// The revision from which a new watch would go on where this one is now: all below was given.
-    /// 0 as long as that isn't known, which is until a snapshot is complete.
+    /// The revision at which a new watch would resume this one: all earlier events were delivered.
+    /// It is 0 until a snapshot is complete.
     pub fn next_revision(&self) -> Revision {
         self.next
     }
@@ -102,7 +103,7 @@ impl Watcher {
         self.signals.wants_progress.notify_one();
     }
 
-    /// Ends the watch. What was on its way is dropped.
+    /// Ends the watch, and discards unread items.
     pub fn close(&mut self) {
         self.items.close();
         while self.items.try_recv().is_ok() {}

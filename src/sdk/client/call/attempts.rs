@@ -1,5 +1,5 @@
-//! The attempts of one call: pick a member, ask it, judge its answer, and ask again where that is
-//! safe.
+//! The retry loop of one call: picks a member, sends the request, classifies the result, and
+//! retries if that is safe.
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -34,7 +34,7 @@ pub(crate) struct Answer<T> {
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) error: Error,
-    /// An attempt before the one that was answered may have been done.
+    /// An earlier attempt may have been applied.
     pub(crate) repeated: bool,
 }
 
@@ -47,15 +47,15 @@ impl From<Failure> for Error {
 /// One attempt.
 pub(crate) struct Attempt {
     pub(crate) member: Arc<Member>,
-    /// From 1 on.
+    /// The attempt's number, starting at 1.
     pub(crate) number: u32,
-    /// It ends after this time, for the member too.
+    /// The attempt's timeout, which the member also enforces.
     pub(crate) timeout: Duration,
 }
 
 impl Dispatcher {
-    /// Makes a call, with as many attempts as are safe and the deadline allows. `request` makes the
-    /// request of the attempt with this number, from 1 on.
+    /// Makes a call, with as many attempts as are safe and the deadline allows. `request` builds
+    /// each request from the attempt's number, which starts at 1.
     pub(crate) async fn call<Q: UnaryRequest>(
         self: &Arc<Self>,
         plan: Plan,
@@ -101,7 +101,7 @@ impl Dispatcher {
                     let header = body.header().copied();
                     match self.heard(&address, header).await {
                         Ok(_) => return Ok(Answer { body, sent }),
-                        // Another cluster has done it, and the client may move there later.
+                        // Another cluster applied the write, and the client may move there later.
                         Err(trouble) if plan.safety == Safety::Once => Verdict::Unknown(trouble),
                         Err(trouble) => Verdict::NotDone(trouble),
                     }
@@ -113,9 +113,9 @@ impl Dispatcher {
         }
     }
 
-    /// A member that hangs takes whatever is sent to it. So before a write that can't be repeated,
-    /// a member that hasn't answered lately has to answer something harmless; else another one is
-    /// asked.
+    /// Checks that a member is alive before a write that can't be retried. A hung member still
+    /// accepts requests, which would leave the outcome unknown. So a member that hasn't answered
+    /// recently must first answer a read; otherwise the client tries another.
     async fn is_alive(self: &Arc<Self>, address: &Address, patience: Duration) -> Result<(), Verdict> {
         if self.answered_within(address, ALIVE_MAX) {
             return Ok(());
@@ -150,12 +150,12 @@ struct Attempts<'a> {
     tried: Vec<Address>,
     /// The pause that is due before the next attempt.
     pause: Option<Duration>,
-    /// One attempt may have been done.
+    /// An attempt may have been applied.
     unknown: bool,
     cause: Cause,
     last_unknown: bool,
     distrust: Distrust,
-    /// Certificates alone keep this client from all members.
+    /// Set if TLS fails with every member.
     untrusted: Option<Error>,
 }
 
@@ -185,7 +185,7 @@ impl<'a> Attempts<'a> {
         }
         let mut next = self.dispatcher.pick(self.plan.toward, &self.tried);
         if next.is_none() {
-            // All were asked in this round.
+            // Every member was tried in this round.
             self.untrusted = self.distrust.of_all().filter(|_| !self.unknown);
             if self.untrusted.is_some() {
                 return None;
@@ -211,7 +211,7 @@ impl<'a> Attempts<'a> {
         Some(next)
     }
 
-    /// Goes on, or ends the call.
+    /// Records a failed attempt. Returns an error if the call must not be retried.
     fn judged(&mut self, address: &Address, verdict: Verdict) -> Result<(), Failure> {
         let (trouble, unknown) = match verdict {
             Verdict::Final(error) => return Err(self.failure(error)),

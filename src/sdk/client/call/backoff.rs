@@ -8,11 +8,11 @@ use super::random::jitter;
 /// How failed calls are repeated.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RetryPolicy {
-    /// The first pause; each is drawn at random between half and whole. 20 ms unless said.
+    /// The first pause; 20 ms by default. Jitter shortens each pause by up to half.
     pub pause_min: Duration,
-    /// Pauses double up to this. 1 s unless said.
+    /// Pauses double up to this limit; 1 s by default.
     pub pause_max: Duration,
-    /// Most attempts, the first included; the deadline bounds them anyway. Unbounded unless said.
+    /// Maximum number of attempts, including the first. By default only the deadline limits them.
     pub attempts_max: u32,
 }
 
@@ -36,7 +36,7 @@ impl Backoff {
         Self { next: min, min, max: policy.pause_max.max(min) }
     }
 
-    /// The longest that the next pause can be. Each asking doubles the one after.
+    /// Returns the next pause before jitter, and doubles the one after it.
     pub(crate) fn ceiling(&mut self) -> Duration {
         let now = self.next;
         self.next = (self.next * 2).min(self.max);
@@ -48,7 +48,7 @@ impl Backoff {
         jitter(self.ceiling())
     }
 
-    /// Something worked: begin with short pauses again.
+    /// Returns to the shortest pause, after a success.
     pub(crate) fn reset(&mut self) {
         self.next = self.min;
     }

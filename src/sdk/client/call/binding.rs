@@ -40,7 +40,7 @@ impl Origin {
     }
 }
 
-/// See the module.
+/// The cluster that the client is bound to.
 #[derive(Debug, Default)]
 pub(super) struct Binding {
     own: Option<Identity>,

@@ -3,9 +3,9 @@
 use super::verdict::Trouble;
 use crate::wire::Address;
 
-/// The newest trouble that explains the failure.
+/// The latest error that best explains a call's failure.
 ///
-/// Each round asks a member that is down last. Its "no connection" must not hide the answer of a
+/// Each round tries a member that is down last. Its "no connection" must not hide the answer of a
 /// member that is up, such as the name of a missing founder.
 #[derive(Debug, Default)]
 pub(crate) struct Cause(Option<(Address, Trouble)>);

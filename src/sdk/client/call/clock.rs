@@ -1,19 +1,19 @@
-//! The clock that leases are counted by.
+//! The clock that measures leases.
 //!
-//! The ordinary monotonic clock stands still while a machine is suspended, and the cluster's
-//! doesn't. So where the system has a clock that goes on meanwhile, a moment carries its reading
-//! too, and the later of the two counts.
+//! The ordinary monotonic clock stops while a machine is suspended, but the cluster's clock
+//! doesn't. If the system has a clock that runs during suspension, a moment records both clocks,
+//! and the one that has advanced further counts.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A moment, by every clock there is.
+/// A point in time, read from both clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Moment {
-    /// Stands still while the machine is suspended. Timers go by it.
+    /// Stops while the machine is suspended. Timers use this clock.
     pub(crate) instant: Instant,
-    /// Goes on while the machine is suspended; zero where there is no such clock.
+    /// Keeps running while the machine is suspended; zero if the system has no such clock.
     pub(crate) since_boot: Duration,
 }
 
@@ -26,7 +26,7 @@ impl Moment {
         Self { instant: self.instant + duration, since_boot: self.since_boot + duration }
     }
 
-    /// Time from `now` until this moment, by the clock that says less.
+    /// Time from `now` until this moment: the smaller of the two clocks' results.
     pub(crate) fn left(self, now: Moment) -> Duration {
         let by_boot = self.since_boot.saturating_sub(now.since_boot);
         // In simulation the instant is true time, which no machine can read.
@@ -37,7 +37,7 @@ impl Moment {
         by_instant.min(by_boot)
     }
 
-    /// Whether it lies behind `other` by the clock that timers go by.
+    /// Whether this moment is later than `other`, by the timers' clock.
     pub(crate) fn is_after(self, other: Moment) -> bool {
         self.instant > other.instant
     }
@@ -59,8 +59,7 @@ fn since_boot() -> Duration {
 
 #[cfg(all(not(target_os = "linux"), not(madsim)))]
 fn since_boot() -> Duration {
-    // Adding a duration to it and asking what is left gives that duration for ever: the other clock
-    // decides.
+    // This clock never advances, so the monotonic clock alone decides when a lease ends.
     Duration::ZERO
 }
 

@@ -1,4 +1,4 @@
-//! Asks the members who leads, and which cluster they belong to.
+//! Finds the leader, and the cluster that each member belongs to.
 //!
 //! A client moves to another cluster only if that one has a leader and no member of its own
 //! answers, as after a restore. Its sessions are then renewed at once, so holders learn whether
@@ -32,7 +32,8 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 const IDENTITY_AGE_MAX: Duration = Duration::from_secs(1);
 
 impl Dispatcher {
-    /// Notes an answer. Fails if it comes from another cluster and the client stays with its own.
+    /// Records a response. Fails if it comes from another cluster and the client doesn't move
+    /// there.
     pub(crate) async fn heard(
         self: &Arc<Self>,
         address: &Address,
@@ -113,7 +114,7 @@ impl Dispatcher {
         }
     }
 
-    /// Learns in the background who leads, unless that was asked a moment ago.
+    /// Looks for the leader in the background, unless a search is running or has just ended.
     pub(crate) fn refresh_soon(self: &Arc<Self>) {
         {
             let mut refresh = self.refresh.lock();
@@ -162,7 +163,7 @@ impl Dispatcher {
         (!self.note(address, answer.header()).is_foreign()).then(|| self.learn(answer))
     }
 
-    /// A member's account of who belongs to its cluster, and who leads.
+    /// Asks a member for its member list and the leader.
     pub(super) async fn ask_members(
         &self,
         address: &Address,

@@ -1,5 +1,4 @@
-//! What all clones of a client and its background tasks share: the members, and what is known of
-//! them.
+//! The connections and the routing state that a client's clones and background tasks share.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -17,7 +16,7 @@ use super::{
 };
 use crate::wire::{Address, Dialer, Member, Pool};
 
-/// See the module.
+/// Routes a client's calls to members.
 #[derive(Debug)]
 pub(crate) struct Dispatcher {
     pub(crate) retry: RetryPolicy,
@@ -29,12 +28,12 @@ pub(crate) struct Dispatcher {
     router: Mutex<Router>,
     /// Locked before `router`.
     binding: Mutex<Binding>,
-    /// Members that weren't named are never asked.
+    /// The client uses only the configured endpoints, and ignores discovered members.
     keeps_to_named: bool,
 }
 
-/// When a member was last asked, and whether it was in touch. Locked during a question, so that
-/// other callers share the answer.
+/// The time and result of a member's last health check. Locked during a check, so that concurrent
+/// callers share the result.
 type LastAnswer = Arc<tokio::sync::Mutex<Option<(Instant, bool)>>>;
 
 /// The state of the search for the leader.
@@ -46,7 +45,7 @@ pub(super) struct Refresh {
 
 impl Dispatcher {
     /// # Errors
-    /// [`Error::InvalidArgument`] for an endpoint that can't be one, and for none at all.
+    /// [`Error::InvalidArgument`] for an invalid endpoint or an empty list.
     pub(crate) fn new(endpoints: &[String], dialer: Dialer, retry: RetryPolicy) -> Result<Self> {
         let keeps_to_named = dialer.keeps_to_named();
         let pool = Arc::new(Pool::new(dialer));
@@ -69,7 +68,7 @@ impl Dispatcher {
         })
     }
 
-    /// Whom to ask next, given who was asked already in this round; `None`: all were.
+    /// Picks the next member that isn't in `tried`, or returns `None` if all were tried.
     pub(crate) fn pick(&self, toward: Toward, tried: &[Address]) -> Option<Address> {
         self.router.lock().pick(toward, tried, Instant::now())
     }
@@ -161,7 +160,7 @@ impl Dispatcher {
         self.refresh_soon();
     }
 
-    /// Takes over a member's account of the cluster. True if it knows the leader.
+    /// Updates the routing state from a member list. Returns true if the list names a leader.
     pub(crate) fn learn(&self, answer: v1::ClusterMembersResponse) -> bool {
         if self.binding.lock().origin(answer.header.as_ref()).is_foreign() {
             return false;

@@ -1,4 +1,4 @@
-//! What can go wrong, worded by what the caller can do about it.
+//! The client's errors, grouped by what the caller can do about them.
 
 use std::collections::BTreeMap;
 
@@ -15,31 +15,31 @@ pub enum Error {
     /// not done: try again later.
     #[error("the cluster is not available, try again later: {message}")]
     Unavailable {
-        /// What was seen last.
+        /// The last failure.
         message: String,
     },
-    /// This client and the members don't trust each other's certificates, or TLS is switched on on
-    /// one side alone. Nothing was sent. It stays so until the certificates, or this client's
-    /// settings, are mended.
+    /// The client and the members don't trust each other's certificates, or only one side uses TLS.
+    /// Nothing was sent. The error persists until the certificates or the client's settings are
+    /// fixed.
     #[error("no connection that both sides trust: {message}")]
     Untrusted {
-        /// What the last member that was asked, or its certificate, had against it, and what to do.
+        /// The TLS failure at the last member tried, and how to fix it.
         message: String,
     },
-    /// The connection or the deadline broke after a write was sent: it may have been done, may be
-    /// done yet, or never. Look at the state before repeating it, or write through
+    /// The connection broke or the deadline passed after a write was sent. The write may have been
+    /// applied, may be applied later, or never. Read the state before you retry, or write through
     /// [`Session::kv`](crate::Session::kv), where a retry has one effect.
     #[error("it is not known whether the write was done, look before repeating it: {message}")]
     Unknown {
-        /// What was seen last.
+        /// The last failure.
         message: String,
     },
-    /// The write was done, once, and its answer is lost: a retry found that the answer was too
-    /// large to be kept. Read what it left; don't repeat it. Only writes through
+    /// The write was applied once, but its response was lost, and was too large for the cluster to
+    /// keep for a retry. Read the result; don't repeat the write. Only writes through
     /// [`Session::kv`](crate::Session::kv) that ask for many previous values can end so.
     #[error("the write was done, by revision {revision}, and its answer was too large to be kept: read what it left")]
     AnswerLost {
-        /// The state's revision after it; 0 if that isn't known.
+        /// The state's revision after the write; 0 if unknown.
         revision: Revision,
         /// All comparisons held, if it was a transaction; true otherwise.
         succeeded: bool,
@@ -50,20 +50,20 @@ pub enum Error {
     /// Nothing was changed for good: try again, with more time.
     #[error("out of time, try again or allow more: {message}")]
     Timeout {
-        /// What was waited for.
+        /// Describes the operation that timed out.
         message: String,
     },
-    /// The session is over: expired, closed, or never was. All that was bound to it is gone or
-    /// about to go. Open a new one.
+    /// The session has expired, was closed, or never existed. Its keys and claims are deleted, or
+    /// soon will be. Open a new session.
     #[error("session {session:016x} is over")]
     SessionLost {
-        /// Which.
+        /// The session's id.
         session: SessionId,
     },
     /// The lock isn't free, and the call doesn't wait. Try later, or wait.
     #[error("{message}")]
     LockHeld {
-        /// Says by whom.
+        /// Names the holder.
         message: String,
     },
     /// The claim is gone (released, released by force), isn't an owner, or is another session's:
@@ -72,13 +72,13 @@ pub enum Error {
     NotHeld {
         /// The token in question; 0 where the claim never got one.
         token: Token,
-        /// What the cluster said.
+        /// The cluster's message.
         message: String,
     },
     /// The revision was compacted away: start from the present state, or from `compacted` + 1.
     #[error("history up to revision {compacted} was compacted away, start from the present state")]
     Compacted {
-        /// Up to here history is gone.
+        /// History is compacted up to this revision.
         compacted: Revision,
     },
     /// This watch was read too slowly, and history was compacted away under it: events between
@@ -90,7 +90,7 @@ pub enum Error {
     TooSlow {
         /// The next revision that it would have delivered.
         next: Revision,
-        /// Up to here history is gone.
+        /// History is compacted up to this revision.
         compacted: Revision,
     },
     /// The cluster understood the request and refuses it: change the request.
@@ -99,24 +99,24 @@ pub enum Error {
         /// Upper-case name of the reason, such as `LIMIT_EXCEEDED`; they are listed with each call
         /// in the protocol.
         reason: String,
-        /// For people.
+        /// A human-readable message.
         message: String,
-        /// For programs, such as `limit` and `actual`.
+        /// Machine-readable details, such as `limit` and `actual`.
         metadata: BTreeMap<String, String>,
     },
-    /// The thing that was asked was closed by its owner: a session, a latch, a watcher.
+    /// The session, latch or watcher was closed by its owner.
     #[error("closed")]
     Closed,
-    /// An argument can't be meant, and was not sent.
+    /// An argument is invalid. Nothing was sent.
     #[error("not acceptable: {message}")]
     InvalidArgument {
-        /// Which, and why.
+        /// Names the argument and the problem.
         message: String,
     },
-    /// A member answered what this client doesn't understand: their versions don't fit.
+    /// The client doesn't understand a member's response: their versions are incompatible.
     #[error("unexpected answer: {message}")]
     Protocol {
-        /// What was unexpected.
+        /// Describes the unexpected response.
         message: String,
     },
 }

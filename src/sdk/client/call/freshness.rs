@@ -12,16 +12,16 @@ pub enum Freshness {
     /// members.
     #[default]
     Linearizable,
-    /// What the member that is asked has applied, which may be old, but at least this revision (0:
-    /// whatever it has). Costs one local look-up.
+    /// Reads the member's locally applied state, which may be old, but is at least at
+    /// `min_revision` (0: any). Costs one local lookup.
     Stale {
-        /// The member waits until it has applied this.
+        /// The member waits until it has applied this revision.
         min_revision: Revision,
     },
 }
 
 impl Freshness {
-    /// As requests have it: the consistency, and the least revision.
+    /// Returns the wire fields: the consistency and the minimum revision.
     pub(crate) fn consistency(self) -> (i32, Revision) {
         match self {
             Freshness::Linearizable => (v1::Consistency::Linearizable.into(), 0),

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::{dispatcher::Dispatcher, random::jitter};
 use crate::wire::Address;
 
-/// Between two questions to one member.
+/// The interval between health checks of one member.
 const PERIOD: Duration = Duration::from_secs(4);
 /// A member that takes longer is out of touch.
 const TIMEOUT: Duration = Duration::from_millis(1500);

@@ -1,4 +1,4 @@
-//! The numbers by which the cluster knows things.
+//! The types of revisions, fencing tokens and session ids.
 
 /// A count of changes of the whole keyspace: every committed change takes the next. 0 is the empty
 /// keyspace.

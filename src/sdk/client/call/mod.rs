@@ -1,10 +1,10 @@
-//! One call, from the choice of a member to the answer or the error that its caller gets.
+//! Routes and retries a call until it has a response or an error.
 //!
-//! The `router` knows the members and picks one. [`Dispatcher`] shares what is known of them
-//! among all calls. `attempts` asks one member after the other where that is safe. `verdict` judges
-//! each failed attempt, and `cause` picks the one that the error names. `health` looks after
-//! members on which a call stays open. `binding` tells the client's cluster from others, and
-//! `discovery` finds the leader, or the cluster's successor after a restore.
+//! The `router` tracks the members and picks one. [`Dispatcher`] shares that state among all calls.
+//! `attempts` retries on other members if that is safe. `verdict` classifies each failed attempt,
+//! and `cause` picks the failure that the error reports. `health` checks members on which a call
+//! stays open. `binding` distinguishes the client's cluster from others, and `discovery` finds the
+//! leader, or the cluster's successor after a restore.
 
 mod attempts;
 mod backoff;

@@ -1,4 +1,4 @@
-//! How a call is to be made.
+//! A call's routing, retry safety and deadlines.
 
 use std::time::Duration;
 
@@ -6,9 +6,9 @@ use tokio::time::Instant;
 
 use super::{router::Toward, verdict::Subject};
 
-/// How long a member may take for the first attempt of a call that may be repeated: about as long
-/// as a change of leaders takes. It doubles with each attempt up to the other: a member that hangs
-/// is left soon, one that is slow isn't given up.
+/// The timeout of a retryable call's first attempt: about as long as a leader election. It doubles
+/// with each attempt up to `ATTEMPT_MAX`, so the client soon leaves a hung member but gives a slow
+/// one time.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 const ATTEMPT_MAX: Duration = Duration::from_secs(4);
 /// A shorter call would mistake a healthy cluster for an outage.
@@ -16,14 +16,14 @@ const ANSWER_TIME_MIN: Duration = Duration::from_secs(2);
 /// Upper bound of [`Plan::reserve`].
 const RESERVE_MAX: Duration = Duration::from_millis(250);
 
-/// Whether it may be repeated.
+/// Whether a call may be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Safety {
     /// A read: changes nothing.
     Read,
-    /// A write that has the same effect done twice as done once, also if other writes come between.
-    /// What puts a value in the place of another isn't one: an attempt that was given up may arrive
-    /// late, and undo what came after it.
+    /// A write that has the same effect when applied twice, even with other writes in between.
+    /// Overwriting a value doesn't qualify: an abandoned attempt may arrive late and undo a later
+    /// write.
     Idempotent,
     /// A write that must not be repeated unless it surely wasn't done.
     Once,
@@ -32,7 +32,7 @@ pub(crate) enum Safety {
 /// How to make a call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
-    /// For messages.
+    /// The call's name in error messages.
     pub(crate) what: &'static str,
     pub(crate) safety: Safety,
     pub(crate) toward: Toward,
@@ -74,7 +74,7 @@ impl Plan {
         self
     }
 
-    /// The time for the attempt with this number, from 1 on.
+    /// The timeout of this attempt. Numbers start at 1.
     pub(super) fn attempt_timeout(&self, number: u32, now: Instant) -> Duration {
         match self.safety {
             Safety::Once => self.deadline.saturating_duration_since(now),
@@ -87,7 +87,7 @@ impl Plan {
         (self.deadline.saturating_duration_since(begun) / 10).min(RESERVE_MAX)
     }
 
-    /// The time for an attempt that may be made again.
+    /// The timeout of an attempt that can be retried.
     pub(super) fn patience(&self, number: u32, now: Instant) -> Duration {
         let left = self.deadline.saturating_duration_since(now);
         let doublings = number.saturating_sub(1).min(8);

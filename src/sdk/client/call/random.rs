@@ -1,5 +1,5 @@
-//! Random numbers, from one place, so that a simulation repeats exactly: there they come from the
-//! seed of the world, and never from a generator that outlives the world in its thread.
+//! The client's only source of random numbers, so that simulations are reproducible. In simulation
+//! they come from the run's seed, never from a thread-local generator that outlives the run.
 
 use std::time::Duration;
 
@@ -13,17 +13,17 @@ pub(crate) fn random_number() -> u64 {
     madsim::rand::random()
 }
 
-/// A number below `end`, 0 if there is none. For ends that are small beside 2^64: then all are
-/// equally likely.
+/// Returns a random number below `end`, or 0 if `end` is 0. It is uniform if `end` is far below
+/// 2^64.
 pub(crate) fn random_below(end: usize) -> usize {
     let end = u64::try_from(end).unwrap_or(u64::MAX);
     random_number().checked_rem(end).and_then(|number| usize::try_from(number).ok()).unwrap_or_default()
 }
 
-/// Between half of a pause and the whole, so that clients that failed together don't come back
+/// Returns 50–100 % of a pause at random, so that clients that failed together don't retry
 /// together.
 pub(crate) fn jitter(whole: Duration) -> Duration {
-    // As many bits as a float tells apart, as a part of one.
+    // 53 random bits, an `f64`'s precision, as a fraction of 1.
     let part = (random_number() >> 11) as f64 / (1u64 << 53) as f64;
     whole.mul_f64(0.5 + part / 2.0)
 }

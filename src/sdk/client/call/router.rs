@@ -1,17 +1,14 @@
-//! Whom to ask: which members there are, which of them leads, and which had better rest after a
-//! failure.
+//! Picks the member for each attempt. Tracks the members, the leader and recent failures.
 //!
-//! Pure bookkeeping, without sockets and without reading a clock, so that its rules can be tested
-//! one by one:
+//! The router uses no sockets and reads no clock, so each rule can be tested alone:
 //!
-//! - Writes go to the leader where one is known. Reads stay with one member, the client's home, so
-//!   that a client holds few connections and what it reads doesn't jump between members. Each
-//!   client draws its home at random.
-//! - A member that failed rests for a while that doubles with each failure; meanwhile others are
-//!   preferred. If all rest, the one that may return first is asked: resting is advice, never a
-//!   reason not to ask.
+//! - Writes go to the leader if it is known. Reads stay with one member, the client's home, so that
+//!   a client holds few connections and its reads don't jump between members. Each client picks its
+//!   home at random.
+//! - After a failure the router avoids a member for a time that doubles with each failure. If it is
+//!   avoiding all members, it picks the one whose time ends first.
 //! - A member of another cluster comes last.
-//! - Where several accounts of the leader compete, the one of the higher term is right.
+//! - If members name different leaders, the higher term wins.
 
 use std::time::Duration;
 
@@ -23,7 +20,7 @@ use crate::wire::Address;
 const REST_MIN: Duration = Duration::from_millis(100);
 const REST_MAX: Duration = Duration::from_secs(5);
 
-/// What a call prefers.
+/// The member that a call tries first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Toward {
     Leader,
@@ -33,11 +30,11 @@ pub(crate) enum Toward {
 #[derive(Clone, Debug)]
 struct Node {
     address: Address,
-    /// Given by the program: never forgotten.
+    /// A configured endpoint. The router never removes it.
     seed: bool,
     failures: u32,
     rests_until: Option<Instant>,
-    /// Its last answer.
+    /// The time of its last answer.
     heard: Option<Instant>,
     /// Its last answer came from another cluster.
     foreign: bool,
@@ -55,7 +52,7 @@ impl Node {
     }
 }
 
-/// See the module.
+/// The known members, the leader and the client's home member.
 #[derive(Clone, Debug)]
 pub(crate) struct Router {
     nodes: Vec<Node>,
@@ -65,7 +62,7 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    /// `seeds` isn't empty; `home` counts among them.
+    /// `seeds` must not be empty; `home` is an index into it.
     pub(crate) fn new(seeds: Vec<Address>, home: usize) -> Self {
         let mut nodes: Vec<Node> = Vec::new();
         for address in seeds {
@@ -77,7 +74,7 @@ impl Router {
         Self { nodes, home, leader: None, term: 0 }
     }
 
-    /// Whom to ask next, given who was asked already in this round; `None`: all were.
+    /// Picks the next member that isn't in `tried`, or returns `None` if all were tried.
     pub(crate) fn pick(&self, toward: Toward, tried: &[Address], now: Instant) -> Option<Address> {
         let leader = self.leader.as_ref().filter(|_| toward == Toward::Leader);
         let at_leader = self.nodes.iter().find(|node| Some(&node.address) == leader);
@@ -118,7 +115,7 @@ impl Router {
         self.home = self.nodes.iter().position(|node| node.address == *address).unwrap_or(self.home);
     }
 
-    /// The member answered, whatever it said.
+    /// Records that the member answered, even if with an error.
     pub(crate) fn answered(&mut self, address: &Address, now: Instant) {
         if let Some(node) = self.node(address) {
             node.failures = 0;
@@ -148,8 +145,7 @@ impl Router {
         }
     }
 
-    /// A member named the leader while it refused. Only an address that is known is believed:
-    /// elsewhere the list of members comes first.
+    /// Records the leader that a refusal named. Ignores an address that isn't in the member list.
     pub(crate) fn hint(&mut self, leader: Address) {
         if self.node(&leader).is_some() {
             self.leader = Some(leader);
@@ -161,7 +157,7 @@ impl Router {
         self.leader = None;
     }
 
-    /// A member's account of the members and the leader, as of its term.
+    /// Updates the members and the leader from a member's report, unless its term is older.
     pub(crate) fn learn(&mut self, term: u64, members: Vec<Address>, leader: Option<Address>) {
         if term < self.term || members.is_empty() {
             return;
@@ -176,14 +172,14 @@ impl Router {
             }
         }
         self.home = self.nodes.iter().position(|node| Some(&node.address) == home.as_ref()).unwrap_or(0);
-        // It was repaired, if it was foreign.
+        // If the leader's address belonged to another cluster, it has been repaired.
         if let Some(node) = leader.as_ref().and_then(|leader| self.node(leader)) {
             node.foreign = false;
         }
         self.leader = leader;
     }
 
-    /// A reply came from this term: what is known of the leader may be out of date.
+    /// Whether a reply's term is newer than the term of the known leader.
     pub(crate) fn outdated(&self, term: u64) -> bool {
         term > self.term
     }
@@ -250,7 +246,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_account_of_an_older_term_is_not_believed() {
+    async fn a_member_list_from_an_older_term_is_ignored() {
         let now = Instant::now();
         let mut router = router();
         router.learn(5, addresses(&["a", "b", "c"]), Some(at("a")));

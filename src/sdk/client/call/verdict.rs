@@ -1,4 +1,4 @@
-//! What a failed attempt means: surely not done, perhaps done, or a final answer.
+//! Classifies a failed attempt: certainly not applied, possibly applied, or a final answer.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::wire::{Address, describe, is_unsent, is_untrusted, wants_tls};
 
-/// What a call is about, for errors that name it.
+/// The session and token of a call, for errors that name them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Subject {
     pub(crate) session: SessionId,
@@ -21,16 +21,16 @@ pub(crate) struct Subject {
 /// The meaning of a failed attempt.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Verdict {
-    /// Surely not done: may be repeated, whatever it is.
+    /// Certainly not applied, so any request may be retried.
     NotDone(Trouble),
-    /// Perhaps done.
+    /// Possibly applied.
     Unknown(Trouble),
     /// Answered. Repeating changes nothing.
     Final(Error),
 }
 
 impl Verdict {
-    /// The same of an attempt that can't have done anything.
+    /// Turns `Unknown` into `NotDone`, for an attempt that can't have had an effect.
     pub(crate) fn not_done(self) -> Self {
         match self {
             Verdict::Unknown(trouble) => Verdict::NotDone(trouble),
@@ -39,7 +39,7 @@ impl Verdict {
     }
 }
 
-/// Why an attempt failed that wasn't answered for good.
+/// The cause of a failed attempt that got no final answer.
 #[derive(Clone, Debug, PartialEq, Default)]
 pub(crate) struct Trouble {
     pub(crate) message: String,
@@ -47,14 +47,14 @@ pub(crate) struct Trouble {
     pub(crate) member_failed: bool,
     /// The request didn't reach the member, so the message says nothing about the cluster.
     pub(crate) unreached: bool,
-    /// The member is well and knows no leader.
+    /// The member is up but knows no leader.
     pub(crate) no_leader: bool,
     /// The leader's client address, where it was named.
     pub(crate) leader: Option<String>,
-    /// Don't ask again before.
+    /// The minimum pause before a retry.
     pub(crate) retry_after: Option<Duration>,
-    /// Certificates, or TLS on one side alone, keep this client from the member, until somebody
-    /// does something about it.
+    /// TLS with the member fails until an operator acts: a certificate is bad, or only one side
+    /// uses TLS.
     pub(crate) untrusted: bool,
 }
 
@@ -70,7 +70,7 @@ impl Trouble {
     }
 }
 
-/// Judges a status.
+/// Classifies a gRPC status.
 pub(crate) fn judge(status: &Status, subject: Subject) -> Verdict {
     let info = status.get_details_error_info().filter(|info| info.domain == ringfence_proto::ERROR_DOMAIN);
     match info {
@@ -141,11 +141,11 @@ fn judge_code(status: &Status) -> Verdict {
     }
 }
 
-/// Servers say no word of their own about a call that they don't have.
+/// The message for an unimplemented call, which servers report without any text.
 const NO_SUCH_CALL: &str = "the server doesn't know this call: it may be the port for members instead of that for clients, or an earlier version";
 
-/// Whether certificates alone keep a client from all members that it asks, round by round. One
-/// member with a bad certificate is no reason to give up, and neither is one that is down.
+/// Detects a round of attempts in which TLS failed with every member. One bad certificate is no
+/// reason to give up, and neither is a member that is down.
 #[derive(Debug, Default)]
 pub(crate) struct Distrust {
     asked: u32,
@@ -154,7 +154,7 @@ pub(crate) struct Distrust {
 }
 
 impl Distrust {
-    /// A member was asked in vain.
+    /// Records a failed attempt.
     pub(crate) fn note(&mut self, address: &Address, trouble: &Trouble) {
         self.asked += 1;
         if trouble.untrusted {
@@ -163,8 +163,7 @@ impl Distrust {
         }
     }
 
-    /// All were asked: the error, if none of them is trusted, or trusts this client. The next round
-    /// begins.
+    /// Ends the round. Returns an error if TLS failed with every member tried.
     pub(crate) fn of_all(&mut self) -> Option<Error> {
         let round = std::mem::take(self);
         (round.asked > 0 && round.asked == round.untrusted).then_some(Error::Untrusted { message: round.last })
@@ -224,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_of_something_else_is_told() {
+    fn an_unimplemented_call_suggests_the_wrong_port() {
         let Verdict::Final(error) = judge(&Status::new(Code::Unimplemented, ""), subject()) else {
             panic!("no verdict")
         };
@@ -232,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_become_what_the_caller_can_do() {
+    fn refusals_map_to_typed_errors() {
         let expect = |reason: &str, metadata: &[(&str, &str)], error: Error| {
             let verdict = judge(&status(Code::FailedPrecondition, reason, metadata), subject());
             assert_eq!(verdict, Verdict::Final(error), "{reason}");
@@ -259,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn only_certificates_at_all_members_end_a_call() {
+    fn a_call_ends_as_untrusted_only_if_tls_fails_with_all_members() {
         let untrusted = Trouble { untrusted: true, ..Trouble::member("not signed") };
         let [a, b] = ["a:1", "b:1"].map(|name| Address::parse(name, "http").unwrap());
         let mut distrust = Distrust::default();

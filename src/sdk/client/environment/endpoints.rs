@@ -1,4 +1,4 @@
-//! The list of members as people write it.
+//! Parses the endpoint lists that users write.
 
 use ringfence_input::typed::{self, Unclear};
 
@@ -60,7 +60,7 @@ impl EndpointsError {
 pub fn parse(text: &str) -> Result<Endpoints, EndpointsError> {
     let mut urls: Vec<String> = Vec::new();
     let mut before = ("http", "127.0.0.1".to_owned());
-    // No member has quotes in its name, whether they stand around the list or around each.
+    // Addresses never contain quotes, so strip them, around the list or around each item.
     let unquoted = text.replace(['"', '\'', '“', '”', '„', '‘', '’'], " ");
     let list = typed::value(&unquoted, typed::variable)
         .map_err(|why| EndpointsError::Unclear { text: text.to_owned(), why })?;
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_member_is_refused() {
+    fn invalid_endpoints_are_refused() {
         assert_eq!(parse(" , "), Err(EndpointsError::Empty));
         for scheme in ["ftp://a:1", "httpss://a:1"] {
             assert_eq!(parse(scheme), Err(EndpointsError::Scheme(scheme.to_owned())));

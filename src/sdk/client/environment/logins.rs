@@ -10,7 +10,7 @@ const LOOPBACK: [&str; 3] = ["127.0.0.1", "localhost", "[::1]"];
 pub fn directory() -> Option<PathBuf> {
     let given = |path: PathBuf| Some(path).filter(|path| !path.as_os_str().is_empty());
     let config = env::var_os("XDG_CONFIG_HOME").and_then(|path| given(path.into()));
-    // Services have no HOME; the system knows where their user's is.
+    // Services have no HOME, so fall back to the user's entry in the system's database.
     let config = config.or_else(|| env::home_dir().and_then(given).map(|home| home.join(".config")))?;
     Some(config.join("ringfence/tokens"))
 }

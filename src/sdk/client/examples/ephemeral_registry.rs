@@ -1,5 +1,5 @@
-//! Service discovery: instances register keys that live as long as they do, and a client follows
-//! who is there.
+//! Service discovery: instances register keys that live as long as they do, and a client watches
+//! the list.
 //!
 //! `cargo run -p ringfence-client --example ephemeral_registry`
 
@@ -42,8 +42,8 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// Registers an instance. What a crashed process had registered goes when its session expires, here
-/// after five seconds.
+/// Registers an instance. A crashed process's key is deleted when its session expires, here after
+/// five seconds.
 async fn register(client: &Client, instance: &str, address: &str) -> Result<Session> {
     let options = SessionOptions::new().ttl(Duration::from_secs(5)).owner(instance);
     let session = client.open_session(options).await?;

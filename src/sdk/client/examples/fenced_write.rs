@@ -1,4 +1,4 @@
-//! A fenced write: who has lost the lock can't write, even if it doesn't know that it lost it.
+//! A fenced write: a client that has lost the lock can't write, even if it hasn't noticed the loss.
 //!
 //! `cargo run -p ringfence-client --example fenced_write`
 
@@ -16,7 +16,7 @@ async fn main() -> Result<()> {
     let old = slow.token();
     println!("the slow one holds the lock with token {old}: {}", write(&client, old, "100").await?);
 
-    // An operator takes the lock away; the slow one doesn't look.
+    // An operator releases the lock by force; the slow client doesn't notice.
     client.locks().force_release(LOCK, old).await?;
     let quick = client.lock(LOCK).owner("quick").acquire().await?;
     let new = quick.token();
@@ -27,7 +27,7 @@ async fn main() -> Result<()> {
     assert_eq!(balance.as_deref(), Some(&b"200"[..]));
     println!("the balance is 200");
     quick.release().await?;
-    // It learns of its loss here at the latest.
+    // The slow client learns of its loss here at the latest.
     println!("the slow one releases: {}", slow.release().await.is_err_and(|error| error.kind() == "not_held"));
     Ok(())
 }

@@ -35,8 +35,8 @@ async fn main() -> Result<()> {
     println!("the second waits; leads: {}", second.has_leadership());
 
     first.proclaim("10.0.0.1:8080").await?;
-    // Ask before everything that only a leader may do. This asks nobody, and says no before the
-    // cluster could.
+    // Check before each action that only a leader may take. The check is local, and turns false
+    // before the cluster can elect another leader.
     assert!(first.has_leadership());
     first.close().await?;
     let token = second.wait_for_leadership().await?;

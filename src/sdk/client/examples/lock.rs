@@ -28,7 +28,7 @@ async fn work(client: Client, who: &'static str) -> Result<()> {
             .acquire()
             .await?;
         println!("{who}, turn {turn}: holds the lock with token {}", guard.token());
-        // Work only for as long as the lock is held. A lock can be lost: this says so in time.
+        // Work only while the lock is held. `lost` reports a loss in time to stop.
         tokio::select! {
             () = tokio::time::sleep(Duration::from_millis(200)) => {}
             loss = guard.lost() => println!("{who}: lost it ({loss:?}), stops at once"),

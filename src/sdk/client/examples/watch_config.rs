@@ -31,7 +31,7 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// Takes one item over.
+/// Applies the watch's next item to `config`.
 async fn follow(watcher: &mut Watcher, config: &mut BTreeMap<Bytes, Bytes>) -> Result<()> {
     match watcher.next().await.transpose()? {
         Some(WatchItem::Snapshot { first, revision, kvs, .. }) => {

@@ -184,7 +184,8 @@ impl Claimant {
         self.request.left(self.began).is_some_and(|left| left < QUEUE_TIME_MIN)
     }
 
-    /// Withdraws the claims when it is dropped. An own session takes them along when it is closed.
+    /// Returns guards that withdraw the claims when dropped. None are needed if the lock has its
+    /// own session, because closing it deletes the claims.
     fn withdrawals(&self) -> Vec<CleanupGuard> {
         let withdrawal = |name| self.request.client.clean_up_later(self.session.withdrawal(name, &self.suffix));
         self.request.locks.iter().filter(|_| !self.own).map(|(name, _)| withdrawal(name)).collect()

@@ -1,4 +1,4 @@
-//! Elections: who leads, and who is told.
+//! Reads and observes an election's leader.
 
 use std::{
     pin::Pin,
@@ -23,12 +23,13 @@ use crate::{
     wire::Address,
 };
 
-/// How long a member may take until it observes.
+/// How long a member may take to start an observer's stream.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
-/// Views that wait to be read.
+/// Maximum number of unread views.
 const VIEWS_WAITING_MAX: usize = 16;
 
-/// An election, for those who look. From [`Client::election`]. To take part see [`Client::latch`].
+/// A handle to read and observe an election. From [`Client::election`]. To take part see
+/// [`Client::latch`].
 #[derive(Clone, Debug)]
 pub struct Election {
     client: Client,
@@ -36,7 +37,7 @@ pub struct Election {
 }
 
 impl Client {
-    /// An election to look at.
+    /// Returns a handle to read and observe an election.
     pub fn election(&self, name: impl AsRef<[u8]>) -> Election {
         Election { client: self.clone(), name: copy(name) }
     }
@@ -53,9 +54,9 @@ impl Election {
         Ok(leader_view(self.client.call(self.client.read("leader"), request).await?.body))
     }
 
-    /// The leader now and after each change of it or of its value, *no leader now* included. Goes
-    /// on over lost connections; what is the same as before is not said again. Must be called
-    /// within a tokio runtime.
+    /// Streams the current leader, and then each change of the leader or its value, including *no
+    /// leader*. Resumes after lost connections, and skips duplicates. Must be called within a tokio
+    /// runtime.
     pub fn observe(&self) -> Observer {
         let (sender, views) = mpsc::channel(VIEWS_WAITING_MAX);
         let task = ObserverTask {
@@ -69,8 +70,7 @@ impl Election {
         Observer { views }
     }
 
-    /// Changes the value that observers see, for the leader: `token` is its claim's, and `session`
-    /// made it.
+    /// Changes the leader's published value. `session` and `token` identify the leader's claim.
     ///
     /// # Errors
     /// [`Error::NotHeld`](crate::Error::NotHeld) if the claim is gone, waits, or is another
@@ -85,7 +85,7 @@ impl Election {
         Ok(())
     }
 
-    /// Takes the claim with this token out of the election, whosever it is: a forced resignation.
+    /// Removes any candidate's claim by its token: a forced resignation.
     ///
     /// # Errors
     /// [`Error::NotHeld`](crate::Error::NotHeld) if there is no such claim.
@@ -155,7 +155,7 @@ impl ObserverTask {
                 }
                 Verdict::NotDone(trouble) => self.dispatcher.failed(&address, &trouble),
                 Verdict::Unknown(trouble) => {
-                    // It worked for a while.
+                    // The stream had started, so reset the backoff.
                     tried.clear();
                     backoff.reset();
                     self.dispatcher.failed(&address, &trouble);
@@ -165,7 +165,7 @@ impl ObserverTask {
         }
     }
 
-    /// Observes on one member for as long as that works. Not done: it never began.
+    /// Observes on one member until the stream ends. `NotDone` means that it never started.
     async fn observe_at(&mut self, address: &Address) -> Verdict {
         let call = self.dispatcher.member(address).long();
         let request = v1::ElectionObserveRequest { name: self.name.clone() };
@@ -204,7 +204,7 @@ impl ObserverTask {
         }
     }
 
-    /// Hands a view on, unless it is older than the last one, or the same.
+    /// Delivers a view, unless it is older than the last one or equal to it.
     async fn view(&mut self, view: LeaderView) {
         let moves = self.dispatcher.moves();
         if std::mem::replace(&mut self.moves, moves) != moves {

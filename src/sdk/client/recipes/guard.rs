@@ -17,14 +17,14 @@ use crate::{
 };
 
 /// A lock, or a set of locks, that is held. Dropping it releases in the background;
-/// [`LockGuard::release`] says when it is done.
+/// [`LockGuard::release`] waits for the release.
 #[derive(Debug)]
 #[must_use = "the lock is released when this is dropped"]
 pub struct LockGuard {
     session: Session,
-    /// The session was opened for this lock, and goes with it.
+    /// The session was opened for this lock, and is closed with it.
     own: bool,
-    /// At least one.
+    /// The granted claims; never empty.
     claims: Vec<Claim>,
     /// The client sent the lock request several times. An unanswered attempt may arrive after the
     /// release, and claim the lock again.
@@ -85,7 +85,7 @@ impl LockGuard {
         !self.remaining().is_zero()
     }
 
-    /// How long the lock is surely held from now on, if nothing more is heard.
+    /// How long the lock is certainly held from now on, without another renewal.
     pub fn remaining(&self) -> Duration {
         match self.revoked.load(Ordering::Relaxed) {
             true => Duration::ZERO,

@@ -1,4 +1,4 @@
-//! Taking part in elections: a latch that leads, loses, and stands again.
+//! The leader latch: a candidate that campaigns again whenever it loses leadership.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use crate::{
     session::{Client, Session, SessionOptions},
 };
 
-/// A candidate about to stand. From [`Client::latch`].
+/// The settings of a candidate. From [`Client::latch`].
 #[derive(Clone, Debug)]
 #[must_use = "the candidate stands after `start`"]
 pub struct LatchBuilder {
@@ -35,13 +35,14 @@ impl Client {
 }
 
 impl LatchBuilder {
-    /// What observers see while this candidate leads, its address for example. At most 64 KiB.
+    /// The value that observers see while this candidate leads, such as its address. At most 64
+    /// KiB.
     pub fn value(mut self, value: impl AsRef<[u8]>) -> Self {
         self.value = copy(value);
         self
     }
 
-    /// TTL of its sessions; see [`SessionOptions::ttl`]. 10 s unless said.
+    /// TTL of its sessions; see [`SessionOptions::ttl`]. 10 s by default.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.options = self.options.ttl(ttl);
         self
@@ -61,7 +62,7 @@ impl LatchBuilder {
         self
     }
 
-    /// Starts standing in the background. Must be called within a tokio runtime.
+    /// Starts campaigning in the background. Must be called within a tokio runtime.
     pub fn start(self) -> LeaderLatch {
         let shared = Arc::new(Shared {
             client: self.client,
@@ -77,31 +78,31 @@ impl LatchBuilder {
     }
 }
 
-/// Where a latch stands.
+/// A latch's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LatchState {
-    /// A candidate, or on the way to be one.
+    /// The latch is a candidate, or is becoming one.
     Waiting,
-    /// It leads.
+    /// The latch is the leader.
     Leading {
         /// The fencing token of this leadership.
         token: Token,
     },
-    /// It was closed, or can't go on.
+    /// The latch was closed, or has failed permanently.
     Closed {
-        /// The refusal that it can't go on after.
+        /// The error that ended the latch, if any.
         error: Option<Error>,
     },
 }
 
-/// A candidate that stands in an election until it is closed or dropped. When its leadership or its
-/// candidacy is lost it stands again, with a new session.
+/// A candidate that campaigns until it is closed or dropped. If it loses its leadership or its
+/// claim, it campaigns again with a new session.
 ///
-/// Its leadership ends with the lease of its session, which is counted as [`Session::remaining`]
-/// says: here earlier than in the cluster, so that two latches don't lead at a time, as long as
-/// clocks' rates differ by less than the allowance. What is led is safe beyond that if it checks
-/// the token.
+/// Leadership ends with the session's lease; see [`Session::remaining`]. The lease ends in the
+/// client before it ends in the cluster. So two latches never lead at once, as long as clock rates
+/// differ by less than the drift allowance. A resource that checks the token is safe even beyond
+/// that.
 #[derive(Debug)]
 pub struct LeaderLatch {
     shared: Arc<Shared>,
@@ -137,7 +138,7 @@ impl PartialEq for Candidacy {
 }
 
 impl Candidacy {
-    /// As users see it: who leads with a lease that has run out doesn't lead.
+    /// The public state. A leader whose lease has run out counts as waiting.
     fn state(&self) -> LatchState {
         match self {
             Candidacy::Leading { session, claim } if session.is_valid() => LatchState::Leading { token: claim.token },
@@ -148,10 +149,10 @@ impl Candidacy {
 }
 
 impl LeaderLatch {
-    /// Waits until it leads, and gives the token of that leadership. Cancel safe.
+    /// Waits until the latch leads, and returns its fencing token. Cancel safe.
     ///
     /// # Errors
-    /// [`Error::Closed`] if it was closed; the refusal that it can't go on after.
+    /// [`Error::Closed`] if the latch was closed, or else the error that ended it.
     pub async fn wait_for_leadership(&self) -> Result<Token> {
         let mut seen = 0;
         loop {
@@ -165,8 +166,8 @@ impl LeaderLatch {
         }
     }
 
-    /// It leads now, surely: this ends here before it can end in the cluster, if clocks' rates
-    /// differ by less than the drift allowance. Asks nobody.
+    /// Whether the latch certainly leads now. It turns false before the lease can end in the
+    /// cluster, if clock rates differ by less than the drift allowance. Sends no request.
     pub fn has_leadership(&self) -> bool {
         self.token().is_some()
     }
@@ -187,13 +188,13 @@ impl LeaderLatch {
         }
     }
 
-    /// Where it stands now.
+    /// Returns the latch's current state.
     pub fn state(&self) -> LatchState {
         self.shared.candidacy.get().state()
     }
 
-    /// Where it stands, now and after each change. A reader that is slow sees the newest only; a
-    /// leadership that was lost and won again meanwhile shows by its token.
+    /// Streams the current state and each change. A slow reader sees only the newest state; a new
+    /// token shows that leadership was lost and regained meanwhile.
     pub fn changes(&self) -> LatchChanges {
         LatchChanges { shared: self.shared.clone(), seen: 0, last: None }
     }
@@ -242,8 +243,8 @@ impl LeaderLatch {
         }
     }
 
-    /// Stops standing: resigns and closes its session. It has no leadership from the call on,
-    /// whatever the result; if the cluster can't be told now it is told in the background.
+    /// Resigns and closes the latch's session. Leadership ends with the call, whatever the result.
+    /// If the cluster is unreachable, the client retries in the background.
     ///
     /// # Errors
     /// As [`Session::close`].
@@ -284,7 +285,7 @@ impl Shared {
     }
 }
 
-/// The task behind a latch: stands until it is closed.
+/// The task behind a latch: campaigns until it is closed.
 async fn stand(shared: Arc<Shared>) {
     let closing = async {
         while !shared.closing.get() {
@@ -300,7 +301,7 @@ async fn stand(shared: Arc<Shared>) {
     }
 }
 
-/// Stands again and again. Gives the refusal after which that is no use.
+/// Campaigns repeatedly, and returns the first error that a retry can't fix.
 async fn stand_for_ever(shared: &Shared) -> Error {
     let mut backoff = Backoff::new(&shared.client.dispatcher().retry);
     loop {
@@ -339,7 +340,7 @@ async fn stand_once(shared: &Shared) -> Result<()> {
         _ = session.lost() => {}
         () = revoked(client, &claim) => {}
     }
-    // Nobody acts for the old leadership any more when the new session is opened.
+    // End the old leadership before the next session is opened.
     shared.advance(Candidacy::Waiting);
     Ok(())
 }

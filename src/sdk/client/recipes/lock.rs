@@ -79,8 +79,8 @@ impl Lock {
         self
     }
 
-    /// TTL of the session that is opened for the lock; see [`SessionOptions::ttl`]. 10 s unless
-    /// said.
+    /// TTL of the session that is opened for the lock; see [`SessionOptions::ttl`]. 10 s by
+    /// default.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.0.options = self.0.options.ttl(ttl);
         self
@@ -99,7 +99,7 @@ impl Lock {
         self
     }
 
-    /// For people to read in the lock's description. At most 64 KiB, or 1 KiB for a set.
+    /// A note that is shown in the lock's description. At most 64 KiB, or 1 KiB for a set.
     pub fn value(mut self, value: impl AsRef<[u8]>) -> Self {
         self.0.value = copy(value);
         self

@@ -1,10 +1,10 @@
-//! A value that several look at, and that tells them of its changes.
+//! A shared value that notifies its readers of changes.
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Readers see the newest value; one that is slow misses what was between, never that there was a
-/// change. Wakes in the order of waiting, so that a simulation repeats exactly.
+/// A slow reader may skip values, but always sees the newest one. Readers wake in the order in
+/// which they began to wait, so that simulations are reproducible.
 #[derive(Debug)]
 pub(crate) struct Observable<T> {
     value: Mutex<(u64, T)>,
@@ -20,7 +20,7 @@ impl<T: Clone + PartialEq> Observable<T> {
         self.value.lock().1.clone()
     }
 
-    /// Changes the value. One that is equal is no change.
+    /// Sets the value, and notifies readers if it differs from the current one.
     pub(crate) fn set(&self, value: T) {
         {
             let mut current = self.value.lock();
@@ -32,8 +32,8 @@ impl<T: Clone + PartialEq> Observable<T> {
         self.changed.notify_waiters();
     }
 
-    /// The value, once it is a later one than the one numbered `seen` (0: at once), with its
-    /// number. Cancel safe.
+    /// Waits for a value newer than version `seen` (0: any), and returns it with its version.
+    /// Cancel safe.
     pub(crate) async fn later(&self, seen: u64) -> (u64, T) {
         loop {
             let changed = self.changed.notified();

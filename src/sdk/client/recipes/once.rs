@@ -32,12 +32,12 @@ use crate::{
 };
 
 const MARK_SUFFIX: &[u8] = b"~once";
-/// The last word must not be longer than the first: the mark never grows.
+/// `DONE` must not be longer than `RUNNING`, because the mark must never grow.
 const RUNNING: &str = "running";
 const DONE: &str = "done";
 /// A week covers clocks, time zones and machines that differ by days.
 const KEEP: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-/// As long as a session's description may be.
+/// The limit for a session's description.
 const OWNER_BYTES_MAX: usize = 256;
 
 /// A run that is to succeed once. From [`Client::once`].
@@ -89,14 +89,14 @@ pub enum OnceTurn {
 pub struct FinishedRun {
     /// The description of the session that held the lock: host, program, process.
     pub by: String,
-    /// The leader's wall clock at its end, milliseconds since 1970. For people.
+    /// The leader's wall clock at its end, milliseconds since 1970. For display only.
     pub finished_wall_ms: u64,
 }
 
 impl Once {
-    /// How long the cluster remembers the run, counted from its beginning, by the cluster's clock.
-    /// 7 days unless said. A caller that comes later does the work again, so this must be longer
-    /// than any machine may come late with the name.
+    /// How long the cluster remembers the run, counted from its start by the cluster's clock; 7
+    /// days by default. A later caller repeats the work, so choose a time longer than any machine
+    /// can be late.
     pub fn keep(mut self, keep: Duration) -> Self {
         self.keep = keep;
         self
@@ -126,9 +126,9 @@ impl Once {
     ///
     /// # Errors
     /// [`Error::NotHeld`], [`Error::SessionLost`] or [`Error::Unknown`] if the lock was lost
-    /// meanwhile: wait for it again. [`Error::Timeout`] if this caller was called longer ago than
-    /// runs are remembered, so that nobody knows whether the run has succeeded. Refusals, such as
-    /// `STATE_FULL`; the work must not begin then.
+    /// meanwhile: wait for it again. [`Error::Timeout`] if this `Once` is older than its `keep`
+    /// time, so that the mark of a successful run may have expired. Refusals, such as `STATE_FULL`;
+    /// the work must not begin then.
     pub async fn begin(&self, guard: &LockGuard) -> Result<OnceTurn> {
         let (claim, session) = (guard.claim(), guard.session());
         if guard.claims().len() > 1 || claim.name != self.name || claim.mode != LockMode::Exclusive {
@@ -148,7 +148,7 @@ impl Once {
             }
             let revision = mark.map_or(0, |mark| mark.mod_revision);
             if seen.replace(revision) == Some(revision) {
-                // The mark was as compared, so the lock wasn't.
+                // The mark is unchanged, so the comparison of the lock's token must have failed.
                 return Err(not_held(claim.token));
             }
             let memory = match &mut memory {
@@ -201,16 +201,16 @@ pub struct OnceRun {
 }
 
 impl OnceRun {
-    /// The work has succeeded: nobody repeats it. To be called before the lock is released. Tries
-    /// again as long as the lock's session lives.
+    /// Records that the work succeeded, so that no caller repeats it. Call it before releasing the
+    /// lock. Tries again as long as the lock's session lives.
     ///
     /// # Errors
     /// [`Error::NotHeld`] if the lock was lost before, so that the next caller repeats the work.
     /// [`Error::Unknown`] or [`Error::SessionLost`] if the session ended before the cluster
     /// answered: if it never heard of the success, the next caller repeats the work.
     pub async fn finish(mut self) -> Result<()> {
-        // From here on the mark must stay, also if this future is dropped: it may say that all is
-        // done.
+        // From here on the mark must stay, also if this future is dropped: it may already record
+        // the success.
         #[cfg(madsim)]
         if ringfence_probes::on(ringfence_probes::Bug::OnceMarkNotKept) {
             return insist(&self.session, &self.written(DONE)).await.map(drop);
@@ -226,8 +226,8 @@ impl OnceRun {
         if answer?.succeeded { Ok(()) } else { Err(not_held(self.token)) }
     }
 
-    /// The work has failed: the next caller does it. Dropping the run does the same in the
-    /// background.
+    /// Gives up a failed run, so that the next caller does the work. Dropping the run does the same
+    /// in the background.
     ///
     /// # Errors
     /// As [`Session::close`]. The next caller does the work all the same.
@@ -262,8 +262,7 @@ fn found(answer: TxnResult) -> Option<KeyValue> {
     }
 }
 
-/// Does a transaction that may be done twice, and tries until it is answered or the session is
-/// over.
+/// Retries an idempotent transaction until it is answered or the session ends.
 async fn insist(session: &Session, txn: &Txn) -> Result<TxnResult> {
     let mut backoff = Backoff::new(&session.client().dispatcher().retry);
     let kv = session.kv();

@@ -1,15 +1,15 @@
-//! Calls that wait in a queue: the same for locks and elections.
+//! Calls that wait in the queue of a lock or an election.
 //!
-//! The call is open for as long as the wait lasts. If the member goes, the call is made again
-//! elsewhere, with the same session and suffix: that finds the claim and keeps its place. A call to
-//! a member that is only out of touch is left open beside the new one, since giving it up would ask
-//! that member to withdraw the claim.
+//! The call stays open for the whole wait. If the member fails, the client repeats the call on
+//! another member with the same session and suffix, which finds the claim and keeps its place. A
+//! call to a member that is only out of touch stays open beside the new call, because cancelling it
+//! would make that member withdraw the claim.
 //!
-//! **Only the newest call's answer counts.** Each call has a number, the cluster knows the highest
-//! that it has seen for the claim, and a call that is given up withdraws the claim only if it is
-//! that one. When an older call is answered first, the newest is still open somewhere: to be
-//! content with the answer would be to give the newest up, and its member would take back what was
-//! just granted. So the claim is asked for once more, under a higher number.
+//! **Only the newest call's answer counts.** Each call has a number, and the cluster stores the
+//! highest number that it has seen for the claim. A cancelled call withdraws the claim only if it
+//! has that number. If an older call is answered first, the newest is still open. Accepting the
+//! answer would cancel the newest call, and its member would withdraw the claim that was just
+//! granted. So the client asks once more, with a higher number.
 
 use std::time::Duration;
 
@@ -23,9 +23,9 @@ use crate::{
     wire::{Address, HasHeader as _, UnaryRequest, millis},
 };
 
-/// The member ends a bounded wait itself; this much later it is ended here.
+/// The member ends a bounded wait itself. The client gives up this much later.
 const GRACE: Duration = Duration::from_millis(500);
-/// The longest bound that members take. A longer one is counted here.
+/// The longest wait limit that members accept. The client enforces longer limits itself.
 const BOUND_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// A claim that was seen waiting this recently shows that others hold the lock.
 const CONTENTION_AGE_MAX: Duration = Duration::from_secs(2);
@@ -34,7 +34,7 @@ const OPEN_MAX: usize = 3;
 
 /// A waiter: its session, its claim and its deadline.
 pub(crate) struct QueueWait<'a> {
-    /// For messages.
+    /// The lock's name in error messages.
     pub(crate) name: Bytes,
     pub(crate) client: &'a Client,
     pub(crate) session: &'a Session,
@@ -55,7 +55,7 @@ enum Turn<A> {
     Failed(Error),
     OutOfTime,
     AskAgain,
-    /// Granted, by what an older call says.
+    /// An older call reported the grant.
     Overtaken,
 }
 

@@ -17,7 +17,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(super) struct LockRequest {
     pub(super) client: Client,
-    /// The names in the caller's order. Those without a mode of their own use `mode`.
+    /// The names in the caller's order. Names without a mode of their own use `mode`.
     pub(super) locks: Vec<(Bytes, Option<LockMode>)>,
     pub(super) mode: LockMode,
     pub(super) session: Option<Session>,

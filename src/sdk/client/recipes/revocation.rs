@@ -10,7 +10,7 @@ use crate::{
     session::Client,
 };
 
-/// Between two attempts to watch a claim.
+/// The pause between attempts to watch a claim.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 /// Waits until a claim is gone from the cluster, by watching its key. Cancel safe.
@@ -20,7 +20,7 @@ pub(crate) async fn revoked(client: &Client, claim: &Claim) {
         let options = WatchOptions::key(&claim.key).from_revision(from).no_put();
         let last = match client.watch(options).await {
             Ok(mut watcher) => {
-                // What was compacted away may have held the end.
+                // The compacted history may have contained the deletion.
                 let owns = match from > claim.token + 1 {
                     true => client.locks().validate(&claim.name, claim.token).await.map(|answer| answer.owner),
                     false => Ok(true),
@@ -45,8 +45,8 @@ pub(crate) async fn revoked(client: &Client, claim: &Claim) {
     }
 }
 
-/// Waits until the watched key is deleted; or for the error, if there is one, that ended the watch
-/// before.
+/// Waits until the watched key is deleted. Fails if the watch ends first, with its error if it has
+/// one.
 async fn ends(watcher: &mut Watcher) -> Result<(), Option<Error>> {
     loop {
         match watcher.next().await {

@@ -29,11 +29,11 @@ const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(60);
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(200);
 /// How long cleanups outlive their client, so that those for a cluster that is gone don't pile up.
 const TIME_WITHOUT_CLIENT: Duration = Duration::from_secs(600);
-/// A claim that was on its way when its wait was given up may arrive after the release, on a
-/// connection that had stalled. So that is repeated after these pauses.
+/// Pauses after which the client repeats a release. The request of an abandoned wait may arrive
+/// after the release, on a connection that had stalled.
 const RELEASE_AGAIN_AFTER: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(7)];
 
-/// Something to be given up in the cluster.
+/// A session or a claim to release in the background.
 #[derive(Clone, Debug)]
 pub(crate) enum Cleanup {
     Close {
@@ -59,7 +59,7 @@ pub(crate) enum Cleanup {
     Flush(UnboundedSender<()>),
 }
 
-/// Hands a cleanup in when it is dropped, unless it was disarmed.
+/// Queues a cleanup when it is dropped, unless it was disarmed.
 #[derive(Debug)]
 pub(crate) struct CleanupGuard {
     queue: UnboundedSender<Cleanup>,
@@ -79,13 +79,13 @@ impl CleanupGuard {
 impl Drop for CleanupGuard {
     fn drop(&mut self) {
         if let Some(cleanup) = self.cleanup.take() {
-            // It fails only if the runtime that would do it is gone.
+            // Sending fails only if the cleanup task's runtime is gone.
             let _ = self.queue.send(cleanup);
         }
     }
 }
 
-/// What all cleanups of a client share.
+/// The state that all cleanups of a client share.
 struct Cleaner {
     dispatcher: Arc<Dispatcher>,
     /// Held by the one cleanup that keeps asking in a long outage. The others wait for it.
@@ -97,7 +97,7 @@ struct Cleaner {
 /// Delays flushes until it is dropped.
 type FirstAttempt = Option<OwnedRwLockReadGuard<()>>;
 
-/// Starts the cleanups that are handed in, until the client is gone.
+/// Starts the cleanups from the queue, until the client is gone.
 pub(super) async fn run(dispatcher: Arc<Dispatcher>, mut queue: UnboundedReceiver<Cleanup>) {
     let cleaner = Arc::new(Cleaner { dispatcher, turn: Mutex::default(), orphaned: OnceLock::new() });
     // Each cleanup shares this lock during its first attempt. A flush waits for all of them, and

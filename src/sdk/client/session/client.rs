@@ -1,4 +1,4 @@
-//! The client itself. What it offers for keys, locks and the rest stands with each recipe.
+//! The client and its builder. Its methods for keys, locks and the rest are in `api` and `recipes`.
 
 use std::{
     collections::BTreeMap,
@@ -38,13 +38,13 @@ pub struct ClientBuilder {
 
 impl ClientBuilder {
     /// The whole time for a call, its retries included; waits for a lock have their own bound. 10 s
-    /// unless said.
+    /// by default.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
     }
 
-    /// The time for making one connection. 2 s unless said.
+    /// The time for making one connection. 2 s by default.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
@@ -56,24 +56,24 @@ impl ClientBuilder {
         self
     }
 
-    /// Connects with TLS alone. Endpoints may then be written `https://host:port`,
+    /// Uses TLS for all connections. Endpoints may then be written `https://host:port`,
     /// `http://host:port` or `host:port`: all mean the same.
     pub fn tls(mut self, options: TlsOptions) -> Self {
         self.tls = Some(options);
         self
     }
 
-    /// Says with each call who this is, for clusters that enforce roles. A certificate says it,
-    /// too.
+    /// Sends a token with each call, for clusters that enforce roles. A client certificate also
+    /// identifies the client.
     pub fn credentials(mut self, credentials: Credentials) -> Self {
         self.credentials = Some(credentials);
         self
     }
 
-    /// Has the servers' part told in the trace of whoever makes a call. `current` is asked in the
-    /// task that makes it, and gives what a `traceparent` header would say (W3C Trace Context), or
-    /// `None`: with the crates of OpenTelemetry, what `TraceContextPropagator` injects of the
-    /// current context.
+    /// Adds the servers' spans to the caller's trace. The client calls `current` in the calling
+    /// task. It must return the value of a `traceparent` header (W3C Trace Context), or `None`.
+    /// With the OpenTelemetry crates, return the value that `TraceContextPropagator` injects for
+    /// the current context.
     pub fn traceparent(mut self, current: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
         self.traces = Traces::new(current);
         self
@@ -83,8 +83,8 @@ impl ClientBuilder {
     /// be reached. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] for an endpoint that can't be one, for files of TLS that can't be
-    /// used, and for `https://` without TLS.
+    /// [`Error::InvalidArgument`] for an invalid endpoint, for unusable TLS files, and for
+    /// `https://` without TLS.
     pub fn build(self) -> Result<Client> {
         let dialer = Dialer::new(self.connect_timeout, self.tls, self.credentials, self.traces);
         let dialer = dialer.map_err(|message| Error::InvalidArgument { message })?;
@@ -111,7 +111,7 @@ pub struct Client {
     freshness: Freshness,
 }
 
-/// When the last clone goes, so do these, and the tasks in the background end.
+/// Dropped with the client's last clone, which ends the background tasks.
 #[derive(Debug)]
 struct Shared {
     dispatcher: Arc<Dispatcher>,
@@ -122,12 +122,12 @@ struct Shared {
 }
 
 impl Client {
-    /// A client with usual settings for these members (`http://host:port` or `host:port`; one is
-    /// enough, the others are learnt), once one of them has answered.
+    /// Connects with default settings, and returns once a member has answered. Endpoints are
+    /// `http://host:port` or `host:port`. One is enough: the client discovers the others.
     ///
     /// # Errors
-    /// [`Error::InvalidArgument`] for an endpoint that can't be one,
-    /// [`Error::Unavailable`] if no member answers within the connect timeout.
+    /// [`Error::InvalidArgument`] for an invalid endpoint, [`Error::Unavailable`] if no member
+    /// answers within the connect timeout.
     pub async fn connect<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> Result<Self> {
         let builder = Self::builder(endpoints);
         let first = builder.connect_timeout;
@@ -136,7 +136,7 @@ impl Client {
         Ok(client)
     }
 
-    /// Settings first.
+    /// Returns a builder for a client with custom settings.
     pub fn builder<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> ClientBuilder {
         ClientBuilder {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
@@ -154,9 +154,9 @@ impl Client {
         Client { deadline, ..self.clone() }
     }
 
-    /// The same client, whose reads are as fresh as this: for looking at locks, elections,
-    /// sessions, members and histories also while there is no quorum. Reads of keys say it
-    /// themselves, in [`GetOptions`](crate::GetOptions).
+    /// Returns a copy of the client whose reads have this freshness. Use it to read locks,
+    /// elections, sessions, members and histories without a quorum. Key reads set their freshness
+    /// in [`GetOptions`](crate::GetOptions).
     pub fn with_freshness(&self, freshness: Freshness) -> Client {
         Client { freshness, ..self.clone() }
     }
@@ -175,7 +175,7 @@ impl Client {
         self.shared.dispatcher.moves()
     }
 
-    /// When a call that begins now is out of time.
+    /// The deadline of a call that starts now.
     pub(crate) fn out_of_time(&self) -> Instant {
         Instant::now() + self.deadline
     }
@@ -192,7 +192,7 @@ impl Client {
         self.shared.dispatcher.call(plan, |_| request.clone()).await
     }
 
-    /// Asks who the members are, which is of use to later calls, too.
+    /// Fetches the member list, and updates the client's routing state and feature level from it.
     pub(crate) async fn ask_members(&self, consistency: i32) -> Result<v1::ClusterMembersResponse> {
         let request = v1::ClusterMembersRequest { consistency };
         let answer = self.call(self.read("cluster members"), request).await?.body;
@@ -201,11 +201,11 @@ impl Client {
         Ok(answer)
     }
 
-    /// Refuses a request that needs a newer feature level than the cluster has. Members of earlier
-    /// versions would pass over what they don't know of it, and do something else.
+    /// Refuses a request that needs a higher feature level than the cluster has. Older members
+    /// would ignore its unknown fields, and run a different request.
     ///
     /// # Errors
-    /// [`Error::Refused`] with the reason `LEVEL_TOO_LOW`; why the level can't be learnt.
+    /// [`Error::Refused`] with the reason `LEVEL_TOO_LOW`, or the error from reading the level.
     pub(crate) async fn require_level(&self, needed: u32, consistency: i32) -> Result<()> {
         if needed <= self.shared.level.load(Ordering::Relaxed) {
             return Ok(());
@@ -232,7 +232,7 @@ impl Client {
         flushed.recv().await;
     }
 
-    /// Does this in the background when the guard is dropped.
+    /// Returns a guard that queues this cleanup when it is dropped.
     pub(crate) fn clean_up_later(&self, cleanup: Cleanup) -> CleanupGuard {
         CleanupGuard::new(self.shared.cleanups.clone(), cleanup)
     }

@@ -1,4 +1,4 @@
-//! Sessions: proof of being alive, renewed in the background.
+//! Sessions, which the client renews in the background.
 
 use std::{
     sync::{
@@ -77,11 +77,11 @@ pub struct Session {
 struct Inner {
     client: Client,
     lease: Arc<Lease>,
-    /// The number of the last write.
+    /// The sequence number of the last write.
     last_write: AtomicU64,
-    /// Bounds the writes under way, so that none falls behind what the cluster remembers.
+    /// Limits writes in flight, so that the cluster still remembers each reply for a retry.
     writes: Semaphore,
-    /// The cluster was told, or will be in the background.
+    /// The close request was sent or queued, or the session was left to expire.
     closed: AtomicBool,
 }
 
@@ -100,7 +100,7 @@ impl Client {
         options: &SessionOptions,
         left: Option<Duration>,
     ) -> Result<Session> {
-        // Asking twice may leave a session that nobody knows of, and that expires by itself.
+        // A retry may leave an unused session behind, which expires by itself.
         let plan = self.write("open session", Safety::Idempotent).within(left);
         let answer = self.call(plan, options.request()).await.map_err(not_opened)?;
         Ok(self.adopt(answer.body.session_id, answer.body.ttl_ms, answer.sent))
@@ -150,10 +150,11 @@ impl Session {
         &self.inner.client
     }
 
-    /// How long the session is surely alive from now on, if nothing more is heard: counted from the
-    /// moment at which the last acknowledged renewal was sent, on the monotonic clock (one that
-    /// goes on while the machine is suspended, where there is one), less the allowance for clocks'
-    /// drift: 1 % of the TTL, at least 5 ms. Zero once it is over.
+    /// How long the session is certainly alive without another renewal; zero once it is over.
+    ///
+    /// The lease starts when the last acknowledged renewal was sent. It uses a monotonic clock, one
+    /// that runs during suspension if the system has it. The client subtracts an allowance for
+    /// clock drift: 1 % of the TTL, at least 5 ms.
     pub fn remaining(&self) -> Duration {
         self.inner.lease.remaining()
     }
@@ -187,19 +188,19 @@ impl Session {
         }
     }
 
-    /// Waits until the session is over, here at latest when it could be over in the cluster. Cancel
-    /// safe.
+    /// Waits until the session is over. Returns no later than the session could expire in the
+    /// cluster. Cancel safe.
     pub async fn lost(&self) -> Loss {
         self.inner.lease.lost().await
     }
 
-    /// Closes it: all that is bound to it goes at once. Closing again does nothing. The session is
-    /// over here from the call on, whatever the result; if the cluster can't be told now it is told
-    /// in the background, and at worst the session expires there.
+    /// Closes the session, which deletes its keys and claims. Closing again does nothing. For this
+    /// client the session ends with the call, whatever the result. If the cluster is unreachable,
+    /// the client retries in the background; at worst the session expires.
     ///
     /// # Errors
-    /// [`Error::Unavailable`], [`Error::Unknown`] or
-    /// [`Error::Timeout`] if the cluster could not be told.
+    /// [`Error::Unavailable`], [`Error::Unknown`] or [`Error::Timeout`] if the cluster could not be
+    /// reached.
     pub async fn close(&self) -> Result<()> {
         match self.close_counting().await {
             Ok(_) | Err(Error::SessionLost { .. }) => Ok(()),
@@ -207,8 +208,8 @@ impl Session {
         }
     }
 
-    /// As if this program's machine were gone: no more renewals, and nobody is told. The rest of
-    /// its lease runs out here, then in the cluster.
+    /// Simulates a crash: stops renewing without closing the session. The lease runs out in the
+    /// client, then in the cluster.
     #[cfg(madsim)]
     pub fn abandon(&self) {
         self.leave();
@@ -218,20 +219,20 @@ impl Session {
         &self.inner.lease
     }
 
-    /// Leaves it to its TTL: nobody renews it any more, and nobody closes it.
+    /// Stops renewing the session without closing it, so that it expires after its TTL.
     pub(crate) fn leave(&self) {
         if !self.inner.closed.swap(true, Ordering::Relaxed) {
             self.inner.client.order(RenewerOrder::Stop(self.id()));
         }
     }
 
-    /// All that is bound to it goes without a word more: the cluster was told, or will be in the
-    /// background.
+    /// Whether the session was closed or left to expire, so that its claims need no separate
+    /// release.
     pub(crate) fn is_closed(&self) -> bool {
         self.inner.closed.load(Ordering::Relaxed)
     }
 
-    /// Closes it, and says how many keys went; `None` if that can't be known, since it was closed
+    /// Closes the session, and returns the number of deleted keys, or `None` if it was closed
     /// before.
     pub(crate) async fn close_counting(&self) -> Result<Option<u64>> {
         let inner = &self.inner;
@@ -240,7 +241,7 @@ impl Session {
             return Ok(None);
         }
         inner.client.order(RenewerOrder::Stop(self.id()));
-        // For when this call fails, or is dropped before it is answered.
+        // Closes the session in the background if this call fails or is cancelled.
         let mut guard = inner.client.clean_up_later(inner.closing());
         let request = v1::SessionCloseRequest { session_id: self.id() };
         let plan = inner.client.write("close session", Safety::Idempotent).about(self.id(), 0);
@@ -255,7 +256,7 @@ impl Session {
         }
     }
 
-    /// Ends it here, and tells the cluster in the background.
+    /// Ends the lease now, and closes the session in the background.
     pub(crate) fn close_soon(&self) {
         self.inner.close_soon();
     }
@@ -265,7 +266,7 @@ impl Session {
         Cleanup::Withdraw { name: name.clone(), session: self.id(), suffix: suffix.clone() }
     }
 
-    /// Takes the number of a write, for as long as the write is under way.
+    /// Takes the next sequence number, and a permit to hold while the write is in flight.
     pub(crate) async fn number_write(&self) -> Result<WriteNumber<'_>> {
         let lost = Error::SessionLost { session: self.id() };
         let permit = self.inner.writes.acquire().await.map_err(|_| lost.clone())?;
@@ -277,7 +278,7 @@ impl Session {
     }
 }
 
-/// The number by which the cluster knows a write again, for as long as that is under way.
+/// The sequence number by which the cluster recognizes a retry of a write in flight.
 pub(crate) struct WriteNumber<'a> {
     pub(crate) id: v1::RequestId,
     _permit: SemaphorePermit<'a>,

@@ -1,13 +1,13 @@
-//! How long a session is surely alive.
+//! Tracks how long a session is certainly alive.
 //!
-//! The cluster ends a session no earlier than its TTL after it received the last renewal that it
-//! acknowledged. A client can't know when that was received, only when it was *sent*, which is
-//! earlier. So it counts from there, and takes off an allowance for clocks that don't run alike: 1
-//! % of the TTL, and no less than 5 ms. What a client believes in is over here before it can be
-//! over there, as long as clocks' rates differ by less.
+//! The cluster ends a session no earlier than one TTL after it received the last acknowledged
+//! renewal. The client knows only when it *sent* that renewal, which is earlier. So it counts from
+//! there, and subtracts an allowance for clock drift: 1 % of the TTL, at least 5 ms. The lease
+//! therefore ends in the client before it can end in the cluster, as long as clock rates differ by
+//! less than the allowance.
 //!
-//! A lease that has run out never comes back, even if the cluster turns out to have kept the
-//! session: whoever was told that it is over may have acted on it.
+//! A lapsed lease never comes back, even if the cluster has kept the session: the application may
+//! have acted on the loss.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub enum Loss {
     HeldTooLong,
 }
 
-/// What is taken off a lease of this TTL.
+/// The allowance for clock drift that is subtracted from a lease with this TTL.
 pub(crate) fn drift_allowance(ttl: Duration) -> Duration {
     (ttl / 100).max(DRIFT_ALLOWANCE_MIN)
 }
@@ -52,7 +52,7 @@ fn lease_end(sent: Moment, ttl: Duration) -> Moment {
     sent.after(ttl.saturating_sub(drift_allowance(ttl)))
 }
 
-/// A session's lease, shared by who uses the session and who renews it.
+/// A session's lease, shared by the session's handles and the renewer.
 #[derive(Debug)]
 pub(crate) struct Lease {
     pub(crate) id: SessionId,
@@ -96,7 +96,7 @@ impl Lease {
         self.state.lock().limit.map(|limit| limit.left(Moment::now()))
     }
 
-    /// Waits until it is over, or its renewals have reached their limit. Cancel safe.
+    /// Waits until the lease ends, or its renewals have reached their limit. Cancel safe.
     pub(crate) async fn lost_or_limited(&self) -> Loss {
         loop {
             let left = match (self.until_limit(), self.over()) {
@@ -114,7 +114,7 @@ impl Lease {
         }
     }
 
-    /// How long it surely goes on.
+    /// How long the lease is certainly valid.
     pub(crate) fn remaining(&self) -> Duration {
         self.remaining_at(Moment::now())
     }
@@ -143,7 +143,7 @@ impl Lease {
         self.state.lock().over
     }
 
-    /// A renewal that was sent at `sent` was acknowledged.
+    /// Extends the lease for an acknowledged renewal that was sent at `sent`.
     pub(crate) fn renewed(&self, sent: Moment) {
         if self.remaining().is_zero() {
             return;
@@ -155,10 +155,9 @@ impl Lease {
         }
     }
 
-    /// It is over. True if it wasn't before.
+    /// Ends the lease. Returns false if it had already ended.
     pub(crate) fn end(&self, how: Loss) -> bool {
-        // One that has run out before anybody looked has lapsed, whatever the cluster says of it
-        // now.
+        // A lease that ran out unnoticed counts as lapsed, whatever `how` says.
         self.remaining();
         self.lift_limit();
         let first = {
@@ -245,7 +244,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_waits_hears_when_it_lapses_and_when_it_is_ended() {
+    async fn a_waiter_wakes_when_the_lease_lapses_or_is_ended() {
         let before = tokio::time::Instant::now();
         assert_eq!(lease().lost().await, Loss::Lapsed);
         let waited = before.elapsed();

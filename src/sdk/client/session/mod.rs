@@ -1,8 +1,8 @@
-//! The client, and its sessions: proofs of being alive, which it renews in the background.
+//! The client and its sessions.
 //!
-//! A [`Client`] has two tasks. The [`Renewer`](renewer) keeps all its sessions alive on one stream;
-//! a [`Lease`](lease) counts how long each surely is. The other one does what was dropped and has
-//! to be given up in the cluster ([`Cleanup`]).
+//! A [`Client`] has two background tasks. The [`Renewer`](renewer) keeps all sessions alive on one
+//! stream, and a [`Lease`](lease) tracks how long each is certainly alive. The other task closes
+//! dropped sessions and releases dropped claims ([`Cleanup`]).
 
 mod cleanup;
 mod client;

@@ -3,8 +3,7 @@
 //! Each session is due a third of its TTL after its last renewal was sent; those that are due at
 //! about the same time go in one message. Each message has a deadline for its answer, since a
 //! stream can stall without breaking. If the stream breaks, or an answer is overdue, the next
-//! member is tried at once, and all that was not acknowledged is sent again with a new count from
-//! there.
+//! member is tried at once, and all unacknowledged renewals are sent again with a new send time.
 //!
 //! When the client moves to another cluster, all sessions are due at once.
 //!
@@ -30,18 +29,18 @@ use crate::{
     wire::Address,
 };
 
-/// As the protocol allows.
+/// The protocol's limit.
 const SESSIONS_PER_MESSAGE_MAX: usize = 1000;
-/// The shortest and the longest time for an answer; between them a third of the smallest TTL in the
-/// message.
+/// Bounds of a renewal's timeout, which is a third of the smallest TTL in the message.
 const ANSWER_TIME_MIN: Duration = Duration::from_millis(150);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// What the renewer is told.
+/// A command for the renewer.
 #[derive(Debug)]
 pub(crate) enum RenewerOrder {
     Begin(Arc<Lease>),
-    /// Now; the sender is used when that is acknowledged, and dropped when the session is over.
+    /// Renew now. The renewer signals the sender on acknowledgement, or drops it if the session
+    /// ends.
     Renew(SessionId, oneshot::Sender<()>),
     Stop(SessionId),
 }
@@ -142,7 +141,7 @@ impl Renewer {
         next
     }
 
-    /// What wasn't acknowledged is due now.
+    /// Makes all unacknowledged renewals due now.
     fn send_again(&mut self) {
         let now = Instant::now();
         for pending in std::mem::take(&mut self.pending).into_values() {
@@ -179,7 +178,7 @@ impl Renewer {
 
     /// Renews on one stream for as long as that works.
     async fn serve(&mut self, address: &Address) -> StreamEnd {
-        // Nothing is due yet: don't hold a stream open for it, but do hear orders.
+        // While nothing is due, handle orders without opening a stream.
         loop {
             match self.next_due() {
                 None => return StreamEnd::Idle,
@@ -213,7 +212,7 @@ impl Renewer {
                 order = self.orders.recv() => match order {
                     Some(order) => {
                         self.obey(order);
-                        // What was asked for at the same time goes in the same message.
+                        // Batch all queued orders into one message.
                         while let Ok(order) = self.orders.try_recv() {
                             self.obey(order);
                         }
@@ -281,7 +280,8 @@ impl Renewer {
         }
     }
 
-    /// Sends what is due, and what is soon. What finds no room in the stream stays due: false then.
+    /// Sends the renewals that are due now or soon. Returns false if the stream is full; the rest
+    /// then stay due.
     fn send_due(&mut self, sender: &mpsc::Sender<v1::SessionRenewRequest>) -> bool {
         self.drop_lost();
         let now = Moment::now();
@@ -362,7 +362,7 @@ impl Renewer {
     }
 }
 
-/// By mistake a lease is counted from the moment at which the answer came.
+/// Injected bug: counts the lease from the arrival of the answer.
 #[cfg(madsim)]
 fn counted_from(sent: Moment) -> Moment {
     if ringfence_probes::on(ringfence_probes::Bug::RenewalFromReceipt) { Moment::now() } else { sent }

@@ -1,4 +1,4 @@
-//! Where a member is reached.
+//! A member's address.
 
 use std::{cmp::Ordering, fmt, sync::Arc};
 
@@ -14,8 +14,8 @@ struct Parsed {
 }
 
 impl Address {
-    /// Of what people write: `host:port` or `http://host:port`, with TLS `https://host:port` too.
-    /// It gets the scheme given, which says whether there is TLS.
+    /// Parses `host:port` or `http://host:port`, and with TLS also `https://host:port`. The result
+    /// always has `scheme`, which says whether the client uses TLS.
     pub(crate) fn parse(endpoint: &str, scheme: &str) -> Result<Self, String> {
         let endpoint = endpoint.trim().trim_end_matches('/');
         let authority = match endpoint.split_once("://") {

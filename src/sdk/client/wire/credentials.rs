@@ -1,4 +1,4 @@
-//! How a client says who it is, beside the certificate of its connections.
+//! Bearer tokens, which identify a client in addition to its certificate.
 
 use std::{
     fmt,
@@ -10,14 +10,14 @@ use std::{
 use parking_lot::Mutex;
 use tonic::metadata::{Ascii, MetadataValue};
 
-/// How often a file is looked at, at most.
+/// The minimum time between two reads of a token file.
 const LOOK_PAUSE: Duration = Duration::from_secs(5);
 
-/// How a member's own token is shown.
+/// The prefix of a machine token's `authorization` value.
 const OF_A_MACHINE: &str = "Bearer rfm.";
 
-/// A token that goes with each call: from [`Access::login`](crate::Access::login), or of whoever
-/// else gives tokens that the cluster takes. See
+/// A token that the client sends with each call: from [`Access::login`](crate::Access::login), or
+/// from another issuer that the cluster trusts. See
 /// [`ClientBuilder::credentials`](crate::ClientBuilder::credentials).
 #[derive(Clone)]
 pub struct Credentials {
@@ -32,7 +32,7 @@ struct Current {
 }
 
 impl Credentials {
-    /// This token.
+    /// Uses a fixed token.
     pub fn token(token: impl AsRef<str>) -> Self {
         let current = Current { value: value(token.as_ref()), looked: None };
         Self { file: None, current: Arc::new(Mutex::new(current)) }
@@ -44,7 +44,7 @@ impl Credentials {
         Self { file: Some(path.into()), current: Arc::default() }
     }
 
-    /// Only the member that gave it knows it: the token of its machine.
+    /// Whether this is a machine token, which only the member that issued it accepts.
     pub(super) fn is_of_one_member(&self) -> bool {
         let value = self.authorization();
         value.as_ref().and_then(|value| value.to_str().ok()).is_some_and(|value| value.starts_with(OF_A_MACHINE))

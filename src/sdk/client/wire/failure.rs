@@ -1,21 +1,20 @@
-//! What the transport says when a call has no answer.
+//! Error messages for calls that got no answer.
 
 use std::{error::Error, iter::successors};
 
 use tonic::{Code, Status};
 
-/// Of an attempt whose time is over; the same whether the transport noticed first or the call
-/// itself.
+/// The message for a timed-out attempt, whether the transport or the call noticed first.
 pub(crate) const NO_ANSWER: &str = "no answer in time";
 
-/// How tonic begins what it says of an answer that is HTTP alone.
+/// The start of tonic's message for a plain HTTP response.
 const NO_GRPC: &str = "grpc-status header missing";
 
-/// What tonic says of a call whose time is over, under the code of a cancelled one.
+/// tonic's message for a timed-out call, which has the code `Cancelled`.
 const TIMEOUT_EXPIRED: &str = "Timeout expired";
 
-/// For people. The transport tends to say the same at each step of a chain of sources: the last
-/// one, which knows what happened, is enough.
+/// Describes a status for users. The transport repeats itself along the chain of sources, so only
+/// the root cause is included.
 pub(crate) fn describe(status: &Status, connected: bool) -> String {
     let cause = sources(status).last().map(ToString::to_string);
     let timed_out = status.code() == Code::DeadlineExceeded || status.message() == TIMEOUT_EXPIRED;
@@ -31,7 +30,7 @@ pub(crate) fn describe(status: &Status, connected: bool) -> String {
     }
 }
 
-/// What lies behind a status, the nearest cause first. What a member answers has none.
+/// A status's chain of causes, nearest first. A status from a member has none.
 pub(super) fn sources(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
     successors(status.source(), |error| (**error).source())
 }
@@ -41,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_transport_repeats_is_said_once() {
+    fn repeated_transport_causes_appear_once() {
         #[derive(Debug, thiserror::Error)]
         #[error("{0}")]
         struct Link(&'static str, #[source] Option<Box<Link>>);

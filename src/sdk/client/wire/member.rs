@@ -24,24 +24,24 @@ use super::{
     requests::{MESSAGE_BYTES_MAX, UnaryRequest},
 };
 
-/// Calls that stay open on one connection: half of what a gRPC server customarily allows.
+/// Maximum number of long calls on one connection: half of a gRPC server's usual limit.
 const LONG_CALLS_MAX: usize = 100;
-/// Notices a peer that is gone without a word, also on a connection on which nothing else is sent.
+/// Keepalives detect a dead peer, even on an idle connection.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(3);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Bytes on their way of one long call: few against the connection's, so that streams that aren't
-/// read stall only themselves.
+/// The flow-control window of a long call. It is small compared with the connection's, so that an
+/// unread stream stalls only itself.
 const LONG_WINDOW_BYTES: u32 = 128 * 1024;
-/// Bytes on their way of one short call: the largest usual answer, so that it doesn't wait for far
-/// members to hear that there is room.
+/// The flow-control window of a short call. It fits the largest usual answer, so that distant
+/// members don't wait for window updates.
 const SHORT_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
-/// One member, however it is reached. Connections are made when they are first used, and again when
-/// they broke.
+/// The links and gRPC connections to one member. They connect on first use, and reconnect after a
+/// break.
 #[derive(Debug)]
 pub(crate) struct Member {
-    /// Held by whoever asks whether the member is alive, so that others wait for the same answer.
+    /// Held during a liveness check, so that concurrent callers share its result.
     pub(crate) liveness_check: tokio::sync::Mutex<()>,
     address: Address,
     dialer: Dialer,
@@ -57,7 +57,7 @@ struct SharedConnection {
     room: Arc<Semaphore>,
 }
 
-/// Room for one call that stays open, until it is dropped.
+/// A slot for one long call on a connection. Dropping it frees the slot.
 #[derive(Debug)]
 pub(crate) struct LongCall {
     pub(crate) channel: Channel,
@@ -82,8 +82,9 @@ impl Member {
         &self.address
     }
 
-    /// Makes a short call, on a link where that can be. Dropping the future gives it up, and tells
-    /// the member so. It is boxed to keep the futures of applications small and quick to compile.
+    /// Makes a short call, on a link if possible. Dropping the future cancels the call at the
+    /// member too. The future is boxed to keep the futures of applications small and quick to
+    /// compile.
     pub(crate) fn ask<'a, Q: UnaryRequest>(
         &'a self,
         request: Q,
@@ -118,7 +119,7 @@ impl Member {
         dial::wait(&self.address, |caller| over_grpc(call.channel.clone(), request, timeout, caller)).await
     }
 
-    /// Opens a watch, on a link of its own while there may be another.
+    /// Opens a watch on its own link, or over gRPC if no link is available.
     pub(crate) async fn watch(&self, create: WatchCreate) -> Result<OpenWatch, Status> {
         let create = WatchRequest { request: Some(watch_request::Request::Create(create)) };
         let answers = self.links.watch(create.clone()).await?;
@@ -129,7 +130,7 @@ impl Member {
         }
         let call = self.long();
         let mut client = WatchClient::new(call.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        // The end of the requests would be the end of the watch.
+        // Keep the request stream open, because closing it would end the watch.
         let (open, more) = mpsc::channel(1);
         let requests = tokio_stream::once(create).chain(ReceiverStream::new(more));
         let answers = client.watch(requests).await?.into_inner();
@@ -140,12 +141,12 @@ impl Member {
         Ok((open, answers.map(kept).boxed()))
     }
 
-    /// The connection of short calls, for a stream on which little is said.
+    /// The connection for short calls, which low-volume streams may also use.
     pub(crate) fn channel(&self) -> Channel {
         self.short.clone()
     }
 
-    /// Room for a call over gRPC that stays open.
+    /// Reserves a slot for a long gRPC call, on a new connection if necessary.
     pub(crate) fn long(&self) -> LongCall {
         let mut connections = self.long.lock();
         loop {

@@ -1,9 +1,9 @@
-//! Durations as the protocol has them.
+//! Converts durations to the protocol's milliseconds.
 
 use std::time::Duration;
 
-/// Whole milliseconds, rounded up: nothing that was asked for is cut short to nothing. And times
-/// that differ by microseconds alone are the same header, which HTTP/2 sends and keeps once.
+/// Rounds up to whole milliseconds, so that a short time never becomes zero. Timeouts that differ
+/// only by microseconds also get the same header, which HTTP/2 sends and stores once.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
@@ -13,7 +13,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_told_in_whole_milliseconds_and_never_shorter() {
+    fn durations_round_up_to_whole_milliseconds() {
         for (us, ms) in [(0, 0), (1, 1), (4_999_001, 5000), (5_000_000, 5000)] {
             assert_eq!(millis(Duration::from_micros(us)), ms);
         }

@@ -1,11 +1,11 @@
 //! Connections to members, and the messages of `ringfence.v1` on them.
 //!
-//! A [`Member`] is reached in two ways. [Links](links) carry what is said all the time: short
-//! calls, waits, and the first watches. All other calls use gRPC, as do all calls to a member
-//! without links. Nothing here repeats a call, and nothing knows what an answer means.
+//! A [`Member`] is reached in two ways. [Links](links) carry the frequent traffic: short calls,
+//! waits, and the first watches. All other calls use gRPC, as do all calls to a member without
+//! links. This module neither retries calls nor interprets answers.
 //!
-//! [`dial`] alone knows TLS, and how gRPC differs in the simulated world. Links are the same there,
-//! over streams of bytes that the world delays, stalls and breaks.
+//! Only [`dial`] deals with TLS, and with the differences of gRPC in simulation. Links work the
+//! same in simulation, over byte streams that the simulator delays, stalls and breaks.
 
 mod address;
 #[cfg_attr(madsim, allow(dead_code, reason = "nobody says a name in the simulated world"))]

@@ -17,7 +17,7 @@ impl Pool {
         Self { dialer, members: Mutex::default() }
     }
 
-    /// The address that is meant by what people and members write.
+    /// Parses an endpoint from the configuration or from a member list.
     pub(crate) fn address(&self, endpoint: &str) -> Result<Address, String> {
         Address::parse(endpoint, self.dialer.scheme())
     }
@@ -33,7 +33,7 @@ impl Pool {
         member
     }
 
-    /// Forgets members that are no more. Calls to them go on.
+    /// Drops the members that aren't in `addresses`. Their open calls continue.
     pub(crate) fn keep_only(&self, addresses: &[Address]) {
         self.members.lock().retain(|address, _| addresses.contains(address));
     }

@@ -1,5 +1,5 @@
-//! How connections to members are made in the simulated world, and why they fail there. It has no
-//! TLS, and its gRPC carries messages instead of bytes.
+//! Opens connections and classifies their failures in simulation, where there is no TLS, and gRPC
+//! carries messages instead of bytes.
 
 use std::{future::Future, time::Duration};
 
@@ -33,7 +33,7 @@ impl Dialer {
         Ok(Self { connect_timeout })
     }
 
-    /// Nobody listens to them there.
+    /// The simulation has no traces.
     pub(crate) fn traces(&self) -> Traces {
         Traces::default()
     }
@@ -66,7 +66,7 @@ impl Caller {
     }
 }
 
-/// Makes a short call to a member, unless the world does something else to the request.
+/// Makes a short call to a member. The simulator may inject a fault into it.
 pub(crate) async fn send<Q, T, F>(to: &Address, request: Q, call: impl Fn(Q, Caller) -> F) -> Result<T, Status>
 where
     Q: Clone,
@@ -89,12 +89,12 @@ where
     waiting.waits_for(call(Caller(line))).await
 }
 
-/// Counts which way something took: a link or not.
+/// Counts whether a call used a link or gRPC.
 pub(crate) fn took(link: bool, [on_link, over_grpc]: [&'static str; 2]) {
     ringfence_probes::hit(if link { on_link } else { over_grpc });
 }
 
-/// The simulated transport names no source, and has only these two words for it.
+/// The simulated transport's errors have no source, so this matches their two messages.
 pub(super) fn is_unconnected(status: &Status) -> bool {
     status.code() == Code::Unavailable && matches!(status.message(), "connection refused" | "transport error")
 }

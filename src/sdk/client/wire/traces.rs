@@ -1,8 +1,8 @@
-//! The trace that a call belongs to, as the application knows it.
+//! The application's current trace context.
 
 use std::{fmt, sync::Arc};
 
-/// Says it whenever a call is made.
+/// Holds the callback that returns the trace context for each call.
 #[derive(Clone, Default)]
 pub(crate) struct Traces(Option<Arc<dyn Fn() -> Option<String> + Send + Sync>>);
 
@@ -11,7 +11,7 @@ impl Traces {
         Self(Some(Arc::new(current)))
     }
 
-    /// As a `traceparent` header has it; empty for none.
+    /// Returns the `traceparent` header's value; empty without a trace.
     pub(super) fn current(&self) -> String {
         self.0.as_ref().and_then(|current| current()).unwrap_or_default()
     }

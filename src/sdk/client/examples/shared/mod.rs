@@ -1,6 +1,6 @@
-//! What the examples have in common: which cluster to speak to.
+//! Finds the cluster for all examples.
 
-/// The members to speak to: `RINGFENCE_ENDPOINTS`, separated by commas, or else the local cluster.
+/// The endpoints: `RINGFENCE_ENDPOINTS`, separated by commas, or else the local cluster.
 pub fn endpoints() -> Vec<String> {
     match std::env::var("RINGFENCE_ENDPOINTS") {
         Ok(list) => list.split(',').map(str::to_owned).collect(),

@@ -1,5 +1,4 @@
-//! Calls on one link for each member: what leaves together, what a broken link means, and when a
-//! call is made over gRPC.
+//! Calls on a member's link: batching, broken links, and the fallback to gRPC.
 
 use bytes::Bytes;
 use ringfence_client::Error;
@@ -10,9 +9,9 @@ use ringfence_proto::v1::{
 use tonic::Code;
 
 #[tokio::test]
-async fn calls_that_are_made_together_leave_together() {
+async fn concurrent_calls_are_batched() {
     let mut front = Front::new().await;
-    // One that had nobody to leave with changes nothing for those after it.
+    // A call that was sent alone doesn't stop later calls from being batched.
     let first = front.get("a");
     let mut link = front.calls().await;
     let calls = link.next().await.unwrap();
@@ -25,7 +24,7 @@ async fn calls_that_are_made_together_leave_together() {
         messages += 1;
     }
     assert!(messages <= 8, "{messages} messages for {} calls", calls.len());
-    // Answers find who asked, in whatever order they come.
+    // Each answer reaches its caller, in any order.
     calls.reverse();
     front.answer(&link, calls);
     for get in gets {
@@ -38,7 +37,7 @@ async fn calls_that_are_made_together_leave_together() {
 async fn a_link_that_breaks_leaves_a_put_unknown_and_has_a_get_repeated() {
     let mut front = Front::new().await;
     let mut open = None;
-    // As a connection ends, and as a member may end a link: none of it answers a call.
+    // The connection closes, or the member ends the link with a status. Neither answers a call.
     for code in [None, Some(Code::InvalidArgument), Some(Code::OutOfRange), Some(Code::Unimplemented)] {
         let (put, get) = (front.put("a"), front.get("b"));
         let mut link = match open.take() {
@@ -67,13 +66,13 @@ async fn a_large_request_is_made_over_grpc() {
     let mut front = Front::new().await;
     let kv = front.client.kv();
     let put = tokio::spawn(async move { kv.put("a", vec![0; 64 << 10]).await });
-    // The link is there for the question whether the member is.
+    // The client opens a link for its liveness check.
     let _link = front.calls().await;
     put.await.unwrap().unwrap();
     assert_eq!(front.node.calls("put"), 1);
 }
 
-/// As many as a member takes at a time.
+/// The number of concurrent calls that a member accepts.
 const SENT_MAX: usize = 2048;
 
 #[tokio::test]
@@ -82,8 +81,8 @@ async fn a_member_gets_no_more_calls_at_a_time_than_it_takes() {
     let mut puts: Vec<_> = (0..=SENT_MAX).map(|_| front.put("a")).collect();
     let mut link = front.calls().await;
     let mut calls = link.take(SENT_MAX).await;
-    // They leave in the order of their coming, so this is the one that waits: nothing is to be seen
-    // of it, or of what comes later.
+    // Calls are sent in order, so the last put waits. Neither it nor a later call may appear on the
+    // link yet.
     let (last, later) = (puts.pop().unwrap(), front.put("b"));
     let given_up = puts.pop().unwrap();
     given_up.abort();
@@ -91,7 +90,7 @@ async fn a_member_gets_no_more_calls_at_a_time_than_it_takes() {
     assert!(matches!(cancel[0].call, Some(Call::Cancel(_))), "{cancel:?}");
     let gone = calls.pop().unwrap();
     assert_eq!(cancel[0].id, gone.id);
-    // That made room for one, and each answer for another.
+    // The cancellation made room for one call, and each answer makes room for another.
     let mut more = cancel[1..].to_vec();
     if more.is_empty() {
         more = link.next().await.unwrap();
@@ -139,14 +138,14 @@ async fn a_call_that_is_given_up_is_cancelled() {
     put.abort();
     let cancel = link.take(1).await;
     assert_eq!(cancel, [PipelinedCall { id, call: Some(Call::Cancel(PipelineCancel {})), ..PipelinedCall::default() }]);
-    // Nobody is hurt by an answer that was on its way.
+    // A late answer to the cancelled call is harmless.
     link.say(PipelineResponse { answers: vec![PipelinedAnswer { id, answer: None }], ..Default::default() });
     let get = front.get("b");
     front.serve(&mut link, get).await.0.unwrap();
 }
 
 #[tokio::test]
-async fn what_is_too_large_for_a_link_is_asked_for_over_grpc() {
+async fn a_response_too_large_for_a_link_is_fetched_over_grpc() {
     let mut front = Front::new().await;
     front.world.put(&Bytes::from_static(b"a"), &Bytes::new(), None);
     let get = front.get("a");
@@ -158,7 +157,7 @@ async fn what_is_too_large_for_a_link_is_asked_for_over_grpc() {
 }
 
 #[tokio::test]
-async fn a_link_that_closes_takes_no_more_and_answers_what_it_has() {
+async fn a_closing_link_takes_no_new_calls_and_answers_its_open_ones() {
     let mut front = Front::new().await;
     let (first, second) = (front.put("a"), front.put("b"));
     let mut link = front.calls().await;
@@ -169,7 +168,7 @@ async fn a_link_that_closes_takes_no_more_and_answers_what_it_has() {
     let get = front.get("c");
     let mut next = front.calls().await;
     assert_eq!(front.serve(&mut next, get).await.1, ["c"]);
-    // What the former has still comes, and then the client ends it.
+    // The old link still delivers its answer, and then the client closes it.
     front.answer(&link, of_second);
     second.await.unwrap().unwrap();
     assert_eq!(link.next().await, None);

@@ -13,7 +13,7 @@ fn name(name: &'static str) -> Bytes {
     Bytes::from_static(name.as_bytes())
 }
 
-/// Waits until it is so. A test that never gets there hangs.
+/// Waits until the condition holds. The test hangs if it never does.
 async fn until(world: &FakeCluster, so: impl Fn(&FakeCluster) -> bool) {
     while !so(world) {
         sleep(Duration::from_millis(5)).await;
@@ -55,7 +55,7 @@ async fn a_session_that_the_cluster_ended_is_lost() {
     assert_eq!(error, Error::SessionLost { session: session.id() });
 }
 
-/// From seed 300638: an attempt that had been given up took the lock after its release, for nobody.
+/// From seed 300638: an abandoned attempt took the lock after its release, and no guard owned it.
 #[tokio::test]
 async fn an_attempt_that_arrives_after_the_release_is_taken_back() {
     let (world, nodes) = cluster();
@@ -155,7 +155,7 @@ async fn a_wait_that_is_given_up_withdraws_its_claim() {
     until(&world, |world| world.queue(b"l").len() == 2).await;
     waiter.abort();
     until(&world, |world| world.queue(b"l").len() == 1).await;
-    // And with a session of its own, that is closed.
+    // If the wait has its own session, the client closes that session.
     let waiter = tokio::spawn(client.lock("l").acquire());
     until(&world, |world| world.queue(b"l").len() == 2).await;
     waiter.abort();
@@ -202,7 +202,7 @@ async fn a_release_that_is_repeated_knows_its_first_attempt() {
     }
     guard.release().await.unwrap();
     assert!(world.queue(b"l").is_empty());
-    // One that somebody else took away is told apart.
+    // A claim that another client released is reported as an error.
     let guard = client.lock("l").session(&session).acquire().await.unwrap();
     world.release(&name("l"), |_| true);
     let error = guard.release().await.unwrap_err();

@@ -1,4 +1,4 @@
-//! What members of earlier versions would misread isn't sent to them.
+//! The client doesn't send requests that older members would misread.
 
 use ringfence_client::{Compare, DeleteOptions, Error, GetOptions, Op, PutOptions, Result, Txn};
 
@@ -12,7 +12,7 @@ fn is_refused<T: std::fmt::Debug>(result: Result<T>) {
 }
 
 #[tokio::test]
-async fn what_the_cluster_does_not_know_yet_is_refused_here() {
+async fn the_client_refuses_requests_above_the_clusters_feature_level() {
     let (world, nodes) = cluster();
     let client = client(&nodes).await;
     let kv = client.kv();

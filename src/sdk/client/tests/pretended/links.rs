@@ -1,4 +1,4 @@
-//! What a member is asked that has no links, or doesn't say so.
+//! The fallback to gRPC when a member refuses links or doesn't answer on them.
 
 use ringfence_client_fake::{Front, client, cluster};
 

@@ -1,4 +1,4 @@
-//! What is asked again, where, and what is never asked twice.
+//! Which calls the client retries, and on which member.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ async fn writes_go_to_the_leader_and_follow_it() {
 async fn a_plain_put_whose_outcome_is_unknown_is_not_repeated() {
     let (world, nodes) = cluster();
     let client = client(&nodes).await;
-    // Former members say it with another code.
+    // Older members use another status code.
     let unknown = [Code::Unknown, Code::Unavailable].map(|code| status(code, "OUTCOME_UNKNOWN"));
     for status in unknown.into_iter().chain([broken(), Status::deadline_exceeded("Timeout expired")]) {
         let before = world.revision();
@@ -54,7 +54,7 @@ async fn a_plain_put_whose_outcome_is_unknown_is_not_repeated() {
 
 /// From seed 200531: an attempt that had been given up set permits again that were changed since.
 #[tokio::test]
-async fn what_replaces_a_value_is_not_repeated_either() {
+async fn proclaim_is_not_repeated_after_an_unknown_outcome() {
     let (_world, nodes) = cluster();
     let latch = client(&nodes).await.latch("e").start();
     latch.wait_for_leadership().await.unwrap();
@@ -81,7 +81,7 @@ async fn a_plain_put_that_was_surely_not_done_is_repeated() {
 async fn a_member_that_is_down_is_passed_over() {
     let (world, mut nodes) = cluster();
     nodes[0].kill();
-    // It never had a connection to that one, so it knows that nothing was done there.
+    // The client never connected to that member, so it knows that nothing was applied there.
     let client = client(&nodes).await;
     for _ in 0..10 {
         client.kv().put("a", "1").await.unwrap();
@@ -159,7 +159,7 @@ async fn a_write_that_is_made_once_goes_past_members_that_hang() {
             node.faults(call, std::iter::repeat_n(Fault::Hang, 1000));
         }
     }
-    // Each begins at another member, and knows nothing of any.
+    // Each new client starts at a random member, and has heard from none.
     let puts = (0..12).map(|_| {
         let client = builder(&nodes).build().unwrap();
         async move { client.kv().put("a", "1").await }
@@ -171,7 +171,7 @@ async fn a_write_that_is_made_once_goes_past_members_that_hang() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_done_is_unavailable_and_what_may_be_done_unknown() {
+async fn calls_that_were_certainly_not_applied_fail_as_unavailable() {
     let (_world, mut nodes) = cluster();
     let policy = RetryPolicy { attempts_max: 4, ..RetryPolicy::default() };
     let client = builder(&nodes).retry(policy).build().unwrap();

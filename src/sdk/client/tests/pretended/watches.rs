@@ -72,7 +72,8 @@ async fn progress_moves_the_place_to_resume_from() {
         let item = watcher.next().await.unwrap().unwrap();
         assert!(matches!(item, WatchItem::Progress(_)));
     }
-    // All that the watch doesn't need is compacted, and its stream breaks: it goes on all the same.
+    // The watch resumes although the history before its position is compacted and its stream
+    // breaks.
     world.compact(2);
     for node in &nodes {
         node.faults("watch", [Fault::Refuse(Status::unavailable("broken"))]);

@@ -1,6 +1,6 @@
-//! How connections to members are made, and why they fail: what knows sockets and TLS.
+//! Opens sockets and TLS connections to members, and classifies their failures.
 //!
-//! The simulated world has `simulated.rs` in this place, with the same names.
+//! In simulation, `simulated.rs` replaces this module and exports the same names.
 
 mod tls;
 
@@ -18,10 +18,10 @@ use super::{address::Address, credentials::Credentials, failure::sources, traces
 
 pub use tls::TlsOptions;
 
-/// A connection for gRPC, whose calls say who this is.
+/// A gRPC connection that adds the client's credentials to each call.
 pub(crate) type Channel = InterceptedService<transport::Channel, Signature>;
 
-/// Says who this is, and in which trace, if that was given.
+/// Adds the client's token and trace context to a request, if they are set.
 #[derive(Clone, Debug)]
 pub(crate) struct Signature(Option<Credentials>, Traces);
 
@@ -38,7 +38,7 @@ impl Interceptor for Signature {
     }
 }
 
-/// Makes connections: with TLS alone, or without any.
+/// Opens connections, either all with TLS or all without.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialer {
     connect_timeout: Duration,
@@ -64,7 +64,8 @@ impl Dialer {
         self.traces.clone()
     }
 
-    /// Only the members that were named know who this is: others aren't to be asked.
+    /// Whether the client must use only the configured endpoints, because other members reject its
+    /// machine token.
     pub(crate) fn keeps_to_named(&self) -> bool {
         self.credentials.as_ref().is_some_and(Credentials::is_of_one_member)
     }
@@ -84,7 +85,8 @@ impl Dialer {
         InterceptedService::new(channel, Signature(self.credentials.clone(), self.traces.clone()))
     }
 
-    /// How links are dialled there. `None`: on a link only certificates say who this is.
+    /// The settings for dialling a link to this address. `None` if the client has a token, because
+    /// links authenticate only by certificate.
     pub(crate) fn port(&self, address: &Address, answer_timeout: Duration) -> Option<Port> {
         self.credentials.is_none().then(|| Port {
             address: address.authority(),
@@ -97,8 +99,8 @@ impl Dialer {
     }
 }
 
-/// Goes with a request. The simulated world tells the member by it when nobody waits any more; a
-/// real connection does so itself.
+/// Accompanies a request. In simulation it tells the member when the caller stops waiting; a real
+/// connection does that itself.
 pub(crate) struct Caller;
 
 impl Caller {
@@ -134,9 +136,9 @@ pub(crate) fn is_untrusted(status: &Status) -> bool {
     matches!(failure, Some(ConnectFailure::Untrusted(_)))
 }
 
-/// The server said in place of its first answer that it takes TLS alone: nothing that was sent on
-/// this connection was looked at.
+/// Whether the server rejected the connection because it requires TLS. It then processed no request
+/// from this connection.
 pub(crate) fn wants_tls(status: &Status) -> bool {
-    // What a call answers has no source: this is the transport's.
+    // A member's own status has no source, so this matches only transport errors.
     sources(status).last().is_some_and(|error: &dyn Error| error.to_string().contains(TLS_ALONE))
 }

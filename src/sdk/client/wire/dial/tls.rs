@@ -7,8 +7,8 @@ use ringfence_tls::{Connector, Group, Source};
 /// Settings of TLS: with them a client makes no other connections. See
 /// [`ClientBuilder::tls`](crate::ClientBuilder::tls).
 ///
-/// Files are looked at again as connections are made, so that they can be renewed while the client
-/// lives. Contents that can't be used are passed over until they are mended.
+/// The client checks the files again when it connects, so they can be renewed while it runs. It
+/// ignores invalid contents until they are fixed.
 #[derive(Clone, Debug, Default)]
 pub struct TlsOptions {
     ca: Option<Source>,
@@ -17,7 +17,7 @@ pub struct TlsOptions {
 }
 
 impl TlsOptions {
-    /// None yet; a CA must be given.
+    /// Creates empty settings. A CA must be added.
     pub fn new() -> Self {
         Self::default()
     }
@@ -28,7 +28,7 @@ impl TlsOptions {
         self
     }
 
-    /// The same as bytes, which stay as they are.
+    /// The CAs as PEM bytes, which are never reloaded.
     pub fn ca_pem(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.ca = Some(Source::Given { name: "the given CA", pem: pem.into() });
         self
@@ -40,7 +40,7 @@ impl TlsOptions {
         self
     }
 
-    /// The same as bytes, which stay as they are.
+    /// The client's certificate and key as PEM bytes, which are never reloaded.
     pub fn identity_pem(mut self, cert: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Self {
         self.identity = Some((
             Source::Given { name: "the given certificate", pem: cert.into() },
@@ -49,8 +49,8 @@ impl TlsOptions {
         self
     }
 
-    /// The name that all members' certificates must be for, instead of the host that each is
-    /// reached under: where a proxy or a forwarded port stands in between.
+    /// The name to verify in all members' certificates, instead of each endpoint's host. Use it
+    /// behind a proxy or a forwarded port.
     pub fn server_name(mut self, name: impl Into<String>) -> Self {
         self.server_name = Some(name.into());
         self

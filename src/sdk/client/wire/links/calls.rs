@@ -27,7 +27,7 @@ use tonic::{Code, Status};
 use super::{opener::Opener, watchdog};
 use crate::wire::{failure::describe, millis::millis, requests::UnaryRequest, traces::Traces};
 
-/// A request that was still queued when its link broke: the source of its status.
+/// The source of the status of a request that was still queued when its link broke.
 #[derive(Debug, thiserror::Error)]
 #[error("the connection broke before the request was sent")]
 pub(super) struct Unsent;
@@ -35,8 +35,8 @@ pub(super) struct Unsent;
 /// Maximum number of calls in one message, and the approximate size limit of their requests.
 const CALLS_PER_MESSAGE: usize = 128;
 const MESSAGE_BYTES: usize = 64 << 10;
-/// Calls that a member takes at a time from one link. More wait here until some are answered, since
-/// it would refuse them.
+/// The number of concurrent calls that a member accepts on one link. It would refuse more, so they
+/// wait in the client.
 const SENT_MAX: usize = 2048;
 
 /// Makes calls on one link. Dropping it ends the link when all calls are answered.

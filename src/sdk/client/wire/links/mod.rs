@@ -78,7 +78,8 @@ impl Links {
         self.ask(request, timeout).await
     }
 
-    /// Opens a watch, and gives the way for further requests. `None`: it is to be opened over gRPC.
+    /// Opens a watch, and returns its sender and its stream. `None` means that the caller must use
+    /// gRPC.
     pub(super) async fn watch(&self, create: WatchRequest) -> Result<Option<OpenWatch>, Status> {
         let Ok(room) = self.watches.clone().try_acquire_owned() else { return Ok(None) };
         let Some(wire) = self.opener.open(Kind::Watches).await? else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! Opens links to a member, and knows whether it has any.
+//! Opens links to a member, and remembers whether it supports them.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -8,14 +8,13 @@ use ringfence_link::{Kind, Wire};
 use tokio::time::Instant;
 use tonic::Status;
 
-/// How soon a member that had no links is asked again, and how seldom later on. It may just have
-/// been stopping or starting; or it is of an earlier version, or behind a proxy that knows HTTP
-/// alone.
+/// Bounds of the pause before the client checks again whether a member supports links. The member
+/// may have been stopping or starting, may be older, or may be behind an HTTP-only proxy.
 const RECHECK_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RECHECK_PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Any stream of bytes to a member that agreed on a link of this kind. `None`: it has no links. An
-/// error if nobody is there.
+/// Dials a link of this kind. Returns `None` if the member doesn't support links, and an error if
+/// it is unreachable.
 type Dial = dyn Fn(Kind) -> BoxFuture<'static, Result<Option<Box<dyn Wire>>, Status>> + Send + Sync;
 
 pub(super) struct Opener {
@@ -43,7 +42,8 @@ impl Opener {
         Self { dial: Box::new(dial), missing: Mutex::default() }
     }
 
-    /// `None`: gRPC is to be used. An error if nobody is there.
+    /// Opens a link. Returns `None` if the caller must use gRPC, and an error if the member is
+    /// unreachable.
     pub(super) async fn open(self: &Arc<Self>, kind: Kind) -> Result<Option<Box<dyn Wire>>, Status> {
         if !self.has_links() {
             return Ok(None);
@@ -55,9 +55,9 @@ impl Opener {
         Ok(wire)
     }
 
-    /// False while the member is known to have none. Now and then that is looked at again, in the
-    /// background: a proxy may take a second to say nothing, for which no call should wait. Must be
-    /// called within the runtime.
+    /// Returns false while the member is known not to support links. Rechecks run in the
+    /// background, because a silent proxy would delay a call by a second. Must be called within the
+    /// runtime.
     pub(super) fn has_links(self: &Arc<Self>) -> bool {
         {
             let mut missing = self.missing.lock();
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_member_that_gets_links_is_found_out_without_a_call_that_waits_for_it() {
+    async fn link_support_is_rechecked_without_delaying_calls() {
         let (upgraded, dialled) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
         let opener = Arc::new(Opener::new({
             let (upgraded, dialled) = (upgraded.clone(), dialled.clone());

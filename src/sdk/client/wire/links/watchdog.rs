@@ -1,4 +1,4 @@
-//! Notices a member that hangs: its system would go on taking what is sent to it.
+//! Detects a hung member, whose operating system would keep accepting data.
 
 use std::{
     pin::Pin,
@@ -14,12 +14,10 @@ use tonic::Status;
 
 use crate::wire::requests::{Answers, MESSAGE_BYTES_MAX};
 
-/// How often the member is asked whether it is there. One that has said nothing since the question
-/// before the last is gone.
+/// The interval between pings. A member that misses two in a row counts as dead.
 const ASK_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Sends messages on a link and gives the answers. `ask` puts the question among the messages
-/// whether the member is there.
+/// Sends messages on a link, and returns the stream of answers. `ask` adds a ping to the messages.
 pub(super) fn carry<Sent, Come, S, F>(wire: Box<dyn Wire>, messages: S, ask: F) -> Answers<Come>
 where
     Sent: Message + 'static,
@@ -30,19 +28,19 @@ where
     Watchdog::new(ringfence_link::carry(wire, Frames::new(MESSAGE_BYTES_MAX), messages), ask).boxed()
 }
 
-/// Answers, which end with an error when the member is silent.
+/// A stream of answers that ends with an error when the member is silent.
 struct Watchdog<S, F> {
     answers: S,
     ask: F,
     looks: Interval,
-    /// Questions since something was heard.
+    /// Pings sent since the last answer.
     unanswered: u32,
 }
 
 impl<S, F> Watchdog<S, F> {
     fn new(answers: S, ask: F) -> Self {
         let mut looks = interval_at(Instant::now() + ASK_INTERVAL, ASK_INTERVAL);
-        // When nobody has waited for answers for a while, the member gets its time.
+        // If the stream wasn't polled for a while, missed ticks must not count against the member.
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self { answers, ask, looks, unanswered: 0 }
     }
