@@ -1,13 +1,13 @@
-//! Tells a new cluster from an existing one in which this member lost its disk.
+//! Distinguishes a new cluster from an existing one in which this member lost its disk.
 //!
-//! A founder with an empty disk can't tell by itself. If it founded the cluster again, two members
-//! with empty disks, or one with a member that missed the last writes, would be a majority that
-//! knows nothing of what was acknowledged. So it asks all other founders. Only if none of them
-//! takes part in a cluster is this a new one.
+//! A founder with an empty disk can't decide that alone. If it founded the cluster again, it could
+//! form a majority with another empty member, or with one that missed the last writes, and lose
+//! acknowledged writes. So it asks all other founders. The cluster is new only if none of them
+//! takes part in a cluster.
 //!
-//! Founding has two steps, since a member that saw another one take part would otherwise wait for a
-//! leader that nobody can elect: each founder writes the first entry, and takes part only when all
-//! of them have.
+//! Founding has two steps: each founder writes the first entry, and takes part only when all of
+//! them have. Otherwise a member that saw another take part would wait for a leader that can't be
+//! elected.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -161,8 +161,8 @@ impl Founder {
         }
     }
 
-    /// Has the first founder stand for election once a majority can vote: its own election time-out
-    /// may be far off.
+    /// Makes the first founder start an election once a majority can vote, because its election
+    /// timeout may be far off.
     async fn elect_first(&self, others: &BTreeMap<u64, Option<Stage>>) {
         if self.founders.keys().next() != Some(self.raft.node_id()) || others.is_empty() {
             return;
@@ -254,8 +254,8 @@ mod tests {
                 };
                 assert_eq!(is_founding, !exists && !silent, "{others:?}");
                 assert_eq!(next(Stage::Blank, true, &others), Next::AwaitReadmission, "a cluster has called it");
-                // With the first entry a member takes part as soon as all have it, or somebody saw
-                // that all had.
+                // A member with the first entry takes part once all have it, or once another member
+                // takes part.
                 let takes_part = next(Stage::Founding, false, &others) == Next::TakePart;
                 assert_eq!(takes_part, exists || (!silent && !blank), "{others:?}");
             }

@@ -1,9 +1,9 @@
-//! Whether this member takes part: votes, acknowledges entries, stands for election.
+//! Tracks whether this member takes part: votes, acknowledges entries and stands for election.
 //!
-//! A member whose disk is empty may have lost it. Then it has forgotten for whom it voted and what
-//! it acknowledged, and could help to elect a leader that lacks committed entries. So it refuses
-//! all raft messages until it is sure that it forgot nothing that matters: either the cluster is
-//! new (see [`crate::founding`]), or the leader has readmitted it (see [`crate::readmission`]).
+//! A member with an empty disk may have lost its data. It has then forgotten its vote and the
+//! entries that it acknowledged, and could help to elect a leader that lacks committed entries. So
+//! it refuses all raft messages until that is ruled out: either the cluster is new (see
+//! [`crate::founding`]), or the leader has readmitted it (see [`crate::readmission`]).
 
 use std::{
     io,

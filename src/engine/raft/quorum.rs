@@ -65,15 +65,15 @@ struct Inner {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 enum State {
-    /// They answer, or it doesn't lead.
+    /// A majority answers, or this node doesn't lead.
     There,
-    /// They follow it, and answer nothing.
+    /// A majority is still in this leader's term, but doesn't acknowledge replication.
     Silent,
-    /// They don't follow it.
+    /// No majority confirms this leader.
     Lost,
 }
 
-/// A leader's term, and since when it is known here.
+/// The term in which this node leads, and when it first noticed that.
 #[derive(Clone, Copy, Debug)]
 struct Led {
     term: u64,
@@ -91,7 +91,8 @@ impl Quorum {
         self.inner.state.load(Ordering::Acquire) == State::Lost as u8
     }
 
-    /// Waits until either has changed; register before reading the state. Cancel safe.
+    /// Waits until `is_silent` or `is_lost` changes. Register before reading the state. Cancel
+    /// safe.
     pub fn changed(&self) -> tokio::sync::futures::Notified<'_> {
         self.inner.changed.notified()
     }
@@ -126,7 +127,7 @@ impl Quorum {
         self.inner.changed.notify_waiters();
     }
 
-    /// Watches until the server stops. A leader may be unanswered for `patience`.
+    /// Monitors the quorum until the server stops. A leader may go unanswered for `patience`.
     pub async fn watch(self, raft: Raft, pool: Pool, patience: Duration, stopping: Stopping) {
         let (mut server, mut data) = (raft.server_metrics(), raft.data_metrics());
         let mut led = None;
@@ -143,7 +144,7 @@ impl Quorum {
                 Some(silent) if silent >= patience => State::Lost,
                 _ => State::There,
             });
-            // How long until there is doubt; for ever, if it doesn't lead.
+            // The time until the leader starts asking the others; `None` if this node doesn't lead.
             let left = silent.map(|silent| doubt.saturating_sub(silent));
             let doubtful = left.is_some_and(|left| left.is_zero());
             if !doubtful {
@@ -217,7 +218,7 @@ fn leads(server: &RaftServerMetrics<TypeConfig>, before: Option<Led>) -> Option<
     leads.then(|| before.filter(|before| before.term == term).unwrap_or(begins))
 }
 
-/// How long no majority has answered. A new leader has just been answered: it was elected.
+/// The time since a majority last answered. A new leader's election counts as an answer.
 fn silence(data: &RaftDataMetrics<TypeConfig>, led: Led) -> Duration {
     let acked = data.last_quorum_acked.map_or(Duration::MAX, |acked| acked.elapsed());
     acked.min(led.since.elapsed())

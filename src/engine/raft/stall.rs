@@ -44,15 +44,15 @@ pub struct Stall {
 
 #[derive(Default)]
 struct Inner {
-    /// Batches that were begun, and batches that were ended, together: odd while one is under way.
+    /// Counts the starts and the ends of batches, so it is odd while a batch is being written.
     batches: AtomicU64,
-    /// A batch is under way for too long.
+    /// A batch has been under way for too long.
     stalled: AtomicBool,
-    /// The others go on without this disk.
+    /// This disk is stalled, and the other members commit without it.
     aside: AtomicBool,
     /// The disk has stalled, and was not quick for long enough since.
     unsteady: AtomicBool,
-    /// How many of raft's own calls wait for the disk: raft does nothing else then.
+    /// The number of raft's own calls that wait for the disk. Raft does nothing else meanwhile.
     waiting: AtomicUsize,
     changed: Notify,
 }
@@ -62,7 +62,7 @@ struct Inner {
 enum Turn {
     /// The disk has stalled.
     Stalled,
-    /// It is quick again, and stays so.
+    /// The disk has been quick for long enough.
     Steady,
 }
 
@@ -94,7 +94,7 @@ struct Looks {
     batches: u64,
     /// Consecutive checks at which the same batch was under way.
     under_way: u32,
-    /// The log's last entry when that began, or a multiple of [`LOOKS`] ago.
+    /// The log's last index when the batch was first seen; updated every [`LOOKS`] checks.
     last: u64,
     /// A majority has since committed that entry without this disk, so the other disks are quick.
     others_go_on: bool,
@@ -163,7 +163,7 @@ impl Stall {
         self.inner.batches.load(Ordering::Acquire) % 2 == 1
     }
 
-    /// A batch is under way for too long.
+    /// Whether a batch has been under way for too long.
     pub fn is_stalled(&self) -> bool {
         self.inner.stalled.load(Ordering::SeqCst)
     }
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn it_steps_aside_where_the_others_have_taken_meanwhile_what_it_has_not() {
+    fn a_stalled_leader_steps_aside_if_the_others_commit_without_it() {
         let mut disk = Disk::new();
         disk.stall.begun();
         disk.looked_at(1, Reach { last: 7, applied: 6 });
@@ -325,7 +325,7 @@ mod tests {
         let all = Reach { last: 7, applied: 6 };
         assert_eq!(disk.looked_at(LOOKS + 1, all), [Turn::Stalled]);
         assert!(disk.stall.is_stalled() && !disk.stall.is_aside());
-        // They were as slow: not worth a change of leaders.
+        // The other disks were slow too, so a leader change wouldn't help.
         disk.looked_at(LOOKS - 1, all);
         disk.looked_at(LOOKS - 1, Reach { last: 7, applied: 7 });
         assert!(disk.stall.is_stalled());
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_batches_put_off_that_it_is_steady_and_nothing_more_is_said() {
+    fn slow_batches_delay_recovery_without_a_new_report() {
         let mut disk = Disk::new();
         disk.stall.begun();
         disk.looked(LOOKS + 1);
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waits_hears_of_its_beginning_and_of_its_end() {
+    async fn a_waiter_wakes_when_a_stall_begins_and_ends() {
         let mut disk = Disk::new();
         let stall = disk.stall.clone();
         for begins in [true, false] {

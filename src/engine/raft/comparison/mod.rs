@@ -4,12 +4,11 @@
 //! could therefore give different answers for ever. So each member asks all others for their
 //! state's hash at an index that both have applied.
 //!
-//! | This member differs from | It then |
-//! |---|---|
+//! | This member differs from | It then | |---|---|
 //! | a majority of voters that agree | neither serves nor votes, also after a restart |
 //! | the leader, without such a majority | refuses fresh reads, and keeps voting |
 //!
-//! A member only ever judges itself. A member that is silent, or too old to compare, blocks
+//! A member only ever quarantines itself. A member that is silent, or too old to compare, blocks
 //! nothing.
 
 mod checkpoints;
@@ -205,7 +204,7 @@ impl Comparison {
                 break;
             }
         }
-        // The followers that differ from this leader say so themselves.
+        // A follower that differs from this leader raises its own alarm.
         if view.leader == Some(own) {
             self.note_leader(own, Finding::Same(applied)).await;
         }

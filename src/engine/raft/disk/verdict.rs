@@ -58,7 +58,7 @@ pub struct Contents<'a> {
 }
 
 impl Contents<'_> {
-    /// Judges the disk. Flaws name files below `directory`.
+    /// Decides whether the disk is usable. Flaws name files below `directory`.
     pub fn verdict(&self, directory: &Path) -> Verdict {
         let Self { identity, log, covered, unreadable } = *self;
         let refused = |name: &str, what: &str| Verdict::Refused(Flaw::new(&directory.join(name), what));

@@ -1,4 +1,4 @@
-//! What the service asks of a node.
+//! Implements the service's `Consensus` and `Membership` interfaces for a node.
 
 use std::{
     collections::BTreeMap,
@@ -219,8 +219,8 @@ impl Node {
         others.map(|(id, has)| (*id, last.saturating_sub(has.as_ref().map_or(0, |has| has.index)))).collect()
     }
 
-    /// What comes of a call that a quorum answers. `None` if none does in time, or this node learns
-    /// that it was cut off.
+    /// Awaits a call that needs a quorum. Returns `None` on timeout, or if this node learns that it
+    /// is cut off.
     async fn by_quorum<T>(&self, call: impl Future<Output = T> + Send) -> Option<T> {
         tokio::select! {
             biased;

@@ -279,7 +279,8 @@ impl Node {
         self.inner.founding_check.alarms.list()
     }
 
-    /// Builds a snapshot now, and lets the log go up to it. Returns when that is begun.
+    /// Starts building a snapshot, after which the log can be purged. Doesn't wait for the
+    /// snapshot.
     pub async fn snapshot(&self) {
         // Only a stopped raft refuses.
         let _ = self.inner.raft.trigger().snapshot().await;
@@ -320,7 +321,7 @@ impl Node {
         let _ = Runtime::timeout(timeout, handed_over).await;
     }
 
-    /// Ends as a killed process does: without a word to anyone.
+    /// Stops abruptly, like a killed process.
     #[cfg(test)]
     pub(super) async fn die(&self) {
         self.inner.stopping.stop();
@@ -334,7 +335,7 @@ impl Node {
         *self.inner.stopped.lock().await = true;
     }
 
-    /// As if a leader had readmitted it.
+    /// Makes the member take part, as if a leader had readmitted it.
     #[cfg(test)]
     pub(super) async fn take_part(&self) {
         self.inner.standing.take_part().await.expect("the disk works");
@@ -358,7 +359,7 @@ impl Node {
 
 async fn open_disk(settings: NodeSettings, failure: Arc<Failure>) -> Result<Disk, StartError> {
     let opened = blocking(move || disk::open(&settings, failure)).await;
-    // The database has read whole segments.
+    // Return the memory that the database used to read whole segments.
     #[cfg(not(madsim))]
     ringfence_allocator::give_back();
     opened.map_err(raft_error)?

@@ -1,4 +1,4 @@
-//! The few things that snapshots need of a directory, so that a simulated disk can offer them too.
+//! The directory operations that snapshots need, as a trait that a simulated disk can implement.
 
 use std::{
     fs::{self, File},
@@ -11,7 +11,7 @@ use crate::{
     engine::rules::{Rule, kept},
 };
 
-/// What a file may have that isn't on the disk yet.
+/// The number of unsynced bytes after which a file is synced.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// A file that is being written.
@@ -19,7 +19,7 @@ pub trait FileWriter: Write + Send {
     /// Returns when everything written is on the disk.
     ///
     /// # Errors
-    /// If the disk can't.
+    /// Any I/O error from the disk.
     fn sync(&mut self) -> io::Result<()>;
 }
 
@@ -31,14 +31,14 @@ pub trait Files: Send + Sync + 'static {
     /// If the directory can't be read.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// A new, empty file in place of what had the name.
+    /// Creates an empty file, replacing any file with this name.
     ///
     /// # Errors
     /// If the directory can't be written.
     fn create(&self, name: &str) -> io::Result<Box<dyn FileWriter>>;
 
-    /// A file from its beginning, and its length. It can be read to its end even if it is removed
-    /// meanwhile.
+    /// Opens a file for reading, and returns its length too. It can be read to its end even if it
+    /// is removed meanwhile.
     ///
     /// # Errors
     /// If it isn't there or can't be read.
@@ -86,8 +86,8 @@ impl RealFiles {
     }
 }
 
-/// Goes to the disk while it is written, a piece at a time. The log's syncs wait for all that the
-/// disk has to do: a whole snapshot at once would hold them up for as long as it takes.
+/// Syncs a file in pieces while it is written. The log's syncs wait for all pending disk writes, so
+/// syncing a whole snapshot at once would block them until it is done.
 struct Steady {
     file: File,
     unsynced: usize,
@@ -120,7 +120,7 @@ impl Files for RealFiles {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
-            // What isn't UTF-8 isn't ours.
+            // Snapshot names are UTF-8, so skip all others.
             names.extend(entry?.file_name().into_string().ok());
         }
         Ok(names)

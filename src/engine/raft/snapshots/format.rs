@@ -1,7 +1,8 @@
 //! The layout of a snapshot file.
 //!
-//! It stands in [frames](ringfence_proto::frames). The first one holds a header, each further one
-//! some [`records`]. A file that was cut off, changed anywhere or put together from two is refused.
+//! The file consists of [frames](ringfence_proto::frames). The first one holds a header, each
+//! further one some [`records`]. A file that was cut off, changed anywhere or put together from two
+//! is refused.
 
 use std::io::{self, Read, Write};
 
@@ -25,13 +26,13 @@ use crate::{
 /// The newest format.
 pub const FORMAT: u32 = file_format(LEVEL_NEWEST);
 
-/// With what such a file begins.
+/// The first bytes of a snapshot file.
 pub const MAGIC: &[u8; 8] = b"RFSNAP\r\n";
 
 /// Writes a snapshot.
 ///
 /// # Errors
-/// What the disk says.
+/// Any I/O error from the disk.
 pub fn write(out: &mut dyn Write, cluster: u64, meta: &SnapshotMeta, state: &State) -> io::Result<()> {
     let header = pb::SnapshotHeader {
         format: file_format(state.read(&Stats).map_err(io::Error::other)?.level),
@@ -44,11 +45,11 @@ pub fn write(out: &mut dyn Write, cluster: u64, meta: &SnapshotMeta, state: &Sta
     records::write(&mut frames, state)
 }
 
-/// Reads a whole snapshot, and refuses it unless all of it is right.
+/// Reads and verifies a whole snapshot.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if the file can't be right,
-/// [`io::ErrorKind::Unsupported`] if it is of a newer version; else what the disk says.
+/// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if the file is damaged,
+/// [`io::ErrorKind::Unsupported`] if it has a newer format; otherwise the disk's I/O error.
 pub fn read(input: &mut dyn Read, cluster: u64) -> io::Result<(SnapshotMeta, State)> {
     let (header, mut frames) = open(input)?;
     expect_cluster(header.cluster, cluster)?;

@@ -1,4 +1,4 @@
-//! Snapshot files: written beside the running state, kept by twos, refused unless whole.
+//! Writes, verifies and prunes snapshot files while the state keeps running.
 //!
 //! A file is written under a temporary name, synced, renamed, and the directory synced; only then
 //! does it exist. The newest two stay: if the newest turns out to be damaged, the one before it and
@@ -33,25 +33,25 @@ use super::{
     types::{LogId, SnapshotMeta},
 };
 
-/// Files that are kept.
+/// The number of snapshots to keep.
 const KEEP: usize = 2;
-/// End of the names of files that don't exist yet.
+/// The suffix of files that are still being written.
 const UNFINISHED: &str = ".tmp";
-/// End of the names of damaged snapshots that were set aside.
+/// The suffix of damaged snapshots that were set aside.
 const DAMAGED: &str = ".damaged";
-/// End of the names of snapshots.
+/// The suffix of snapshots.
 pub const SUFFIX: &str = ".snapshot";
 
-/// A whole snapshot in a file. It goes about in a box: openraft makes room for thousands of
-/// commands, of which each may carry one.
+/// A complete snapshot file. It is passed in a box, because openraft preallocates thousands of
+/// commands that can each hold one.
 pub struct SnapshotFile {
-    /// Where it is.
+    /// The file's directory.
     home: Snapshots,
-    /// Its name there.
+    /// The file's name in that directory.
     name: String,
-    /// What it says, where it was just read.
+    /// The decoded state, if the file was just read.
     state: Option<State>,
-    /// It was received and not yet installed: it goes when this goes.
+    /// Set if the file was received but isn't installed yet. Dropping it then removes the file.
     received: Option<Unfinished>,
 }
 
@@ -61,7 +61,7 @@ pub struct Snapshots {
     inner: Arc<Inner>,
 }
 
-/// The newest file. Without its home, which would hold itself.
+/// The newest file. It has no `home`, which would be a reference cycle.
 struct Current {
     meta: SnapshotMeta,
     name: String,
@@ -147,8 +147,8 @@ impl Snapshots {
         Some((current.meta.clone(), Box::new(SnapshotFile { home: self.clone(), name, state, received: None })))
     }
 
-    /// Makes a file the newest. False if it is that already; then the state that it carries is
-    /// forgotten, so that memory isn't held for it.
+    /// Records a file as the newest. If it already is, drops its cached state to free the memory,
+    /// and returns false.
     fn set_current(&self, meta: &SnapshotMeta, name: &str) -> io::Result<bool> {
         let mut current = self.inner.current.lock();
         if let Some(current) = current.as_mut().filter(|current| current.name == name) {
@@ -160,11 +160,11 @@ impl Snapshots {
         Ok(true)
     }
 
-    /// Writes a snapshot, which is durable when this returns. Older ones than the one before it are
-    /// removed.
+    /// Writes a snapshot, which is durable when this returns. Removes all older snapshots but the
+    /// previous one.
     ///
     /// # Errors
-    /// What the disk says. The node can go on: the log is kept.
+    /// Any I/O error from the disk. The node can continue, because the log is kept.
     pub fn write(&self, meta: &SnapshotMeta, state: &State) -> io::Result<Box<SnapshotFile>> {
         let mut unfinished = self.begin()?;
         format::write(&mut unfinished.out, self.inner.cluster, meta, state)?;
@@ -185,7 +185,8 @@ impl Snapshots {
         Ok(Unfinished { snapshots: self.clone(), name, out: Counted { out, bytes: 0 }, finished: false })
     }
 
-    /// Makes a file the newest, and the only one unless it is the newest already. What it says.
+    /// Makes a file the newest snapshot, and returns its state. Removes all other snapshots, unless
+    /// the file was already the newest.
     ///
     /// # Errors
     /// If it can't be read, or the directory can't be written.
@@ -213,7 +214,7 @@ impl Snapshots {
         unfinished.receive().map(|(_, file)| file)
     }
 
-    /// What a file says.
+    /// Reads a file's metadata and state.
     ///
     /// # Errors
     /// See [`format::read`].
@@ -275,7 +276,7 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Bytes of all snapshots.
+    /// The size of the newest snapshot in bytes. The previous one isn't counted.
     pub fn disk_bytes(&self) -> u64 {
         self.inner.current.lock().as_ref().map_or(0, |current| current.bytes)
     }
@@ -297,7 +298,7 @@ impl Snapshots {
     }
 }
 
-/// A file that is being written. Dropped before its end, it is removed.
+/// A file that is being written. Dropping it unfinished removes the file.
 pub struct Unfinished {
     snapshots: Snapshots,
     name: String,
@@ -309,7 +310,7 @@ impl Unfinished {
     /// Adds bytes that another member sent.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error from the disk.
     pub fn add(&mut self, bytes: &[u8]) -> io::Result<()> {
         io::Write::write_all(&mut self.out, bytes)
     }
@@ -319,8 +320,8 @@ impl Unfinished {
         self.out.bytes
     }
 
-    /// Reads all of what another member sent. It has no name yet: [`Snapshots::install`] gives it
-    /// one.
+    /// Syncs, reads and verifies a received file. It has no final name yet: [`Snapshots::install`]
+    /// gives it one.
     ///
     /// # Errors
     /// See [`format::read`].
@@ -356,7 +357,7 @@ impl Drop for Unfinished {
     }
 }
 
-/// Counts what is written.
+/// A writer that counts its bytes.
 struct Counted {
     out: Box<dyn FileWriter>,
     bytes: u64,
@@ -374,7 +375,7 @@ impl io::Write for Counted {
     }
 }
 
-/// Names sort as what they cover.
+/// The file name for a snapshot. Names sort by the last index that they cover.
 fn name(last: Option<&LogId>) -> String {
     let (index, term) = last.map_or((0, 0), |last| (last.index, last.leader_id.term));
     format!("{index:020}-{term:020}{SUFFIX}")
@@ -386,7 +387,7 @@ fn covered(name: &str) -> Option<u64> {
 }
 
 impl Snapshots {
-    /// Index that the snapshot before the newest covers, if there is one: above it the log is kept.
+    /// The last index in the previous snapshot, if there is one. The log is kept above that index.
     pub fn previous_covered(&self) -> Option<u64> {
         let mut names = self.inner.files.list().ok()?;
         let refused = self.inner.refused.lock();

@@ -46,7 +46,7 @@ fn written(state: &State) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_written_is_read() {
+fn a_snapshot_reads_back_as_written() {
     for keys in [0, 1, 20_000] {
         let state = state(keys);
         let bytes = written(&state);
@@ -130,7 +130,7 @@ fn the_newest_two_stay_and_the_one_before_replaces_a_damaged_one() {
 }
 
 #[test]
-fn what_is_received_counts_once_it_is_installed() {
+fn a_received_snapshot_counts_only_once_installed() {
     for (files, _directory) in both() {
         let (snapshots, _) = Snapshots::open(files.clone(), CLUSTER).unwrap();
         snapshots.write(&meta(1), &state(1)).unwrap();

@@ -1,4 +1,5 @@
-//! Full disks: who has no room takes nothing more and doesn't lead, and goes on by itself.
+//! Full disks: a member without free space takes no entries and doesn't lead, and recovers by
+//! itself.
 
 use bytes::Bytes;
 use ringfence_consensus::{Consensus as _, Membership as _};
@@ -31,7 +32,7 @@ async fn a_leader_without_room_gives_up_leading_and_comes_back_as_a_follower() {
     assert!(status.disk_full && status.disk_free_bytes == RESERVE - 1, "{status:?}");
     assert_ne!(status.leader, Some(full));
 
-    // The others go on, and what they write doesn't come to its disk.
+    // The others continue, and their entries don't reach the full disk.
     let taken = of(&nodes, full).node.status().last_log;
     let index = propose(&nodes, vec![put("b", "2")]).await;
     assert!(of(&nodes, full).node.status().last_log < index, "{taken} was its last entry");

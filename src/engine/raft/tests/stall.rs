@@ -25,7 +25,7 @@ async fn a_leader_whose_disk_stalls_gives_up_leading_and_comes_back() {
     let node = &of(&nodes, stalled).node;
 
     plan.disks.disk(stalled).hold_syncs(true);
-    // Its disk is asked for something, and the others' are enough.
+    // The write stalls on the leader's disk, and the others commit it.
     propose(&nodes, vec![put("b", "2")]).await;
     let mut heir = None;
     until("another one leads", || {
@@ -40,8 +40,7 @@ async fn a_leader_whose_disk_stalls_gives_up_leading_and_comes_back() {
     let status = node.status();
     assert!(status.disk_stalled && status.leader != Some(stalled), "{status:?}");
 
-    // The others go on, and it forwards to them what it is asked, though raft on it still waits for
-    // its vote to be saved.
+    // The stalled node points to the new leader, although its raft still waits to save its vote.
     tokio::time::timeout(PATIENCE, node.held_up()).await.expect("raft doesn't wait for the disk");
     until("it hears who leads", || node.leadership().leader == Some(heir)).await;
     let refused = node.propose(ringfence_core::Entry::default()).await;
@@ -71,7 +70,7 @@ async fn a_follower_whose_disk_stalls_is_not_given_the_leadership() {
     plan.disks.disk(stalled).hold_syncs(true);
     let index = propose(&nodes, vec![put("b", "2")]).await;
     until("its disk stalls", || of(&nodes, stalled).node.status().disk_stalled).await;
-    // What is committed it applies, and answers.
+    // The follower still applies committed entries.
     applied(of(&nodes, stalled), index).await;
     let refused = of(&nodes, leads).node.admin(Admin::TransferLeader { id: stalled }).await;
     assert!(matches!(refused, Err(AdminError::CannotLead(_))), "{refused:?}");
@@ -113,7 +112,7 @@ async fn the_only_voter_waits_for_its_disk_and_goes_on() {
     plan.disks.disk(1).hold_syncs(true);
     let proposing = tokio::spawn(put_at(nodes[0].node.clone(), "b"));
     until("its disk stalls", || nodes[0].node.status().disk_stalled).await;
-    // There is nobody to whom it could be given.
+    // No other voter could take over.
     assert!(nodes[0].node.leadership().is_me);
     assert_eq!(value(&nodes[0], "b"), None);
     plan.disks.disk(1).hold_syncs(false);
