@@ -1,4 +1,4 @@
-//! A member's account of itself, as `Cluster.Status` shows it.
+//! Builds a member's own status for `Cluster.Status`.
 
 use std::{
     collections::BTreeMap,
@@ -44,7 +44,7 @@ impl Account {
         self.figures().0
     }
 
-    /// The same, with how many entries of its log each other member lacks, if it leads.
+    /// Returns the status, and on the leader how many entries each other member lacks.
     fn figures(&self) -> (v1::MemberStatus, BTreeMap<u64, u64>) {
         let status = self.node.status();
         // Index and figures of one state, so that equal indexes mean equal hashes.
@@ -109,7 +109,7 @@ pub struct AccountSlot {
 }
 
 impl AccountSlot {
-    /// An empty one of a server that starts now.
+    /// Creates an empty slot for a server that starts now.
     pub fn new(started: Instant) -> Self {
         Self { started, account: Arc::default() }
     }
@@ -129,7 +129,7 @@ impl AccountSlot {
         self.figures().0
     }
 
-    /// The same, with how many entries of its log each other member lacks, by node id, if it leads.
+    /// Returns the status, and on the leader how many entries each other member lacks, by node id.
     pub fn figures(&self) -> (v1::MemberStatus, BTreeMap<u64, u64>) {
         let starting = || {
             let error = "it is starting, and reads its data".to_owned();

@@ -1,4 +1,4 @@
-//! How long locks and elections are held, by what is applied: however they end.
+//! Measures how long locks and elections are held, from the applied log, however they end.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -13,14 +13,15 @@ use ringfence_replica::{Observer, Replica};
 
 use crate::proposer::ConsensusSlot;
 
-/// Queues that are looked at together when the state is replaced.
+/// The number of queues to read at a time after a snapshot is installed.
 const PAGE: usize = 1000;
 
-/// Follows the owners. Every member knows them, so that the next leader does; the leader measures.
+/// Tracks the owners. Only the leader records metrics, but every member tracks them, since it may
+/// lead next.
 pub struct Holding {
     consensus: ConsensusSlot,
-    /// When they were granted, by the leaders' wall clock. A session has one claim in a revision,
-    /// unless a transaction makes several, which are held together.
+    /// When each claim was granted, by the leaders' wall clock. A session has one claim in a
+    /// revision, unless a transaction makes several, which are held together.
     owners: Mutex<HashMap<(Token, SessionId), u64>>,
 }
 

@@ -9,7 +9,7 @@ use crate::{
     proposer::fake::{ME, NOBODY, World, world},
 };
 
-/// A member that was told of the level before that of nested transactions.
+/// A member whose feature level is one below that of nested transactions.
 async fn behind() -> (World, Service) {
     let world = world(ME, 100);
     let service = service_in(&world, None);
@@ -28,7 +28,7 @@ fn nested() -> Command {
 }
 
 #[tokio::test]
-async fn what_the_cluster_does_not_understand_yet_never_comes_into_the_log() {
+async fn a_request_above_the_feature_level_never_enters_the_log() {
     let (world, service) = behind().await;
     let entries = world.fake.batches().len();
     let refusal = Refusal::LevelTooLow { needed: LEVEL_DOORS, level: LEVEL_DOORS - 1 };

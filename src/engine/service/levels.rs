@@ -1,9 +1,9 @@
-//! Raises the cluster's feature level when all members understand more, and draws its instance id.
+//! Raises the cluster's feature level when all members support a higher one, and draws its instance
+//! id.
 //!
-//! The leader asks the members what they understand for as long as it understands more itself than
-//! the cluster uses. One that doesn't answer may be of an older version, so all must: learners too,
-//! and those that are down. A member that is added meanwhile and understands less stops, and says
-//! what to install.
+//! While the leader supports a higher level than the cluster uses, it polls the members for theirs.
+//! A silent member may run an older version, so all must answer, including learners. A member that
+//! is added meanwhile and supports less stops, and logs which version to install.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -15,9 +15,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::{limits::STATUS_TIMEOUT, proposer::Proposer};
 
-/// How often the leader looks. Upgrades take minutes.
+/// How often the leader polls the members. Upgrades take minutes.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// The same in a new cluster, whose members may not answer yet: clients wait for the level.
+/// The polling interval in a new cluster, whose members may not answer yet. It is short because
+/// clients wait for the level.
 const LOOK_EVERY_WHEN_NEW: Duration = Duration::from_millis(50);
 
 /// How long a new cluster with a leader holds writes back for its instance id. A founder that
@@ -66,7 +67,7 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, ne
         let is_new = replica.level() == 0 || (replica.level() >= LEVEL_INSTANCE && replica.instance() == 0);
         tokio::select! {
             biased;
-            // A leader looks at once, so that a new cluster has its level from the first moment on.
+            // A new leader checks at once, so that a new cluster has its level from the start.
             now = node.leadership_changed(&seen) => seen = now,
             () = sleep(if is_new { LOOK_EVERY_WHEN_NEW } else { LOOK_EVERY }) => {}
         }
@@ -90,14 +91,15 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, ne
                 "all members understand more: raising the cluster's feature level"
             );
         }
-        // If it isn't done, the next look finds so.
+        // If this fails, the next round tries again.
         if let Err(error) = proposer.propose_here(vec![command.into()]).await {
             tracing::debug!(?error, "the feature level could not be raised now");
         }
     }
 }
 
-/// The newest level that all members understand; `None` if one doesn't answer that isn't optional.
+/// The highest level that all members support; `None` if a member that isn't optional doesn't
+/// answer.
 async fn common(node: &dyn Membership, is_optional: impl Fn(u64) -> bool) -> Option<u32> {
     let own = node.status().id;
     let others = node.members().into_iter().filter(|member| member.id != own);

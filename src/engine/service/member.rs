@@ -117,7 +117,7 @@ impl Member {
         // The cluster may have raised its level without this member knowing yet.
         self.reader.linearizable().await?;
         if self.replica.level() == 0 {
-            // A new cluster's leader raises the level at once, which makes the first revision.
+            // A new cluster's leader raises the level at once, which creates the first revision.
             let _ = self.reader.at_least(1).await;
         }
         Ok(check(request, self.replica.level())?)

@@ -46,20 +46,20 @@ pub enum NotReady {
     /// An election is under way, no majority is there, or this member wasn't added yet.
     #[error("no leader is known")]
     NoLeader,
-    /// The leader has yet to say how much that is.
+    /// The leader hasn't reported its commit index yet.
     #[error("catching up: the leader hasn't said yet how much is committed")]
     Asking,
-    /// It has yet to apply what was committed before its start.
+    /// The member hasn't yet applied all entries that were committed before its start.
     #[error("catching up: {applied} of {committed} log entries are applied")]
     CatchingUp {
         /// Index of the last entry that it has applied.
         applied: u64,
-        /// Index up to which it must.
+        /// The index that it must apply.
         committed: u64,
     },
 }
 
-/// See the module. Clones are the same member's.
+/// Tracks this member's readiness. Clones share their state.
 #[derive(Clone)]
 pub struct Readiness {
     inner: Arc<Inner>,
@@ -75,7 +75,8 @@ struct Inner {
 }
 
 impl Readiness {
-    /// Of a node that has just started. Begins to ask the leader, through this reader.
+    /// Starts tracking a node that has just started, and asks the leader for its commit index
+    /// through `reader`.
     pub fn begin(node: Arc<dyn Membership>, replica: Arc<Replica>, reader: Reader, stopping: Stopping) -> Self {
         let inner = Inner {
             node,
@@ -98,15 +99,16 @@ impl Readiness {
         readiness
     }
 
-    /// It has applied what the cluster had committed when it started. Stays so.
+    /// Whether the member has applied all entries that were committed at its start. Once true, it
+    /// stays true.
     pub fn is_caught_up(&self) -> bool {
         self.inner.caught_up.load(Ordering::Acquire)
     }
 
-    /// Looks now.
+    /// Checks readiness now.
     ///
     /// # Errors
-    /// Why it isn't.
+    /// The reason why the member isn't ready.
     pub fn check(&self) -> Result<(), NotReady> {
         let status = self.inner.node.status();
         if let Some(why) = status.waits_for {
@@ -134,17 +136,17 @@ impl Readiness {
         Ok(())
     }
 
-    /// Waits until it is ready, and gives who leads. Cancel safe.
+    /// Waits until the member is ready, and returns the leadership. Cancel safe.
     pub async fn ready(&self) -> Leadership {
         self.until(|check| check.is_ok()).await;
         self.inner.node.leadership()
     }
 
-    /// Waits until a look gives this. Cancel safe.
+    /// Waits until the result of a check satisfies `wanted`. Cancel safe.
     pub async fn until(&self, wanted: impl Fn(Result<(), NotReady>) -> bool) {
         loop {
             let mut caught_up = std::pin::pin!(self.inner.caught_up_now.notified());
-            // Enlisted before the look, so that nothing in between is missed.
+            // Register before checking, so that no notification is missed.
             caught_up.as_mut().enable();
             let seen = self.inner.node.leadership();
             if wanted(self.check()) {

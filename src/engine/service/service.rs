@@ -217,7 +217,7 @@ impl Service {
     pub fn look<Q: Query + Guarded>(&self, query: &Q) -> Result<(Q::Answer, Header)> {
         self.judge(query)?;
         let answer = self.member().headers.read(query)?;
-        // Again, by rules that are as new as the answer.
+        // Check again, against rules that are as new as the answer.
         self.judge(query).map(|()| answer)
     }
 

@@ -1,4 +1,4 @@
-//! Waits that end in each of their ways, on a consensus that the test plays.
+//! Tests of each way in which a wait ends, on a fake consensus.
 
 use std::{sync::Arc, time::Duration};
 
@@ -61,7 +61,7 @@ impl HeldLock {
         self.queue().waiting
     }
 
-    /// Commands in the log that are so.
+    /// Counts the commands in the log that match.
     fn count(&self, so: impl Fn(&Command) -> bool) -> usize {
         let entries = self.fake().entries.lock();
         entries.iter().flat_map(|entry| &entry.requests).filter(|request| so(&request.command)).count()
@@ -94,7 +94,7 @@ fn claim(session: u64, attempt: u64) -> Claim {
     }
 }
 
-/// Lets everything that can go on do so.
+/// Lets all runnable tasks run.
 async fn settle() {
     for _ in 0..100 {
         tokio::task::yield_now().await;
@@ -138,7 +138,7 @@ async fn a_cancelled_wait_withdraws_its_claim() {
 #[tokio::test]
 async fn a_claim_that_is_on_its_way_is_withdrawn_after_it_came() {
     let held = HeldLock::new().await;
-    // Nothing passes any more.
+    // Block all proposals.
     held.fake().gate.acquire_many(held.fake().gate.available_permits() as u32).await.unwrap().forget();
     let mut asking = Box::pin(held.service.claim(claim(2, 1), None));
     assert!(futures::poll!(&mut asking).is_pending());

@@ -1,9 +1,9 @@
 //! Audit events for locks and elections, from the applied log.
 //!
-//! Each member applies all of it, and one must tell it: the one that put the entry into the log.
-//! That stands in the log for ever, so that no change of who leads makes two members tell the same,
-//! or none. A member that was away tells what is left when it applies the entry, perhaps after its
-//! next start: up to where it has told is kept beside its data.
+//! Every member applies every entry, but only the leader that appended an entry records its events.
+//! The log names that leader permanently, so a leader change neither duplicates nor loses events. A
+//! member that was down records its remaining events when it applies them, perhaps after its next
+//! start. It stores the last recorded index beside its data.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,14 +20,14 @@ use ringfence_replica::{Observer, Replica};
 
 use super::{Event, Trail};
 
-/// Queues, or sessions, that are looked at together when the state is replaced.
+/// The number of queues or sessions to read at a time after a snapshot is installed.
 const PAGE: usize = 1000;
 
-/// Follows the claims, and tells of those that are this member's to tell.
+/// Follows the claims, and records the events of the entries that this member appended.
 pub struct Claims {
     trail: Trail,
     member: u64,
-    /// Index of the last entry that was told before the start.
+    /// The index of the last entry that was recorded before this start.
     recorded: u64,
     replica: Weak<Replica>,
     known: Mutex<Known>,
@@ -183,11 +183,11 @@ impl Known {
     }
 }
 
-/// Why claims came and went.
+/// The reasons why an entry's claims were made or ended.
 #[derive(Default)]
 struct Causes {
     waits: Vec<Grant>,
-    /// By request for this very claim.
+    /// The claims that a request released, each with the reason.
     released: BTreeMap<(Token, Bytes), &'static str>,
     closed: BTreeSet<SessionId>,
 }

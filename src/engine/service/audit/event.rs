@@ -1,21 +1,21 @@
-//! What a line of the trail tells.
+//! The contents of one line of the audit trail.
 
 use bytes::Bytes;
 use ringfence_core::{Revision, SessionId, Token};
 
 use crate::trace::Trace;
 
-/// Something that happened, or was asked for. Names and numbers; never values, passwords or tokens
-/// that open anything.
+/// An audited event or request. It holds names and numbers, never values, passwords or access
+/// tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Event {
     /// When, in milliseconds since 1970.
     pub wall_ms: u64,
-    /// What, as `docs/security.md` lists it.
+    /// The event's name, as listed in `docs/security.md`.
     pub event: &'static str,
     /// The user that caused it; empty for an anonymous caller, `None` without a caller.
     pub principal: Option<String>,
-    /// It was asked for with the token of the machine.
+    /// The caller used the machine token.
     pub machine: bool,
     /// The trace of the request.
     pub trace: Option<Trace>,
@@ -29,16 +29,16 @@ pub struct Event {
     pub revision: Option<Revision>,
     /// The user, role or member.
     pub name: Option<String>,
-    /// More about it, for people.
+    /// Human-readable details.
     pub what: Option<String>,
     /// Why it happened.
     pub why: Option<&'static str>,
-    /// Nobody knows whether it was done.
+    /// The outcome is unknown.
     pub unsure: bool,
 }
 
 impl Event {
-    /// About how many bytes it takes.
+    /// The event's approximate size in bytes.
     pub(super) fn weight(&self) -> usize {
         let texts = [&self.principal, &self.name, &self.what].into_iter().flatten().map(String::len);
         size_of::<Self>() + self.lock.as_ref().map_or(0, Bytes::len) + texts.sum::<usize>()

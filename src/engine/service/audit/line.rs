@@ -44,7 +44,7 @@ struct Line<'a> {
     unsure: bool,
 }
 
-/// Adds the line of this event, as this member tells it.
+/// Appends the event's JSON line, with this member as its recorder.
 pub(super) fn add(lines: &mut String, member: u64, event: &Event) {
     let lock = event.lock.as_deref();
     let name = lock.and_then(|name| std::str::from_utf8(name).ok());
@@ -65,7 +65,7 @@ pub(super) fn add(lines: &mut String, member: u64, event: &Event) {
         why: event.why,
         unsure: event.unsure,
     };
-    // Texts and numbers always have a form.
+    // Serializing strings and numbers can't fail.
     for letter in serde_json::to_string(&line).unwrap_or_default().chars() {
         if steers_terminals(letter) {
             let _ = write!(lines, "\\u{:04x}", u32::from(letter));
@@ -76,8 +76,8 @@ pub(super) fn add(lines: &mut String, member: u64, event: &Event) {
     lines.push('\n');
 }
 
-/// Beside those that JSON has no room for: what a terminal obeys, and what turns the order of
-/// letters.
+/// Whether a character that JSON leaves unescaped controls a terminal or changes the text
+/// direction.
 fn steers_terminals(letter: char) -> bool {
     matches!(letter, '\u{7f}'..='\u{9f}' | '\u{200e}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

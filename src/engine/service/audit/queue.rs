@@ -13,7 +13,7 @@ const WAITING_BYTES_MAX: usize = 8 << 20;
 #[derive(Clone, Default)]
 pub struct Trail(Arc<Sender>);
 
-/// Its end ends the writer.
+/// Dropping it stops the writer.
 #[derive(Default)]
 struct Sender(Arc<Queue>);
 
@@ -42,11 +42,11 @@ struct Waiting {
 /// The events that the writer takes at once.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Batch {
-    /// In their order.
+    /// The events, in order.
     pub events: Vec<Event>,
-    /// Events after them that found no room.
+    /// The number of events that were dropped because the queue was full.
     pub dropped: u64,
-    /// All that is to be told of the log up to this index is in here, or was before.
+    /// This batch and earlier ones cover the log up to this index.
     pub index: Option<u64>,
 }
 
@@ -80,12 +80,12 @@ impl Trail {
         queue.changed.notify_all();
     }
 
-    /// Where the writer takes them.
+    /// Returns the queue that the writer reads.
     pub fn queue(&self) -> Arc<Queue> {
         self.0.0.clone()
     }
 
-    /// Waits until all is written, at most so long. Later events are lost.
+    /// Waits up to `patience` until all events are written. Later events are lost.
     pub fn end(&self, patience: Duration) {
         let queue = &self.0.0;
         let mut waiting = queue.waiting.lock();

@@ -1,4 +1,4 @@
-//! The trail of what a state does, and of what is asked for.
+//! Tests of the audit events for applied entries and for requests.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ fn told(trail: &Trail) -> Vec<(&'static str, u64, &'static str)> {
 }
 
 #[test]
-fn each_turn_of_a_lock_is_told_once_by_the_member_that_led() {
+fn each_lock_event_is_recorded_once_by_the_member_that_led() {
     let (replica, trail) = (Replica::new(), Trail::default());
     Claims::follow(trail.clone(), ME, 0, &replica);
     let mut index = 0;
@@ -65,7 +65,7 @@ fn each_turn_of_a_lock_is_told_once_by_the_member_that_led() {
         |id| Command::Release { name: "l".into(), session: SessionId(id), which: Which::Suffix(Bytes::new()) };
     apply(ME, vec![claim(3), release(1)]);
     assert_eq!(told(&trail), [("lock.released", 1, "released"), ("lock.granted", 2, ""), ("lock.waits", 3, "")]);
-    // Another one leads, and tells it; what comes after it is known here all the same.
+    // Another member leads and records these events. This member still tracks the claims.
     apply(2, vec![claim(4), Command::CloseSession { id: SessionId(2) }]);
     assert_eq!(told(&trail), []);
     apply(ME, vec![Command::CloseSession { id: SessionId(4) }]);
@@ -73,7 +73,7 @@ fn each_turn_of_a_lock_is_told_once_by_the_member_that_led() {
 }
 
 #[test]
-fn clients_of_other_protocols_wait_too_and_what_was_told_before_is_not_told_again() {
+fn waits_of_other_protocols_are_recorded_and_old_entries_are_skipped() {
     let join = |id: u64| {
         let put = Put { session: Some(SessionId(id)), claim: PutClaim::Join, ..Put::new(format!("l/{id}"), "v") };
         Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() })
@@ -96,7 +96,7 @@ fn clients_of_other_protocols_wait_too_and_what_was_told_before_is_not_told_agai
 }
 
 #[test]
-fn a_state_that_is_installed_says_who_waits_and_for_whom() {
+fn an_installed_snapshot_restores_waiters_and_their_users() {
     let source = Replica::new();
     let commands = vec![Command::RaiseLevel { level: 2 }, open(1, "alice"), open(2, "bob"), claim(1), claim(2)];
     source.apply(1, Some(&entry(commands)));
@@ -125,7 +125,7 @@ fn a_slow_disk_costs_lines_and_their_number_is_known() {
 }
 
 #[tokio::test]
-async fn whoever_changes_something_or_is_refused_is_told_with_the_trace() {
+async fn changes_and_refusals_are_recorded_with_caller_and_trace() {
     let trail = Trail::default();
     let (world, service) = crate::authorization::tests::audited_service(Some(trail.clone()));
     let trace = Trace::of_header("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01");

@@ -1,4 +1,4 @@
-//! The thread that writes the trail, and where.
+//! The thread that writes the audit trail to a file or to standard error.
 
 use std::{
     fs::{File, Metadata, OpenOptions},
@@ -11,7 +11,7 @@ use std::{
 use super::{AuditLog, Event, Trail, line, queue::Batch};
 use crate::proposer::wall_ms;
 
-/// Beside a member's data: the index of the last entry of the log that it has told of.
+/// The file beside a member's data that holds the index of the last recorded log entry.
 const TOLD: &str = ".audit-told";
 
 /// Why there can't be a trail.
@@ -23,7 +23,7 @@ pub struct AuditError {
 }
 
 impl Trail {
-    /// Begins to write this member's trail. Gives, too, up to which entry of the log it was written
+    /// Starts this member's trail. Also returns the index of the last log entry that was recorded
     /// before.
     ///
     /// # Errors
@@ -59,7 +59,7 @@ struct Writer {
     member: u64,
     place: Place,
     told: Option<PathBuf>,
-    /// Opened when there is something to write in it: a new member has no directory before.
+    /// Opened on first use, because a new member's directory doesn't exist at the start.
     told_file: Option<File>,
     /// The last lines weren't written, or not all of them.
     is_broken: bool,
@@ -69,7 +69,7 @@ impl Writer {
     fn write(&mut self, batch: &Batch) {
         let mut lines = String::new();
         if self.is_broken {
-            // A partly written line doesn't count.
+            // End a partly written line, so that it doesn't corrupt the next one.
             lines.push('\n');
         }
         for event in &batch.events {
@@ -103,7 +103,7 @@ impl Writer {
             Some(file) => file,
             None => OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?,
         };
-        // Always as long, so that it is replaced at once.
+        // The fixed width lets one write replace the whole value.
         file.write_all_at(format!("{index:020}\n").as_bytes(), 0)?;
         self.told_file = Some(file);
         Ok(())
@@ -121,7 +121,7 @@ impl Place {
             Self::Stderr => io::stderr().lock().write_all(lines),
             Self::File { path, opened } => {
                 if !opened.is_at(path) {
-                    // Where that fails, what was moved away is still a good place.
+                    // If reopening fails, keep writing to the moved file.
                     match Opened::new(path) {
                         Ok(new) => *opened = new,
                         Err(error) => tracing::warn!(%error, "the audit trail goes on in the file that was moved away"),
@@ -133,7 +133,7 @@ impl Place {
     }
 }
 
-/// A file, and which one it is.
+/// An open file with its device and inode numbers.
 struct Opened {
     file: File,
     identity: (u64, u64),
@@ -141,7 +141,7 @@ struct Opened {
 
 impl Opened {
     fn new(path: &Path) -> io::Result<Self> {
-        // Opening one would wait for who reads it.
+        // Opening a pipe would block until it has a reader.
         if std::fs::metadata(path).is_ok_and(|found| found.file_type().is_fifo()) {
             return Err(io::Error::other("it is a pipe; name a file, or write to standard error"));
         }

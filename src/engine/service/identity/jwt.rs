@@ -62,7 +62,7 @@ mod tests {
         },
     };
 
-    /// Somebody who gives tokens.
+    /// A test issuer that signs tokens.
     struct Giver(EcdsaKeyPair, SystemRandom);
 
     impl Giver {
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_that_is_refused_is_told_what_it_must_say() {
+    fn a_rejected_token_gets_an_error_that_names_the_bad_claim() {
         let (giver, stranger) = (Giver::new(), Giver::new());
         let file = tempfile::NamedTempFile::new().unwrap();
         let issuer = issuer(file.path(), &[&giver]);

@@ -1,14 +1,13 @@
-//! Logins by password: their turns, and the passwords that were right a moment ago.
+//! Limits concurrent password checks, and caches recent successful ones.
 //!
-//! Argon2id takes a processor for some hundredths of a second, so that nobody can try many
-//! passwords. After a restart hundreds of clients log in at once, mostly with the password of one
-//! user. So a member remembers for some minutes that a password was right. It keeps the key that
-//! signs the user's tokens, and finds it by a MAC of the password and of all that the state has of
-//! the user. The key of the MAC is in this process alone.
+//! Argon2id takes a CPU for tens of milliseconds, to slow down guessing. After a restart hundreds
+//! of clients log in at once, mostly as the same user. So a member caches a correct password's
+//! signing key for some minutes. The cache is keyed by a MAC of the password and the user's whole
+//! record. The MAC's key never leaves this process.
 //!
-//! - A user whose password or roles have changed has another MAC, and a deleted one has none: what
-//!   was remembered isn't found any more.
-//! - Wrong passwords aren't remembered. They take as long as before, as do unknown users.
+//! - A change of the password or the roles changes the MAC, and a deleted user has none, so the old
+//!   entry is never found again.
+//! - Wrong passwords and unknown users aren't cached, and always take the full time.
 
 use std::{
     collections::HashMap,
@@ -33,17 +32,17 @@ use tokio::{
 use super::passwords::{PASSWORD_BYTES_MAX, Password};
 use crate::{limits::RETRY_AFTER_MS, reader::ReadError};
 
-/// Passwords that are tried at a time: each takes a processor and 19 MiB.
+/// Bounds of the number of concurrent password checks. Each takes a CPU and 19 MiB.
 const TRIED_MIN: usize = 2;
 const TRIED_MAX: usize = 4;
-/// Logins that may wait for that. The last one waits for about a minute.
+/// Maximum number of waiting logins. The last one waits for about a minute.
 const WAITING_MAX: usize = 4096;
 /// How long a password is remembered.
 const REMEMBERED_FOR: Duration = Duration::from_secs(5 * 60);
-/// Passwords that are remembered. Then the oldest one is forgotten.
+/// Maximum number of cached passwords. Beyond it the oldest is evicted.
 const REMEMBERED_MAX: usize = 4096;
 
-/// See the module.
+/// Checks passwords, with a concurrency limit and a cache.
 pub(super) struct Logins {
     turns: Arc<Semaphore>,
     places: Semaphore,
@@ -72,12 +71,13 @@ impl Default for Logins {
 }
 
 impl Logins {
-    /// The user's password, if this is it. Waits for its turn. Cancel safe.
+    /// Verifies a user's password, and returns `None` if it is wrong. Waits for a free slot. Cancel
+    /// safe.
     ///
     /// # Errors
     /// [`ReadError::Overloaded`], [`ReadError::Stopping`].
     pub async fn open(&self, user: &User, password: String) -> Result<Option<Arc<Password>>, ReadError> {
-        // No record is of such a one.
+        // No stored password is this long.
         if password.len() > PASSWORD_BYTES_MAX {
             return Ok(None);
         }
@@ -88,7 +88,7 @@ impl Logins {
         let overloaded = ReadError::Overloaded { retry_after_ms: RETRY_AFTER_MS };
         let _place = self.places.try_acquire().map_err(|_| overloaded)?;
         let turn = self.turn().await?;
-        // Another client of the same user had its turn meanwhile.
+        // Another login of the same user may have filled the cache meanwhile.
         if let Some(known) = self.known(mac.as_ref()) {
             return Ok(Some(known));
         }
@@ -100,7 +100,7 @@ impl Logins {
         Ok(opened)
     }
 
-    /// Does other work that takes as much as trying a password, in its turn.
+    /// Runs other work that is as expensive as a password check, under the same limit.
     ///
     /// # Errors
     /// [`ReadError::Stopping`].
@@ -112,7 +112,7 @@ impl Logins {
         self.turns.clone().acquire_owned().await.map_err(|_| ReadError::Stopping)
     }
 
-    /// Of the password with the user's whole record, each part after its length.
+    /// The MAC of the password and the user's whole record. Each part is prefixed with its length.
     fn mac(&self, user: &User, password: &str) -> Option<Mac> {
         let mut context = hmac::Context::with_key(self.key.as_ref()?);
         let User { name, password: record, roles } = user;
@@ -124,7 +124,8 @@ impl Logins {
         context.sign().as_ref().try_into().ok()
     }
 
-    /// How long this takes says nothing about passwords: without the key nobody can choose a MAC.
+    /// Looks up the cache. The timing reveals nothing about passwords, because nobody can choose a
+    /// MAC without the key.
     fn known(&self, mac: Option<&Mac>) -> Option<Arc<Password>> {
         let remembered = self.remembered.lock();
         let known = remembered.get(mac?).filter(|known| known.since.elapsed() < REMEMBERED_FOR);
@@ -145,7 +146,7 @@ impl Logins {
     }
 }
 
-/// The turn lasts as long as the work, also if its caller has gone.
+/// Holds the permit until the work ends, even if the caller is cancelled.
 async fn in_turn<T: Send + 'static>(
     turn: OwnedSemaphorePermit,
     work: impl FnOnce() -> T + Send + 'static,
@@ -158,7 +159,7 @@ async fn in_turn<T: Send + 'static>(
     blocking(work).await.map_err(|_| ReadError::Stopping)
 }
 
-/// Forgets what is old, until nothing is left.
+/// Evicts expired entries until the cache is empty.
 async fn forget(remembered: Arc<Mutex<HashMap<Mac, Remembered>>>) {
     loop {
         sleep(REMEMBERED_FOR / 5).await;
@@ -207,7 +208,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_password_of_many_clients_is_tried_by_the_first_ones_alone() {
+    async fn concurrent_logins_with_one_password_share_the_first_checks() {
         let logins = Logins::default();
         let user = User { name: "alice".to_owned(), password: record("secret").unwrap(), roles: Vec::new() };
         let all = (0..500).map(|_| logins.open(&user, "secret".to_owned()));

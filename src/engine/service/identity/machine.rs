@@ -1,5 +1,5 @@
-//! The token of the machine: a file that only the server's own user can read. A user who can read
-//! it can read all data, too, and so may do everything through this member.
+//! The machine token: a file that only the server's own user can read. A user who can read it can
+//! read all data, too, and so may do everything through this member.
 
 use std::{
     fs::{self, OpenOptions},
@@ -12,16 +12,16 @@ use ring::digest::{SHA256, digest};
 
 use super::tokens::encoded;
 
-/// In the data directory.
+/// The token's file name in the data directory.
 const FILE: &str = ".machine-token";
-/// How it begins.
+/// The prefix of machine tokens.
 const BEGINNING: &str = "rfm.";
 
-/// Writes a new one, which is good until the next start.
+/// Writes a new token, which is valid until the next start.
 pub(super) fn write(directory: &Path) -> io::Result<String> {
     let token = format!("{BEGINNING}{}", encoded(&rand::random::<[u8; 32]>()));
     let (file, new) = (directory.join(FILE), directory.join(format!("{FILE}.new")));
-    // One that is there may have other modes.
+    // A leftover file may have other permissions.
     match fs::remove_file(&new) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -32,7 +32,7 @@ pub(super) fn write(directory: &Path) -> io::Result<String> {
     Ok(token)
 }
 
-/// How long it takes says nothing about the token: hashes are compared.
+/// Compares hashes, so that the timing reveals nothing about the token.
 pub(super) fn is(machine: &str, token: &str) -> bool {
     digest(&SHA256, machine.as_bytes()).as_ref() == digest(&SHA256, token.as_bytes()).as_ref()
 }

@@ -29,7 +29,7 @@ pub use self::{
 use self::{logins::Logins, passwords::Password};
 use crate::{ServiceError, audit::Audit, authorization::Principal, issuer::JwtSettings, member::Member};
 
-/// Tokens that are remembered, so that each is looked through once.
+/// Maximum number of cached credentials. The cache avoids verifying a token on each request.
 const KNOWN_MAX: usize = 10_000;
 /// Longest life of a token that is given for a password.
 pub const TOKEN_LIFE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
@@ -52,7 +52,7 @@ pub fn check(issuer: &JwtSettings) -> Result<(), JwtError> {
 }
 
 impl Identities {
-    /// Takes tokens of this issuer, and writes the token of the machine into this directory.
+    /// Accepts tokens from this issuer, and writes the machine token into this directory.
     pub fn new(jwt: Option<Issuer>, directory: Option<&PathBuf>) -> Self {
         let machine = directory.and_then(|directory| match machine::write(directory) {
             Ok(token) => Some(token),
@@ -72,7 +72,7 @@ impl Identities {
             Some(machine) if machine::is(machine, token) => Principal::of_the_machine(),
             _ if tokens::is_own(token) => tokens::principal(token),
             _ => match &self.jwt {
-                // Its keys may be others soon.
+                // A rejection isn't cached, because the issuer's keys may change soon.
                 Some(issuer) => match issuer.principal(token) {
                     Ok(principal) => principal,
                     Err(why) => return Principal::rejected(why),
@@ -85,7 +85,7 @@ impl Identities {
     }
 
     fn by_certificate(&self, name: &str) -> Principal {
-        // No token has a blank.
+        // Tokens contain no spaces, so this cache key can't collide with one.
         let shown = format!("certificate {name}");
         if let Some(known) = self.known.lock().get(&shown) {
             return known.clone();

@@ -1,8 +1,8 @@
-//! What is kept of passwords.
+//! The stored form of passwords.
 //!
-//! Argon2id makes a key of a password and its salt, and of that key only the public half is kept.
-//! An attacker with the state or a backup can try passwords, at argon2id's price for each, and
-//! can't make tokens.
+//! Argon2id derives a key pair from a password and its salt, and the state keeps only the public
+//! key. An attacker with the state or a backup can guess passwords, at argon2id's cost for each,
+//! but can't forge tokens.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
@@ -12,14 +12,14 @@ use ringfence_core::Refusal;
 
 /// Longest password.
 pub const PASSWORD_BYTES_MAX: usize = 1024;
-/// How a record begins: that is the form in which others keep hashes, with the name of what is
-/// kept.
+/// The algorithm name at the start of a record, which uses the usual `$`-separated format of
+/// password hashes.
 const KIND: &str = "argon2id-ed25519";
 const SALT_BYTES: usize = 16;
-/// OWASP's recommendation: 19 MiB, twice, by one thread.
+/// OWASP's recommendation: 19 MiB, two passes, one thread.
 const COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 
-/// A password that was right.
+/// The signing key of a verified password.
 pub(super) struct Password(Ed25519KeyPair);
 
 /// A record for a new password.
@@ -57,7 +57,8 @@ impl Record {
 }
 
 impl Password {
-    /// `None` if it is another one than the record's. Takes as long without a record.
+    /// Verifies a password against a record; `None` if it is wrong. Takes equally long without a
+    /// record.
     pub(super) fn open(password: &str, record: &[u8]) -> Option<Self> {
         let Some(record) = Record::read(record) else {
             key(password, &[0; SALT_BYTES], COST);
@@ -72,7 +73,7 @@ impl Password {
     }
 }
 
-/// Whether the password of this record signed that.
+/// Whether the key of this record's password signed the message.
 pub(super) fn has_signed(record: &[u8], message: &[u8], signature: &[u8]) -> bool {
     Record::read(record)
         .is_some_and(|record| UnparsedPublicKey::new(&ED25519, record.public).verify(message, signature).is_ok())
@@ -91,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_password_signs_and_the_record_tells() {
+    fn only_the_right_password_signs_and_its_record_verifies() {
         let (record, other) = (record("secret").unwrap(), record("secret").unwrap());
         assert_ne!(record, other, "each has a salt");
         assert!(Password::open("Secret", &record).is_none() && Password::open("secret", b"").is_none());

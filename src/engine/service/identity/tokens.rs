@@ -1,6 +1,6 @@
-//! Tokens that this cluster gives for passwords: who it is, until when, and a signature by a key
-//! that only the password makes. So every member can tell whether one is good, and none can make
-//! one.
+//! The tokens that this cluster issues for passwords. Each holds the user, the expiry, and a
+//! signature by a key that only the password yields. So every member can verify a token, but none
+//! can forge one.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use super::passwords::{self, Password};
 use crate::authorization::{Principal, now};
 
-/// How they begin. Those of others (JWT) are JSON, and begin otherwise.
+/// The prefix of these tokens. JWTs begin with encoded JSON instead.
 const BEGINNING: &str = "rf.";
 /// Prefixes signed messages, so that a signature means nothing elsewhere.
 const CONTEXT: &[u8] = b"ringfence token 1\0";
@@ -26,7 +26,7 @@ pub(super) fn give(user: &str, life: Duration, password: &Password) -> String {
     format!("{BEGINNING}{}.{}", encoded(&said), encoded(&signature))
 }
 
-/// It looks like one of these.
+/// Whether a token has this cluster's prefix.
 pub(super) fn is_own(token: &str) -> bool {
     token.starts_with(BEGINNING)
 }

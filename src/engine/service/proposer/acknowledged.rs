@@ -14,7 +14,7 @@ pub(crate) struct Acknowledged {
     revision: AtomicU64,
     /// Counts the replies that name no revision. A read index finds out how far they reach.
     unplaced: AtomicU64,
-    /// This many of those are known to be applied.
+    /// How many of the `unplaced` writes are known to be applied.
     applied: AtomicU64,
 }
 

@@ -1,23 +1,23 @@
-//! The leader's reading of the state's clock.
+//! The leader's view of the state's clock.
 //!
-//! It starts at the state's clock as it was when this node took over, and goes on as this node's
-//! monotonic clock does. It must not overtake renewals that couldn't be heard: a process that was
-//! stopped, or a machine that was suspended, finds them in its sockets when it goes on. So somebody
-//! looks at the clock at least every [`PULSE`], and a gap between two looks that is longer by
-//! [`LATE_MAX`] is time in which nothing was heard: it is left out, all but one pulse.
+//! It starts at the state's clock when this node takes over, and advances with this node's
+//! monotonic clock. It must not run past renewals that the node couldn't read: a stopped process or
+//! a suspended machine finds them in its sockets when it resumes. So a task reads the clock at
+//! least every [`PULSE`]. A gap between two readings that exceeds this by more than [`LATE_MAX`] is
+//! a pause, and counts as only one pulse.
 //!
-//! A quarter of a second is well above the delays of a busy machine's scheduler, so that the clock
-//! doesn't fall behind under load, and half of the shortest TTL, so that no session is expired by a
-//! pause alone.
+//! A quarter of a second is well above a busy machine's scheduling delays, so the clock doesn't
+//! fall behind under load. It is also half of the shortest TTL, so a pause alone never expires a
+//! session.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How often the clock is looked at.
+/// How often the clock is read.
 pub const PULSE: Duration = Duration::from_millis(50);
-/// How much later than planned a look may come before the time counts as a pause.
+/// How late a reading may be before the gap counts as a pause.
 pub const LATE_MAX: Duration = Duration::from_millis(250);
 
 /// The state's clock, as the leader of one term reads it.
@@ -34,8 +34,8 @@ struct Reading {
 }
 
 impl Clock {
-    /// Starts at `state_ms`, the state's clock with the whole log before this term applied, at this
-    /// moment.
+    /// Starts the clock at `state_ms`: the state's clock after all entries of earlier terms were
+    /// applied.
     pub fn take_over(term: u64, state_ms: u64, now: Instant) -> Self {
         Self {
             term,
@@ -66,13 +66,13 @@ impl Clock {
         let counted = if gap > PULSE + LATE_MAX { PULSE } else { gap };
         reading.at += counted;
         reading.paused += gap - counted;
-        // Two looks may come in another order than their readings of the time.
+        // Concurrent callers may take the lock in another order than they read the time.
         reading.looked = reading.looked.max(now);
         u64::try_from(reading.at.as_millis()).unwrap_or(u64::MAX)
     }
 }
 
-/// The wall clock in milliseconds since 1970, for people. Nothing decides by it.
+/// The wall clock in milliseconds since 1970, for display. No decision depends on it.
 pub fn wall_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_is_left_out_whoever_looks_first() {
+    fn a_pause_is_left_out_whichever_caller_reads_first() {
         let start = Instant::now();
         let clock = Clock::take_over(1, 0, start);
         assert_eq!(clock.look(start + 50 * MS), 50);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn looks_that_overtake_each_other_count_no_time_twice() {
+    fn readings_out_of_order_count_no_time_twice() {
         let start = Instant::now();
         let clock = Clock::take_over(1, 0, start);
         assert_eq!(clock.look(start + 20 * MS), 20);

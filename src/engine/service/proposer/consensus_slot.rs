@@ -1,5 +1,5 @@
-//! Consensus, once the node has started: the node needs the proposer first, for what others
-//! forward.
+//! Holds consensus once the node has started. The proposer must exist first, because the node
+//! passes forwarded writes to it.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl ConsensusSlot {
         *self.consensus.write() = Some(consensus);
     }
 
-    /// Empties it, so that the node and what is built on it don't keep each other alive.
+    /// Empties the slot, to break the reference cycle between the node and the service.
     pub fn clear(&self) {
         *self.consensus.write() = None;
     }

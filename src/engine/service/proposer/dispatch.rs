@@ -1,11 +1,11 @@
-//! How waiting writes leave: as entries of this node where it leads, else to the leader.
+//! Sends queued writes: the leader proposes them, and a follower forwards them.
 //!
-//! A *runner* of each lane does it, and a few more while there is more than one entry can hold. It
-//! takes what waits there, all of it that fits, sends it and waits for the outcome; a runner that
-//! finds nothing ends. So a lone write leaves at once, and the writes that come while it is on the
-//! way leave together; where many write again as soon as they are answered, most of them are waited
-//! for ([`ringfence_replica::BatchDelay`]). When who leads changes meanwhile, nobody waits any
-//! longer for what went the old way but those who sent it.
+//! Each lane has one *runner* task, and a few more while its queue exceeds one entry. A runner
+//! takes as many writes as fit, sends them and waits for the outcome. It ends when the queue is
+//! empty. So a lone write leaves at once, and the writes that arrive meanwhile form the next batch.
+//! If many clients write again as soon as they are answered, the runner waits for most of them
+//! ([`ringfence_replica::BatchDelay`]). After a leader change a new runner takes over, so that only
+//! a batch's own callers wait for the old leader.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -26,26 +26,26 @@ use super::{
 use crate::slow;
 use crate::{limits::RETRY_AFTER_MS, trace::TraceSpan};
 
-/// How long is waited after a refusal before asking again, unless the leader changes sooner.
+/// The pause before a retry, unless the leader changes sooner.
 const BACK_OFF: Duration = Duration::from_millis(25);
 /// Minimum time for a forwarded batch, so that it isn't sent only to be given up.
 const FORWARD_TIME_MIN: Duration = Duration::from_millis(200);
 
-/// Where writes go now.
+/// The current destination of writes.
 enum Way {
     /// This node leads, and has its clock.
     Here(Arc<Clock>),
-    /// That one does.
+    /// The member with this id leads.
     There(u64),
 }
 
 /// The outcome of a batch.
 enum Fate {
-    /// With how many callers may go on by it.
+    /// Applied: the replies, and the number of callers that they unblock.
     Done(Replies, usize),
-    /// Surely nothing.
+    /// Certainly not applied.
     NotDone,
-    /// Nobody knows.
+    /// Possibly applied.
     Unknown,
     Stopped,
 }
@@ -85,7 +85,7 @@ fn begin(inner: &Arc<Inner>, kind: Kind) {
     }
 }
 
-/// One runner of this lane, until it has nothing to do.
+/// Sends this lane's batches until it has no work for this runner.
 async fn run(inner: Arc<Inner>, kind: Kind) {
     let lane = inner.lanes.of(kind);
     while !lane.end_runner() {
@@ -98,8 +98,8 @@ async fn run(inner: Arc<Inner>, kind: Kind) {
     }
 }
 
-/// Sends a batch, and sees to what becomes of it. True if that took a change of who leads: then the
-/// lane has gone on without this runner.
+/// Sends a batch and handles its outcome. Returns true if the leadership changed meanwhile; the
+/// lane has then replaced this runner.
 async fn carry(inner: &Arc<Inner>, kind: Kind, way: &Way, seen: &Leadership, batch: Vec<Group>) -> bool {
     let lane = inner.lanes.of(kind);
     let (fate, overtaken) = {
@@ -122,13 +122,13 @@ async fn carry(inner: &Arc<Inner>, kind: Kind, way: &Way, seen: &Leadership, bat
     };
     settle(inner, &lane.queue, batch, fate).await;
     if overtaken {
-        // It may have put something back.
+        // `settle` may have requeued writes.
         begin(inner, kind);
     }
     overtaken
 }
 
-/// Waits until something about who leads differs from this.
+/// Waits until the leadership differs from `seen`.
 async fn changed(inner: &Inner, seen: &Leadership) {
     match inner.node() {
         Some(node) => drop(node.leadership_changed(seen).await),
@@ -136,11 +136,11 @@ async fn changed(inner: &Inner, seen: &Leadership) {
     }
 }
 
-/// Waits until there is a way; answers meanwhile who has waited long enough. `None`: nobody waits
-/// any more.
+/// Waits until writes have a destination, and fails those that time out meanwhile. Returns `None`
+/// if no writes are left.
 async fn way(inner: &Inner, queue: &Queue) -> Option<(Way, Leadership)> {
     loop {
-        // Enlisted before the look, so that a clock that comes in between isn't missed.
+        // Register before checking, so that a clock that is set in between isn't missed.
         let mut clock_came = std::pin::pin!(inner.clock_came.notified());
         clock_came.as_mut().enable();
         if inner.stopping.is_stopping() {
@@ -174,8 +174,8 @@ async fn way(inner: &Inner, queue: &Queue) -> Option<(Way, Leadership)> {
     }
 }
 
-/// Takes the next batch. Groups that waited too long are answered, and those that may not be
-/// forwarded.
+/// Takes the next batch. Fails the groups that have timed out, and those that would be forwarded
+/// twice.
 fn gather(kind: Kind, queue: &Queue, way: &Way) -> Vec<Group> {
     let now = Instant::now();
     let waited = WRITE_QUEUE.row(match kind {
@@ -189,7 +189,7 @@ fn gather(kind: Kind, queue: &Queue, way: &Way) -> Vec<Group> {
         if stranded || group.deadline <= now {
             group.answer(Err(WriteError::NoLeader));
         } else {
-            // Its patience began when it came.
+            // The deadline was set to `PATIENCE` after the group arrived.
             waited.took(PATIENCE.saturating_sub(group.deadline - now));
             batch.push(group);
         }
@@ -236,8 +236,7 @@ async fn send(inner: &Inner, way: &Way, batch: &[Group]) -> Fate {
         Way::There(leader) => {
             let last = batch.iter().map(|group| group.deadline).max().unwrap_or_else(Instant::now);
             let left = last.saturating_duration_since(Instant::now()).max(FORWARD_TIME_MIN);
-            // By mistake an answer is waited for too briefly, and what may have been done is sent
-            // again.
+            // Injected bug: times out too early, and resends writes that may have been applied.
             #[cfg(madsim)]
             let (left, twice) = match ringfence_probes::on(ringfence_probes::Bug::ForwardedTwice) {
                 true => (left / 8, true),
@@ -269,20 +268,19 @@ async fn send(inner: &Inner, way: &Way, batch: &[Group]) -> Fate {
         }
     };
     match fate {
-        // A peer that counts differently is not to be trusted with who gets which reply.
+        // With the wrong number of replies, they can't be matched to their callers.
         Fate::Done(replies, _) if replies.len() != count => Fate::Unknown,
         fate => fate,
     }
 }
 
-/// Where another member does what these groups want, in their traces.
+/// Starts a forwarding span in each trace of the batch.
 fn forwarded(batch: &[Group]) -> Vec<TraceSpan> {
     let spans = batch.iter().flat_map(|group| &group.spans);
     spans.filter_map(|span| span.trace().span(std::time::Instant::now())).collect()
 }
 
-/// Tells where the time went of a batch that left then: in the traces, and in the log what was
-/// slow.
+/// Records a batch's queue and commit times in its traces, and logs slow writes.
 #[cfg(not(madsim))]
 fn note_times(inner: &Inner, batch: &[Group], left: Instant, commit: Duration, way: slow::Way) {
     for group in batch {

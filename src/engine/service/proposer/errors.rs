@@ -1,28 +1,29 @@
-//! Why a write has no reply of the state, sorted by what the caller can do.
+//! The reasons why a write got no reply from the state, grouped by what the caller can do.
 
 use ringfence_core::Refusal;
 
-/// In the replies of one member to another a full state is a refusal with this name, which members
-/// of earlier versions pass on to clients as it is.
+/// The name of the refusal by which members report a full state to each other. Older members pass
+/// it on to clients unchanged.
 const STATE_MEMORY: &str = "the state's memory";
 
 /// Why a write has no reply of the state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// No leader could be reached in time. Surely not done: ask again.
+    /// No leader could be reached in time. The write wasn't applied: retry.
     #[error("no leader could be reached in time; nothing was done")]
     NoLeader,
-    /// It may be done, now or later, or never. A request with an id can be sent again as it is.
+    /// The write may have been applied, or may be later. A request with an id can be resent
+    /// unchanged.
     #[error("it is not known whether the write was done")]
     Unknown,
-    /// Too much waits here already. Surely not done: ask again after this time.
+    /// The queue is full. The write wasn't applied: retry after this time.
     #[error("too many writes wait; nothing was done")]
     Overloaded {
         /// When to ask again, in milliseconds.
         retry_after_ms: u64,
     },
-    /// The state has no room for more keys and values. Surely not done, and no use to ask again
-    /// before some are deleted.
+    /// The state has no room for more keys and values. The write wasn't applied, and a retry fails
+    /// until keys are deleted.
     #[error("the state is full: {actual} bytes of at most {limit}; nothing was done")]
     StateFull {
         /// The most bytes that the state may take.
@@ -30,7 +31,7 @@ pub enum WriteError {
         /// The bytes that it takes.
         actual: u64,
     },
-    /// This member stops. Surely not done: ask another one.
+    /// This member is stopping. The write wasn't applied: ask another member.
     #[error("this member is stopping; nothing was done")]
     Stopping,
 }

@@ -1,4 +1,4 @@
-//! A consensus that a test plays, and what is built on it.
+//! A fake consensus that tests control, with a proposer and a reader on top.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use tokio::{
 use super::{Proposer, Replies};
 use crate::{reader::Reader, state_bound::StateBound};
 
-/// A member whose log is never lost and whose leadership and failures are what the test says.
+/// A member that never loses its log. The test sets its leadership and its failures.
 pub struct Fake {
     pub replica: Arc<Replica>,
     pub leadership: Mutex<Leadership>,
@@ -27,7 +27,7 @@ pub struct Fake {
     pub gate: Semaphore,
     pub entries: Mutex<Vec<Entry>>,
     pub forwarded: Mutex<Vec<(u64, usize)>>,
-    /// Members that never answer what is forwarded to them.
+    /// Members that never answer forwarded writes.
     pub mute: Mutex<Vec<u64>>,
     pub read_rounds: Mutex<usize>,
 }
@@ -115,12 +115,12 @@ impl Fake {
 }
 
 pub const NOBODY: Leadership = Leadership { term: 1, leader: None, is_me: false, cut_off: false };
-/// It led, and no majority answers it.
+/// A former leader that no majority answers.
 pub const CUT_OFF: Leadership = Leadership { term: 1, leader: None, is_me: false, cut_off: true };
 pub const ME: Leadership = Leadership { term: 1, leader: Some(1), is_me: true, cut_off: false };
 pub const OTHER: Leadership = Leadership { term: 1, leader: Some(2), is_me: false, cut_off: false };
 
-/// The size limit of its history.
+/// The size limit of the fake's history.
 pub const HISTORY_BYTES_MAX: u64 = 1 << 20;
 
 /// The parts that run on the fake.
@@ -131,13 +131,13 @@ pub struct World {
     pub stopping: Stopping,
 }
 
-/// A server's way of writes and reads on a consensus that begins like this, and lets so many
-/// proposals pass.
+/// Builds a proposer and a reader on a fake that starts with this leadership, and admits `permits`
+/// proposals.
 pub fn world(leadership: Leadership, permits: usize) -> World {
     bounded(leadership, permits, StateBound::default())
 }
 
-/// The same, with a bound for the state.
+/// As `world`, with a limit for the state's size.
 pub fn bounded(leadership: Leadership, permits: usize, bound: StateBound) -> World {
     let replica = Replica::new();
     let fake = Arc::new(Fake {

@@ -20,16 +20,17 @@ pub const PATIENCE: Duration = Duration::from_secs(5);
 pub enum Asker {
     /// A user of this member; the name is empty for anonymous callers.
     Principal(String),
-    /// Other members, and this one for itself. Their users have taken turns there.
+    /// Writes that other members forward, and this member's own. Users have already taken turns on
+    /// their member.
     Members,
 }
 
 impl Asker {
-    /// Nobody in particular.
+    /// The anonymous user.
     pub const NOBODY: Self = Self::Principal(String::new());
 }
 
-/// How much waits, or may.
+/// The size of queued writes, or a limit for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     /// Requests.
@@ -39,12 +40,12 @@ pub struct Size {
 }
 
 impl Size {
-    /// Neither is above this.
+    /// Whether both counts are within `most`.
     pub fn is_within(self, most: Self) -> bool {
         self.requests <= most.requests && self.bytes <= most.bytes
     }
 
-    /// How much of a budget it takes, requests and bytes together, to compare with others.
+    /// This size's share of a budget, requests and bytes combined. Useful only for comparisons.
     pub fn share_of(self, budget: Self) -> usize {
         self.requests * budget.bytes + self.bytes * budget.requests
     }
@@ -83,20 +84,19 @@ pub type Replies = Vec<Result<Reply, Refusal>>;
 
 /// The requests of one call.
 pub struct Group {
-    /// In order.
+    /// The requests, in order.
     pub requests: Vec<Request>,
-    /// About how many bytes they are.
+    /// Their approximate size in bytes.
     pub bytes: usize,
-    /// In whose line they wait.
+    /// The owner of the line that the group waits in.
     pub asker: Asker,
-    /// A second application of them would change nothing, so an unknown outcome is answered by
-    /// doing it again.
+    /// The requests are idempotent, so the proposer retries them after an unknown outcome.
     pub repeatable: bool,
-    /// An attempt may have been done: from then on nobody can say that nothing was.
+    /// An attempt may have been applied, so no later answer may claim that nothing was.
     pub maybe_done: bool,
-    /// Until then a leader is looked for.
+    /// When the proposer stops waiting for a leader.
     pub deadline: Instant,
-    /// Of the traces that it belongs to.
+    /// One span for each trace that the group belongs to.
     pub spans: Vec<TraceSpan>,
     /// Sends the answer to the caller.
     pub answer: oneshot::Sender<Result<Replies, WriteError>>,
@@ -122,18 +122,18 @@ impl Group {
         }
     }
 
-    /// Another member forwarded them because this one leads: they go no further from here.
+    /// Whether the group was sent to this member as the leader. It must not be forwarded again.
     pub fn is_forwarded(&self) -> bool {
         self.asker == Asker::Members
     }
 
-    /// How much it is.
+    /// The group's size.
     pub fn size(&self) -> Size {
         Size { requests: self.requests.len(), bytes: self.bytes }
     }
 
-    /// Answers it. Nobody may be waiting any more. If an attempt may have been done, an answer that
-    /// speaks of the last one alone becomes [`WriteError::Unknown`].
+    /// Sends the answer, if the caller still waits. If an earlier attempt may have been applied, an
+    /// answer that covers only the last attempt becomes [`WriteError::Unknown`].
     pub fn answer(self, answer: Result<Replies, WriteError>) {
         let full = |replies: &Replies| {
             replies.iter().filter_map(|reply| reply.as_ref().err()).find_map(WriteError::of_refusal)
@@ -156,7 +156,8 @@ impl Group {
             Err(WriteError::Unknown) => false,
         };
         let answer = if self.maybe_done && last_alone { Err(WriteError::Unknown) } else { answer };
-        // By mistake, a member that has tried until the deadline says that nothing was done.
+        // Injected bug: a member that has retried until the deadline claims that nothing was
+        // applied.
         #[cfg(madsim)]
         let answer = match ringfence_probes::on(ringfence_probes::Bug::LostAnswerForgotten) {
             true if self.repeatable && self.deadline <= Instant::now() => answer.or(Err(WriteError::NoLeader)),
@@ -169,8 +170,8 @@ impl Group {
     }
 }
 
-/// A refusal that an attempt gets although one before it was done: what was remembered of that is
-/// gone, or isn't asked for any more.
+/// Whether a retry can get this refusal although an earlier attempt was applied, because the stored
+/// reply is gone or isn't looked up.
 fn forgotten(refusal: &Refusal) -> bool {
     matches!(
         refusal,
@@ -182,7 +183,7 @@ fn forgotten(refusal: &Refusal) -> bool {
     )
 }
 
-/// Doing it twice gives what doing it once gives, in state and in reply.
+/// Whether applying the request twice gives the same state and reply as applying it once.
 fn repeatable(request: &Request) -> bool {
     request.id.is_some()
         || matches!(request.command, Command::OpenSession(_) | Command::RenewSessions { .. } | Command::Claim(_))

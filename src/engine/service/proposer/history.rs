@@ -1,5 +1,5 @@
-//! Keeps history within its bytes: the leader has the oldest changes compacted, as an operator
-//! could, so that members don't fill their memory with versions that were replaced long ago.
+//! Keeps history within its size limit. The leader compacts the oldest changes, as an operator
+//! could, so that old versions don't fill the members' memory.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use ringfence_core::{Caller, Command, Request, query::Excess};
 
 use super::{dispatch::submit, group::Asker, inner::Inner};
 
-/// Revisions that one compaction gives up: each member is at it for about half a millisecond, in
+/// The number of revisions in one compaction. It takes each member about half a millisecond, in
 /// which nothing else is applied.
 const REVISIONS_PER_STEP: usize = 512;
 
@@ -16,7 +16,7 @@ const REVISIONS_PER_STEP: usize = 512;
 pub(super) async fn shorten(inner: &Arc<Inner>) {
     let excess = Excess { bytes_max: inner.history_bytes_max, revisions_max: REVISIONS_PER_STEP };
     while let Ok(Some(revision)) = inner.replica.read(&excess) {
-        // Through the lanes, so that it goes along with what others write.
+        // Use the lanes, so that the compaction shares an entry with other writes.
         let rules = inner.replica.rules().rules;
         let by = (rules > 0).then(|| Caller { rules, ..Caller::default() });
         let compaction = Request { by, ..Command::Compact { revision }.into() };

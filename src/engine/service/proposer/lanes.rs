@@ -1,27 +1,27 @@
 //! Lanes: one for each kind of write, with a queue, a budget and runners of its own, so that a
 //! flood of one kind never holds up the others.
 //!
-//! Bulkheads, as ships have them: the name and the idea are those of Nygard's "Release It!". Within
-//! a lane each user's writes keep their order, and users take turns. Beyond that there is no order,
-//! and none is needed: what must come after something else is asked when that is answered.
+//! This is the bulkhead pattern from Nygard's "Release It!". Within a lane each user's writes keep
+//! their order, and users take turns. Beyond that there is no order, and none is needed: a client
+//! sends a dependent write only after the first is answered.
 
 use parking_lot::Mutex;
 use ringfence_core::{Command, Op, Request, Txn};
 
 use super::{group::Size, queue::Queue};
 
-/// Entries of one lane on the way at the same time, at most.
+/// Maximum number of a lane's entries in flight.
 pub const RUNNERS_MAX: usize = 4;
 
 /// The purpose of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// Keeps leases, or gives them back: renewals, sessions that are closed.
+    /// Renewals, attachments and closings of sessions.
     Lease,
     /// Locks and elections: claims, and everything that is done with them. A claim and its release
     /// stay in order.
     Claim,
-    /// Keys; and sessions that are opened, since nobody relies on them yet.
+    /// Key writes, and the opening of sessions, which no client relies on yet.
     Data,
 }
 
@@ -29,7 +29,7 @@ impl Kind {
     /// All kinds.
     pub const ALL: [Self; 3] = [Self::Lease, Self::Claim, Self::Data];
 
-    /// Of requests that go together: the kind that may wait longest.
+    /// The kind of a group: the least urgent kind among its requests.
     pub fn of(requests: &[Request]) -> Self {
         requests.iter().map(|request| Self::of_command(&request.command)).max().unwrap_or(Self::Data)
     }
@@ -42,7 +42,8 @@ impl Kind {
             | Command::ForceRelease { .. }
             | Command::SetPermits { .. }
             | Command::Proclaim { .. } => Self::Claim,
-            // etcd's clients take locks so, and Redis' clients renew them so.
+            // etcd clients take locks with such transactions, and Redis clients renew locks with
+            // them.
             Command::Txn(txn) if txn.joins_queue() || only_moves_ends(txn) => Self::Claim,
             Command::Txn(_)
             | Command::Tree(_)
@@ -55,9 +56,9 @@ impl Kind {
         }
     }
 
-    /// The size of this lane's queue on one member. Requests: more than ten thousand clients with
-    /// one write each; beyond it a client is better told to come later than kept. Bytes: a flood of
-    /// large values can't take the memory, and claims and renewals are small.
+    /// The size limit of this lane's queue on one member. The request limit allows more than ten
+    /// thousand clients one write each; beyond that, clients should retry later. The byte limit
+    /// keeps large values from filling the memory; claims and renewals are small.
     pub(super) fn budget(self) -> Size {
         let bytes = match self {
             Self::Lease | Self::Claim => 16 << 20,
@@ -87,7 +88,7 @@ impl Lane {
         Self { queue: Queue::new(budget), runners: Mutex::default() }
     }
 
-    /// Counts one runner more, if it has something to do.
+    /// Adds a runner if there is work for it.
     pub fn begin_runner(&self) -> bool {
         let mut runners = self.runners.lock();
         let wanted = self.wants_runner(*runners);
@@ -95,8 +96,8 @@ impl Lane {
         wanted
     }
 
-    /// Counts one runner less, unless it has something to do. Under the lock, so that a write that
-    /// comes now either is seen here or finds room for a runner of its own.
+    /// Removes a runner unless there is work for it. Checked under the lock, so that a new write is
+    /// either seen here or starts its own runner.
     pub fn end_runner(&self) -> bool {
         let mut runners = self.runners.lock();
         let ends = !self.wants_runner(*runners - 1);
@@ -104,15 +105,14 @@ impl Lane {
         ends
     }
 
-    /// Counts one runner less, whatever there is to do: it has to wait for something that the
-    /// others needn't wait for.
+    /// Removes a runner even if there is work, because it waits for an old leader.
     pub fn leave_runner(&self) {
         *self.runners.lock() -= 1;
     }
 
-    /// Whether there is something to do beside so many others. Writes that arrive while an entry is
-    /// in flight leave together afterwards, since each entry costs a sync on every member. They
-    /// leave at once only if they fill an entry.
+    /// Whether there is work for one more runner besides `others`. Writes that arrive while an
+    /// entry is in flight leave together afterwards, since each entry costs a sync on every member.
+    /// They leave at once only if they fill an entry.
     fn wants_runner(&self, others: usize) -> bool {
         match others {
             0 => !self.queue.is_empty(),

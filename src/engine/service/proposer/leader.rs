@@ -13,16 +13,16 @@ use super::{
     inner::Inner,
 };
 
-/// While sessions exist the state's clock is moved at least so often, whether or not anything is
-/// written. A new leader starts from the clock in the log, so what the clock had run beyond it is
-/// added to the lease of a dead client; this bounds it.
+/// While sessions exist, the leader advances the state's clock at least this often, even without
+/// writes. A new leader starts from the clock in the log, so this bounds the time that a leader
+/// change adds to a dead client's lease.
 const TICK_MS_MAX: u64 = 1000;
-/// Longest time between two looks at the deadlines: half of the shortest TTL, so that no new
+/// The longest time between two checks of the deadlines: half of the shortest TTL, so that no new
 /// session is missed.
 const LOOK_MS_MAX: u64 = 250;
-/// The same while keys have ends, which may be much shorter than a TTL.
+/// The same limit while keys have expiry times, which may be much shorter than a TTL.
 const LOOK_MS_MAX_WITH_ENDS: u64 = 25;
-/// How long is waited after a failure, unless the leader changes sooner.
+/// The pause after a failure, unless the leader changes sooner.
 const BACK_OFF: Duration = Duration::from_millis(50);
 
 /// Runs as long as the server does.
@@ -60,8 +60,8 @@ async fn lead(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, seen: Leadership, a
     }
 }
 
-/// Waits until all that was in the log before is applied here, and starts the clock from there.
-/// `again`: this node has led in this term before.
+/// Waits until this node has applied all earlier entries, and starts the clock from there. `again`:
+/// this node has led in this term before.
 async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: bool) -> Arc<Clock> {
     #[cfg(madsim)]
     let again = again && {
@@ -69,8 +69,8 @@ async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: b
         !ringfence_probes::on(ringfence_probes::Bug::ClockSetBack)
     };
     loop {
-        // Its proposals from a time without a majority may be committed only now, with later
-        // stamps: an entry behind them waits for that.
+        // Proposals from the time without a majority may commit only now, with later stamps. An
+        // empty entry behind them waits for that.
         if again && let Err(error) = node.propose(Entry { wall_ms: wall_ms(), ..Entry::default() }).await {
             tracing::debug!(term, %error, "not yet confirmed as leader again");
             sleep(BACK_OFF).await;
@@ -93,7 +93,7 @@ async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: b
     }
 }
 
-/// By mistake the clock isn't carried over: each leader's begins anew.
+/// Injected bug: each leader restarts the clock at 0.
 #[cfg(madsim)]
 fn carried_over(inner: &Inner, state_ms: u64) -> u64 {
     if inner.replica.read(&Stats).is_ok_and(|stats| stats.sessions > 0) {
@@ -102,7 +102,7 @@ fn carried_over(inner: &Inner, state_ms: u64) -> u64 {
     if ringfence_probes::on(ringfence_probes::Bug::LeaseNotCarriedOver) { 0 } else { state_ms }
 }
 
-/// Looks at the clock, so that a pause of this process is noticed. Never ends.
+/// Reads the clock regularly, to detect pauses of this process. Never ends.
 async fn pulse(clock: &Clock) {
     let mut paused = clock.paused();
     loop {

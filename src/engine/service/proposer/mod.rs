@@ -67,9 +67,9 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    /// A proposer without a node: writes are answered [`WriteError::NoLeader`] until
-    /// [`Proposer::start`]. Where this node leads, it has history compacted that takes more than
-    /// `history_bytes_max`, and keeps the state within its bound.
+    /// Creates a proposer without a node: writes fail with [`WriteError::NoLeader`] until
+    /// [`Proposer::start`]. As the leader it compacts history beyond `history_bytes_max`, and keeps
+    /// the state within `bound`.
     pub fn new(replica: Arc<Replica>, stopping: Stopping, history_bytes_max: u64, bound: StateBound) -> Self {
         Self {
             inner: Arc::new(Inner {
@@ -90,20 +90,21 @@ impl Proposer {
         }
     }
 
-    /// Begins to work on this node, until the server stops. Call it once, within the runtime.
+    /// Starts the background tasks, which run until the server stops. Call it once, within the
+    /// runtime.
     pub fn start(&self, node: Arc<dyn Consensus>) {
         self.inner.consensus.set(node.clone());
         tokio::spawn(leader::run(self.inner.clone(), node));
         tokio::spawn(renewals::run(self.inner.clone(), self.renewals.clone()));
     }
 
-    /// Has writes and reads that take longer logged; 0: none.
+    /// Logs writes and reads that take longer than this. 0 turns that off.
     #[cfg(not(madsim))]
     pub fn log_slower_than_ms(&self, limit_ms: u64) {
         self.inner.slow.set_limit_ms(limit_ms);
     }
 
-    /// Where slow requests are logged, for the reader.
+    /// The slow-request log, for the reader.
     #[cfg(not(madsim))]
     pub(crate) fn slow_log(&self) -> Arc<SlowLog> {
         self.inner.slow.clone()
@@ -119,27 +120,27 @@ impl Proposer {
         self.inner.acknowledged.clone()
     }
 
-    /// Where consensus is, for the reader.
+    /// The consensus slot, for the reader.
     pub fn consensus(&self) -> ConsensusSlot {
         self.inner.consensus.clone()
     }
 
-    /// Proposes these requests, one after the other in one entry, and waits until they are applied:
-    /// here if this node leads, else on the leader. One reply for each.
+    /// Proposes these requests in order in one entry, and waits until the leader has applied them.
+    /// Returns one reply for each.
     ///
-    /// A leader is looked for up to [`PATIENCE`]; the answer comes at the latest so much later,
-    /// plus raft's own time limit for a quorum. Dropping the future doesn't take the requests back.
+    /// It waits up to [`PATIENCE`] for a leader, plus raft's own timeout for a quorum. Dropping the
+    /// future doesn't cancel the requests.
     ///
     /// # Errors
-    /// See [`WriteError`], which says whether they may be done all the same.
+    /// See [`WriteError`], which says whether they may have been applied.
     pub async fn propose(&self, requests: Vec<Request>) -> Result<Replies, WriteError> {
         submit(&self.inner, requests, Asker::NOBODY, Vec::new()).await
     }
 
-    /// As [`Proposer::propose`], of one request.
+    /// As [`Proposer::propose`], for one request.
     ///
     /// # Errors
-    /// As there.
+    /// See [`WriteError`].
     pub async fn propose_one(&self, request: Request) -> Result<Result<Reply, Refusal>, WriteError> {
         let mut replies = self.propose(vec![request]).await?;
         replies.pop().ok_or(WriteError::Unknown)
@@ -163,7 +164,7 @@ impl Proposer {
         self.propose_forwarded(requests, &[]).await
     }
 
-    /// The same for what others forward, in these traces.
+    /// As `propose_here`, for requests that other members forward with these trace contexts.
     pub(crate) async fn propose_forwarded(
         &self,
         requests: Vec<Request>,
@@ -173,12 +174,12 @@ impl Proposer {
         submit(&self.inner, requests, Asker::Members, spans).await
     }
 
-    /// Renews these sessions, together with others that are asked for soon after. The rules at this
-    /// revision allow that; 0: there are none. Cancel safe: what was asked may be done all
-    /// the same.
+    /// Renews these sessions, in a batch with other renewals. `rules` is the revision of the access
+    /// rules that allowed it, or 0 without rules. Cancel safe, but the renewal may still be
+    /// applied.
     ///
     /// # Errors
-    /// See [`WriteError`]. [`WriteError::Unknown`] says nothing about the sessions: ask again.
+    /// See [`WriteError`]. After [`WriteError::Unknown`] the sessions' state is unknown: retry.
     pub async fn renew(&self, ids: Vec<SessionId>, rules: u64) -> Result<Result<Renewed, Refusal>, WriteError> {
         if self.inner.stopping.is_stopping() {
             return Err(WriteError::Stopping);
@@ -187,7 +188,7 @@ impl Proposer {
     }
 }
 
-/// Spans of writes that come now in these traces.
+/// Starts a write span in each of these traces.
 fn spans(traces: impl IntoIterator<Item = Trace>) -> Vec<TraceSpan> {
     traces.into_iter().filter_map(|trace| trace.span(std::time::Instant::now())).collect()
 }

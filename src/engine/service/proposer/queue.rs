@@ -1,6 +1,6 @@
 //! Writes that wait to be proposed, and how they are gathered into one entry.
 //!
-//! A *group* is what one call brought: its requests stay together, in their order. Each user's
+//! A *group* holds the requests of one call, which stay together, in their order. Each user's
 //! groups leave in order, and users [take turns](super::turns). A group that surely wasn't done
 //! goes back to the front.
 
@@ -17,8 +17,8 @@ use super::{
     turns::Turns,
 };
 
-/// Requests of one entry. Larger ones are hardly cheaper by the request, and whatever else is
-/// urgent waits behind those that are on the way.
+/// Maximum number of requests in one entry. Larger entries are barely cheaper per request, and
+/// urgent writes wait behind the entries in flight.
 pub const ENTRY_REQUESTS_MAX: usize = 128;
 /// Bytes of one entry, unless a single group has more: a few milliseconds of a network of 1 Gbit/s,
 /// far below an election's time-out.
@@ -36,12 +36,12 @@ pub struct Queue {
 struct Waiting {
     turns: Turns,
     delay: BatchDelay,
-    /// Requests that somebody waits for.
+    /// The number of queued requests that a runner waits for.
     wanted: Option<usize>,
 }
 
 impl Queue {
-    /// An empty one.
+    /// Creates an empty queue with this size limit.
     pub fn new(budget: Size) -> Self {
         Self { budget, waiting: Mutex::default(), assembled: Notify::new() }
     }
@@ -84,7 +84,7 @@ impl Queue {
         waiting.delay.answered(requests, unblocked, others, Instant::now());
     }
 
-    /// Waits for those who were answered just now to come back, where that pays: see
+    /// Waits for the callers that were just answered to write again, if that pays off: see
     /// [`BatchDelay`]. Cancel safe.
     pub async fn assemble(&self) {
         loop {
@@ -123,12 +123,12 @@ impl Queue {
         if waiting.turns.iter().any(&matches) { waiting.turns.take_where(matches) } else { Vec::new() }
     }
 
-    /// When the first of the waiting groups gives up.
+    /// The earliest deadline of the queued groups.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.waiting.lock().turns.iter().map(|group| group.deadline).min()
     }
 
-    /// One entry can't hold more than what waits.
+    /// Whether the queued writes fill an entry.
     pub fn fills_an_entry(&self) -> bool {
         let size = self.waiting.lock().turns.size();
         size.requests >= ENTRY_REQUESTS_MAX || size.bytes >= ENTRY_BYTES_MAX

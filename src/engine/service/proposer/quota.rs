@@ -1,14 +1,13 @@
-//! Keeps the state within its [bound](StateBound): the leader refuses what would make it larger,
-//! before that comes into the log.
+//! Keeps the state within its [bound](StateBound). The leader refuses requests that would exceed
+//! it, before they enter the log.
 //!
-//! Close to the bound each request is tried on a clone of the state, which tells exactly what it
-//! would take: a put over a value as large takes nothing, and neither does what a comparison keeps
-//! from being done, nor a retry. Requests in flight count until they are applied, so that many
-//! writers don't pass the bound together. Far from it nothing is tried or counted.
+//! Near the bound the leader applies each request to a clone of the state, to measure its exact
+//! growth. Overwriting a value of the same size adds nothing, and neither does a failed comparison
+//! or a retry. Requests in flight count until they are applied, so that concurrent writers can't
+//! exceed the bound together. Far from the bound nothing is measured.
 //!
-//! Renewals, and requests that free memory, are always allowed. Locks, elections and sessions have
-//! some more room than keys, so that those who coordinate go on where somebody else filled the
-//! state.
+//! Renewals, and requests that free memory, are always allowed. Locks, elections and sessions get
+//! extra room, so that coordination continues when another client has filled the state with keys.
 
 use std::{
     collections::BTreeSet,
@@ -30,19 +29,20 @@ use tokio::time::sleep;
 use super::{PATIENCE, Replies, WriteError};
 use crate::state_bound::{Bound, StateBound};
 
-/// All that can be on its way at once: so far from the bound nothing needs to be counted.
+/// The most bytes that can be in flight at once. Further from the bound than this, nothing needs to
+/// be counted.
 const UNCOUNTED_BYTES: u64 = 64 << 20;
 
-/// See the module.
+/// Refuses the requests that the state has no room for.
 pub struct Quota {
     bound: StateBound,
     replica: Arc<Replica>,
     underway: Arc<Mutex<Underway>>,
-    /// Something was refused, and there is no room yet.
+    /// A request was refused, and the state has had no room since.
     full: AtomicBool,
 }
 
-/// A request's own number, with its session.
+/// A request's session and sequence number.
 type Id = (SessionId, u64);
 
 /// Requests that were let through close to the bound, and whose outcome isn't known.
@@ -72,15 +72,15 @@ impl Drop for Reserved {
 /// The requests of an entry, of which some may have been refused.
 #[derive(Default)]
 pub struct Admitted {
-    /// Those that may go into the log, in their order.
+    /// The admitted requests, in order.
     pub requests: Vec<Request>,
-    /// The places of the others, in order, and why.
+    /// The positions of the refused requests, in order, with their refusals.
     refused: Vec<(usize, Refusal)>,
     reserved: Option<Reserved>,
 }
 
 impl Admitted {
-    /// The replies to all requests, where these are those to the ones that went into the log.
+    /// Merges the refusals into the replies of the admitted requests.
     pub fn replies(&self, mut replies: Replies) -> Replies {
         let refused = self.refused.iter();
         #[cfg(madsim)]
@@ -91,7 +91,8 @@ impl Admitted {
         replies
     }
 
-    /// Nobody knows whether they will be applied: they count for as long as that is likely.
+    /// Keeps the reservation after an unknown outcome, while the requests are still likely to be
+    /// applied.
     pub fn outcome_unknown(self) {
         if let Some(reserved) = self.reserved {
             tokio::spawn(async move {
@@ -102,7 +103,7 @@ impl Admitted {
     }
 }
 
-/// By mistake, the refusals are put among the replies from the last to the first.
+/// Injected bug: merges the refusals into the replies in reverse order.
 #[cfg(madsim)]
 fn in_some_order<T>(mut refused: Vec<T>, replies: &Replies) -> Vec<T> {
     if refused.len() > 1 && !replies.is_empty() {
@@ -115,12 +116,12 @@ fn in_some_order<T>(mut refused: Vec<T>, replies: &Replies) -> Vec<T> {
 }
 
 impl Quota {
-    /// Of what this replica holds.
+    /// Creates the quota for this replica's state.
     pub fn new(replica: Arc<Replica>, bound: StateBound) -> Self {
         Self { bound, replica, underway: Arc::default(), full: AtomicBool::new(false) }
     }
 
-    /// Sorts out what the state has no room for.
+    /// Splits requests into admitted ones and those that the state has no room for.
     pub fn admit(&self, requests: Vec<Request>) -> Admitted {
         let used = self.replica.memory().total();
         match self.bound.now().filter(|bound| used.saturating_add(UNCOUNTED_BYTES) > bound.bytes) {
@@ -139,7 +140,7 @@ impl Quota {
         let mut admitted = Admitted::default();
         for (place, request) in requests.into_iter().enumerate() {
             let (after, growth) = tried(&state, &request);
-            // A retry of what is on its way gets the answer of that.
+            // Admit a retry of a request in flight: it gets the first attempt's reply.
             let id = request.id.map(|id| (id.session, id.sequence));
             let is_known = id.is_some_and(|id| underway.ids.contains(&id));
             let limit = growth.limit(&request.command, bound.bytes);
@@ -175,11 +176,11 @@ impl Quota {
 
 /// A request's effect on the state's memory.
 struct Growth {
-    /// All that the state would take then.
+    /// The state's size after the request, in bytes.
     total: u64,
-    /// So much more than before.
+    /// The growth in bytes.
     bytes: u64,
-    /// Live keys would take more, or less.
+    /// Whether the live keys grow or shrink.
     keys: std::cmp::Ordering,
 }
 
@@ -204,7 +205,7 @@ impl Growth {
     }
 }
 
-/// The state after a request, and what that changed.
+/// Applies a request to a clone of the state, and returns the clone and its growth.
 fn tried(state: &State, request: &Request) -> (State, Growth) {
     let memory = |state: &State| state.read(&Memory).unwrap_or_default();
     let mut after = state.clone();

@@ -50,7 +50,8 @@ fn is_full<T: std::fmt::Debug>(answer: &Result<T, WriteError>) -> bool {
     matches!(answer, Err(WriteError::StateFull { limit: BOUND, .. }))
 }
 
-/// A leader whose state takes no further key, and how many it has: `0`, `1` and so on.
+/// Returns a leader whose state is full, and the number of its keys, which are named `0`, `1` and
+/// so on.
 async fn full() -> (World, usize) {
     let world = bounded(ME, 1 << 20, StateBound::new(1, Some(BOUND), 0));
     let open = Command::OpenSession(OpenSession::new(SessionId(7), 10_000, ""));
@@ -66,7 +67,7 @@ async fn full() -> (World, usize) {
 }
 
 #[tokio::test]
-async fn keys_are_refused_until_there_is_room_and_what_needs_none_never_is() {
+async fn a_full_state_refuses_only_writes_that_grow_it() {
     let (world, keys) = full().await;
     let ask = async |request: Request| world.proposer.propose_one(request).await;
     assert!(keys > 40 && world.fake.replica.memory().total() <= BOUND);
@@ -123,7 +124,7 @@ async fn many_writers_do_not_pass_the_bound_together() {
 }
 
 #[tokio::test]
-async fn a_retry_of_what_was_done_is_never_called_not_done() {
+async fn a_retry_of_an_applied_write_gets_its_reply_in_a_full_state() {
     let (world, _) = full().await;
     let id = Some(RequestId { session: SessionId(7), sequence: 1 });
     let write = Request { id, ..put("0", 1) };
@@ -134,7 +135,7 @@ async fn a_retry_of_what_was_done_is_never_called_not_done() {
 }
 
 #[tokio::test]
-async fn another_member_hears_of_each_request_and_tells_its_own_clients() {
+async fn forwarded_requests_each_get_their_own_state_full_refusal() {
     let (world, _) = full().await;
     let forwarded =
         vec![put("new", VALUE_BYTES), txn(vec![delete("0")]), put("new", VALUE_BYTES), put("newer", 1 << 15)];

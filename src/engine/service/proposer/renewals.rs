@@ -1,9 +1,9 @@
-//! Renewals. One that comes alone leaves at once, and those that come while it is on its way leave
-//! together when it has arrived.
+//! Batches session renewals. A lone renewal leaves at once, and those that arrive while it is in
+//! flight form the next batch.
 //!
-//! Where there are many sessions, renewals are gathered for longer: up to a tenth of the smallest
-//! TTL. So a few clients are answered within two rounds through the log, and ten thousand cost no
-//! more than two entries a second.
+//! With many sessions, renewals are gathered for longer: up to a tenth of the smallest TTL. So a
+//! few clients are answered within two rounds through the log, and ten thousand cost at most two
+//! entries a second.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -19,20 +19,20 @@ use tokio::{
 
 use super::{WriteError, dispatch::submit, group::Asker, inner::Inner};
 
-/// Below it, gathering the renewals of many sessions gains nothing.
+/// A shorter batching window gains nothing.
 const WINDOW_MS_MIN: u64 = 20;
-/// Above it, entries are so rare that they cost nothing.
+/// At this window, entries are already so rare that they cost nothing.
 const WINDOW_MS_MAX: u64 = 500;
-/// From so many sessions on, renewals are gathered for the whole window. Fewer make few entries
-/// anyway, and wait for a part of it.
+/// With this many sessions, renewals are gathered for the whole window. Fewer sessions cause few
+/// entries anyway, and wait proportionally less.
 const SESSIONS_MANY: u64 = 1000;
 /// Ids in one request: a quarter of what fits into an entry's bytes, and a few milliseconds of
 /// `apply`.
 const IDS_PER_REQUEST_MAX: usize = if limits::RENEWALS_MAX < 32_768 { limits::RENEWALS_MAX } else { 32_768 };
-/// Ids that may wait: each session once, at the most that there can be.
+/// Maximum number of queued ids: one for each possible session.
 const WAITING_IDS_MAX: usize = limits::SESSIONS_MAX;
-/// Requests on the way at the same time, where one takes longer than renewals may wait for it. When
-/// there is no leader the others wait here, gathered.
+/// Maximum number of batches in flight, when one takes longer than the window. Without a leader,
+/// further renewals gather in the queue.
 const UNDER_WAY_MAX: usize = 4;
 
 /// For each id that was asked for, in order: the TTL in milliseconds, or `None` if the session
@@ -41,7 +41,7 @@ pub type Renewed = Vec<Option<u64>>;
 
 struct Asked {
     ids: Vec<SessionId>,
-    /// Revision of the rules by which that is allowed.
+    /// The revision of the access rules that allowed the renewal.
     rules: u64,
     answer: oneshot::Sender<Result<Result<Renewed, Refusal>, WriteError>>,
 }
@@ -110,7 +110,7 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
         tokio::select! {
             biased;
             () = inner.stopping.wait() => break,
-            // A slower request is overtaken.
+            // Don't wait longer than the window for a slow batch.
             _ = timeout(most, others) => {}
         }
         let Ok(slot) = slots.clone().acquire_owned().await else {
@@ -128,11 +128,11 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
     drop(renewals.take());
 }
 
-/// How long renewals wait that come soon after others.
+/// The batching delays for renewals that closely follow others.
 struct Waits {
-    /// For more of them.
+    /// The time to wait for more renewals.
     least: Duration,
-    /// In all. `docs/guarantees.md` has it in the bound of leases, as the renewal window.
+    /// The longest total wait: the renewal window in the lease bound of `docs/guarantees.md`.
     most: Duration,
 }
 
@@ -145,12 +145,12 @@ impl Waits {
     }
 }
 
-/// Renews all these, and answers each who asked.
+/// Proposes these renewals, and answers each caller.
 async fn renew(inner: &Arc<Inner>, asked: Vec<Asked>) {
     let mut ids: Vec<SessionId> = asked.iter().flat_map(|asked| asked.ids.iter().copied()).collect();
     ids.sort_unstable();
     ids.dedup();
-    // If the oldest that somebody was let through by are still the newest, all were.
+    // Use the oldest rules revision: if that is still current, so is every caller's.
     let rules = asked.iter().map(|asked| asked.rules).min().unwrap_or_default();
     let by = (rules > 0).then(|| Caller { rules, ..Caller::default() });
     let requests = ids

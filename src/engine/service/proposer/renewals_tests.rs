@@ -1,4 +1,4 @@
-//! When renewals leave. Time is the test's own.
+//! Tests of renewal batching, on a paused clock.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::{
 
 use super::fake::{ME, World, world};
 
-/// A leader of so many sessions, which lets so many entries pass.
+/// A leader with this many sessions, which admits `permits` entries.
 fn with_sessions(sessions: u64, permits: usize) -> World {
     let world = world(ME, permits);
     let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 60_000, "")).into();
@@ -39,7 +39,7 @@ async fn settle() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_that_comes_alone_leaves_at_once() {
+async fn a_lone_renewal_leaves_at_once() {
     for sessions in [1, 10_000] {
         let world = with_sessions(sessions, 1 << 20);
         for _ in 0..3 {
@@ -52,7 +52,7 @@ async fn one_that_comes_alone_leaves_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn those_that_come_while_one_is_on_its_way_share_the_next_entry() {
+async fn renewals_that_arrive_while_one_is_in_flight_share_the_next_entry() {
     let world = with_sessions(20, 0);
     let renew = |id| {
         let proposer = world.proposer.clone();

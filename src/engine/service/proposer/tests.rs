@@ -1,4 +1,4 @@
-//! The proposer on a consensus that the test plays.
+//! Tests of the proposer on a fake consensus.
 
 use std::time::Duration;
 
@@ -106,7 +106,7 @@ async fn clients_that_write_again_at_once_leave_together_and_one_alone_leaves_at
         entry().await;
     }
     settle().await;
-    // The first of all had nobody to wait for, and is through before the others.
+    // The very first write leaves alone, so its client finishes before the others.
     assert_eq!(world.fake.batches(), [&[1][..], &[8; 19], &[7]].concat());
     join_all(clients).await;
     let alone = client(8, 3);
@@ -137,7 +137,7 @@ async fn an_entry_is_bounded_in_requests_and_in_bytes() {
 }
 
 #[tokio::test]
-async fn what_was_surely_not_done_is_done_later() {
+async fn a_write_that_was_certainly_not_applied_is_retried() {
     let world = world(ME, 1 << 20);
     world.fake.failures.lock().push_back((ProposeError::NotLeader { leader: None }, false));
     let reply = world.proposer.propose_one(put("a")).await.unwrap();
@@ -146,7 +146,7 @@ async fn what_was_surely_not_done_is_done_later() {
 }
 
 #[tokio::test]
-async fn what_may_have_been_done_is_not_done_again() {
+async fn a_write_that_may_have_been_applied_is_not_retried() {
     let world = world(ME, 1 << 20);
     world.fake.failures.lock().push_back((ProposeError::Unknown, true));
     assert_eq!(world.proposer.propose_one(put("a")).await, Err(WriteError::Unknown));
@@ -155,7 +155,7 @@ async fn what_may_have_been_done_is_not_done_again() {
 }
 
 #[tokio::test]
-async fn what_may_be_done_twice_is_done_again() {
+async fn an_idempotent_write_is_retried_after_an_unknown_outcome() {
     let world = world(ME, 1 << 20);
     world.proposer.propose_one(open(7)).await.unwrap().unwrap();
     world.fake.failures.lock().push_back((ProposeError::Unknown, true));
@@ -167,8 +167,8 @@ async fn what_may_be_done_twice_is_done_again() {
 }
 
 #[tokio::test]
-async fn what_may_have_been_done_is_never_called_not_done() {
-    // Its first attempt was done, nobody knows; then the server stops.
+async fn a_possibly_applied_write_is_never_reported_as_not_applied() {
+    // The first attempt is applied with an unknown outcome; then the server stops.
     let world = world(ME, 1 << 20);
     world.proposer.propose_one(open(7)).await.unwrap().unwrap();
     world.fake.failures.lock().push_back((ProposeError::Unknown, true));
@@ -181,7 +181,7 @@ async fn what_may_have_been_done_is_never_called_not_done() {
     world.fake.lead(NOBODY);
     world.stopping.stop();
     assert_eq!(waiting.await.unwrap(), Err(WriteError::Unknown));
-    // Or it waited too long for a leader.
+    // The same holds if the write times out while waiting for a leader.
     for (maybe_done, told) in [(false, WriteError::NoLeader), (true, WriteError::Unknown)] {
         let (answer, receiver) = oneshot::channel();
         let group = group::Group::new(vec![put("a")], Asker::NOBODY, Duration::ZERO, answer);
@@ -224,7 +224,7 @@ async fn a_follower_forwards_and_a_leader_does_not() {
 }
 
 #[tokio::test]
-async fn what_is_stuck_at_a_former_leader_holds_nobody_up() {
+async fn a_write_stuck_at_a_former_leader_blocks_no_others() {
     let world = world(OTHER, 1 << 20);
     world.fake.mute.lock().push(2);
     let write = |key: &'static str| {
@@ -289,7 +289,7 @@ async fn a_leader_that_was_cut_off_keeps_nobody_waiting() {
     assert_eq!(revision(&world.proposer.propose_one(put("a")).await.unwrap()), 1);
 }
 
-/// Writes keys until no more is taken, and gives what waits.
+/// Writes keys until the queue is full, and returns the waiting calls.
 async fn flood(world: &World) -> Vec<JoinHandle<Result<Replies, WriteError>>> {
     let mut waiting = Vec::new();
     loop {
@@ -338,7 +338,7 @@ async fn a_flood_of_writes_holds_up_neither_leases_nor_locks() {
         tokio::spawn(async move { proposer.propose_one(command.into()).await })
     });
     settle().await;
-    // Before them at the gate are only those entries of keys that were on the way already.
+    // Only the data entries that were already in flight are ahead of them.
     world.fake.gate.add_permits(lanes::RUNNERS_MAX + asked.len());
     for asked in asked {
         assert!(asked.await.unwrap().unwrap().is_ok());
@@ -347,7 +347,7 @@ async fn a_flood_of_writes_holds_up_neither_leases_nor_locks() {
 }
 
 #[test]
-fn requests_that_go_together_wait_in_the_lane_of_the_most_patient() {
+fn a_group_waits_in_the_lane_of_its_least_urgent_request() {
     let renewal = Request::from(Command::RenewSessions { ids: vec![SessionId(1)] });
     let close = Request::from(Command::CloseSession { id: SessionId(1) });
     assert_eq!(Kind::of(&[renewal.clone(), close]), Kind::Lease);
@@ -398,7 +398,7 @@ async fn a_new_leader_goes_on_from_the_clock_in_the_log() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_leads_again_goes_on_from_the_clock_of_what_it_proposed_before() {
+async fn a_leader_that_regains_its_quorum_continues_from_its_earlier_stamps() {
     let world = world(ME, 0);
     tokio::time::sleep(Duration::from_secs(5)).await;
     let proposer = world.proposer.clone();

@@ -1,22 +1,22 @@
 //! Users take turns within a lane, so that one user's write doesn't wait behind thousands of
 //! another's.
 //!
-//! Each has a line, in which groups keep their order. Where nobody says a name, all stand in one.
+//! Each user has a line, in which groups keep their order. Anonymous callers share one line.
 
 use std::collections::{BTreeMap, VecDeque, btree_map};
 
 use super::group::{Asker, Group, Size};
 
-/// A line is skipped if its next group doesn't fit into the entry. After so many the entry leaves
-/// as it is.
+/// A line is skipped if its next group doesn't fit into the entry. After this many skips the entry
+/// is sent as it is.
 const PASSED_MAX: usize = 16;
 
 /// The groups that wait.
 #[derive(Default)]
 pub struct Turns {
-    /// None is empty.
+    /// The lines; none is empty.
     lines: BTreeMap<Asker, Line>,
-    /// Those who have a line, the next one in front.
+    /// The owners of the lines, in the order of their turns.
     order: VecDeque<Asker>,
     /// The allocation of an emptied line, for the next one: mostly there is one at a time.
     spare: VecDeque<Group>,
@@ -35,7 +35,7 @@ impl Turns {
         self.lines.is_empty()
     }
 
-    /// Of all that waits.
+    /// The size of all queued groups.
     pub fn size(&self) -> Size {
         self.size
     }
@@ -74,7 +74,8 @@ impl Turns {
         line
     }
 
-    /// Takes what fits into so much, one group at least if any waits: one of each in turn.
+    /// Takes groups up to the size `most`, one from each line in turn. Takes at least one if any is
+    /// queued.
     pub fn take(&mut self, most: Size) -> Vec<Group> {
         let (mut taken, mut size) = (Vec::new(), Size::default());
         let mut passed = Vec::new();

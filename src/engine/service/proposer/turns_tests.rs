@@ -58,7 +58,7 @@ async fn a_full_lane_is_shared_and_stays_within_its_budget() {
     for name in ["alice", "bob"] {
         assert_eq!(named(&queue.push(group(name, 1, "v"))), [(name, 1)], "each has half");
     }
-    // Other members forward few, and have told their clients that the write is under way.
+    // Forwarded groups are always accepted: they are few, and already count as under way.
     assert!(queue.push(group("", 3, "v")).is_empty());
     assert_eq!(queue.gather().len(), 13);
     assert!(queue.is_empty());
@@ -83,7 +83,7 @@ async fn entries_are_full_though_a_turn_does_not_fit() {
 }
 
 #[tokio::test]
-async fn each_ones_writes_keep_their_order() {
+async fn each_users_writes_keep_their_order() {
     let queue = Queue::new(Size { requests: 10_000, bytes: 1 << 20 });
     for value in ["1", "22", "333"] {
         for name in ["alice", "bob"] {

@@ -71,7 +71,7 @@ impl ConnectionSession {
             match timeout(end.saturating_duration_since(sent), self.service.renew(vec![self.id])).await {
                 Ok(Ok(renewed)) if renewed.iter().all(Option::is_some) => break sent,
                 Ok(Ok(_)) => return Err(Loss::SessionGone),
-                // An election is over soon.
+                // Retry, because an election ends soon.
                 Ok(Err(_)) if Instant::now() + pause < end => sleep(pause).await,
                 _ => return Err(Loss::NotRenewed),
             }
@@ -108,7 +108,7 @@ pub struct Hold {
     successor: BoxFuture<'static, ()>,
 }
 
-/// An event of a [`Hold`] that goes on.
+/// An event that doesn't end a [`Hold`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HoldEvent {
     /// The session was renewed.

@@ -1,4 +1,4 @@
-//! Calls that last: each type follows something for one caller, through the caller's service.
+//! Long-lived calls. Each type follows keys, claims or leaders through one caller's service.
 
 mod hold;
 mod leaders;

@@ -22,8 +22,8 @@ use crate::{
 
 /// Bytes of keys and values of a page, unless a single key has more.
 const PAGE_BYTES: usize = 1 << 20;
-/// How long a list may keep versions of keys in memory that everybody else has given up. Without a
-/// bound, a client that reads slowly would keep everything that was replaced since.
+/// How long a list may keep versions of keys in memory after they were compacted. Without a bound,
+/// a client that reads slowly would keep everything that was replaced since.
 const COMPACTED_MAX: Duration = Duration::from_secs(600);
 
 /// Begins a list: its first page, and the state that has the others.
@@ -69,13 +69,13 @@ fn page(range: Range) -> Page {
 pub struct Pages {
     service: Service,
     state: State,
-    /// The header of the state that the pages are of.
+    /// The header of the state that the pages are read from.
     pub header: Header,
     /// The requested range.
     range: Range,
-    /// The keys that weren't told yet.
+    /// The keys that weren't returned yet.
     rest: Range,
-    /// The first page, until it is told.
+    /// The first page, until it is returned.
     first: Option<RangeAnswer>,
     is_long: bool,
     began: Instant,
@@ -140,7 +140,7 @@ impl Pages {
         Ok(self.look(counted).await?.count)
     }
 
-    /// Puts a question to the state of this list.
+    /// Runs a query on this list's state.
     async fn look<Q>(&self, question: Q) -> Result<Q::Answer, ServiceError>
     where
         Q: Query<Answer: Send> + Send + 'static,
@@ -161,7 +161,7 @@ impl Pages {
     }
 }
 
-/// The keys of a span behind this one, in the order in which they are told.
+/// The part of a span that follows `last` in the list's order.
 fn beyond(span: &Span, last: &Bytes, descending: bool) -> Span {
     let (start, end) = match span {
         Span::Key(key) => (key.clone(), Some(key.clone())),
@@ -179,7 +179,7 @@ fn beyond(span: &Span, last: &Bytes, descending: bool) -> Span {
     }
 }
 
-/// The least key that there can be above this one.
+/// The smallest possible key after this one.
 fn after(key: &Bytes) -> Bytes {
     let longest = if key.len() < key_bytes_max(key) { None } else { Span::end_of_prefix(key) };
     longest.unwrap_or_else(|| [key, &b"\0"[..]].concat().into())

@@ -1,4 +1,4 @@
-//! The watches of one stream, which take turns in telling its client something.
+//! The watches of one stream, which take turns in sending to its client.
 
 use std::{collections::BTreeMap, marker::PhantomData};
 
@@ -20,7 +20,7 @@ pub struct Open<T> {
 }
 
 impl<T> Open<T> {
-    /// All below was sent.
+    /// The first revision that wasn't completely sent.
     pub fn next_revision(&self) -> Revision {
         #[cfg(madsim)]
         if let Some(revision) = self.backlog.skipped_by_mistake() {
@@ -29,13 +29,12 @@ impl<T> Open<T> {
         self.backlog.next_revision().unwrap_or_else(|| self.watching.next_revision())
     }
 
-    /// Everything that this watch wants up to this revision was sent; `None` if there is something
-    /// to be sent first.
+    /// The revision up to which all of this watch's events were sent; `None` if events are pending.
     pub fn progress(&self) -> Option<Revision> {
         if self.backlog.next_revision().is_some() { None } else { self.watching.progress() }
     }
 
-    /// How its client takes revisions.
+    /// How the client accepts large revisions.
     pub fn delivery(&self) -> Delivery {
         self.delivery
     }
@@ -50,21 +49,21 @@ impl<T> Open<T> {
 pub enum Update<E, T> {
     /// As [`Step::Snapshot`].
     Snapshot {
-        /// As there.
+        /// The revision of the snapshot.
         revision: Revision,
-        /// As there.
+        /// The keys of this part, in order.
         keys: Vec<KeyVersion>,
-        /// As there.
+        /// This is the last part.
         complete: bool,
     },
     /// Events.
     Events(Portion<E>),
-    /// It is over. This is what it was.
+    /// The watch has ended. Holds the reason and the removed watch.
     Over(End, Open<T>),
 }
 
-/// The open watches, by the numbers that the door gives them. `W` says how events are sent, and `T`
-/// is what the door keeps of each.
+/// The open watches, by the numbers that the protocol gives them. `W` encodes their events, and `T`
+/// is the protocol's data for each watch.
 pub struct Turns<W, T> {
     service: Service,
     mailbox: Mailbox,
@@ -110,12 +109,12 @@ impl<W: Wording, T> Turns<W, T> {
         self.open.remove(&number)
     }
 
-    /// One of them.
+    /// The watch with this number.
     pub fn get_mut(&mut self, number: u64) -> Option<&mut Open<T>> {
         self.open.get_mut(&number)
     }
 
-    /// All, in the order of their numbers.
+    /// All watches, in the order of their numbers.
     pub fn iter(&self) -> impl Iterator<Item = (u64, &Open<T>)> {
         self.open.iter().map(|(number, open)| (*number, open))
     }
@@ -125,17 +124,17 @@ impl<W: Wording, T> Turns<W, T> {
         self.open.iter_mut().map(|(number, open)| (*number, open))
     }
 
-    /// There is one of this number.
+    /// Whether a watch has this number.
     pub fn contains(&self, number: u64) -> bool {
         self.open.contains_key(&number)
     }
 
-    /// How many there are.
+    /// The number of open watches.
     pub fn len(&self) -> usize {
         self.open.len()
     }
 
-    /// There is none.
+    /// Whether no watch is open.
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
@@ -168,13 +167,13 @@ impl<W: Wording, T> Turns<W, T> {
         self.pause.turn(&self.mailbox).await;
     }
 
-    /// Returns the update of the watch whose turn it is, if it has one. If it is cancelled, nothing
-    /// is lost but the turn: don't.
+    /// Returns the update of the watch whose turn it is, if it has one. Don't cancel it: the watch
+    /// would lose its turn, though no events.
     pub async fn take(&mut self) -> Option<(u64, Update<W::Event, T>)> {
         let number = self.mailbox.take()?;
         let open = self.open.get_mut(&number)?;
         if open.backlog.next_revision().is_some() {
-            // The turn may have been for what came meanwhile.
+            // This turn may have been for newer changes, so queue another.
             self.mailbox.ready(number);
         } else {
             match open.watching.step_in_turn().await {
@@ -203,7 +202,7 @@ impl<W: Wording, T> Turns<W, T> {
             Err(TooLarge(revision)) => {
                 let end = open.watching.pass_over(revision);
                 if end.is_none() {
-                    // In the snapshot that comes next.
+                    // The snapshot that follows covers these changes.
                     open.backlog = Backlog::default();
                 }
                 self.over(number, end?)

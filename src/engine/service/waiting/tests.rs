@@ -1,4 +1,4 @@
-//! Sets and priorities, on a consensus that the test plays.
+//! Sets and priorities, on a fake consensus.
 
 use std::time::Duration;
 

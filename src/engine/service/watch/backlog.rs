@@ -1,8 +1,8 @@
-//! Changes on their way to one watch, cut into messages that its client takes.
+//! Splits a watch's pending changes into messages that its client accepts.
 //!
-//! A revision with more than one message holds comes in parts where the client has asked for that.
-//! Others were promised whole revisions, and may take the second part for something that they were
-//! sent before: they get it without former versions, or not at all.
+//! A revision that exceeds one message is sent in parts if the client asked for that. Other clients
+//! expect whole revisions, and might drop a second part as a duplicate. They get the revision
+//! without previous versions, or not at all.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -10,15 +10,15 @@ use ringfence_core::{Change, Event, Revision};
 
 use super::Watching;
 
-/// Bytes of whole revisions that are put into one message without a closer look at its size.
+/// Whole revisions up to this many bytes share a message without an exact size check.
 const TOGETHER_BYTES: usize = 3 << 20;
-/// No version takes more in an event beside its key and value.
+/// An upper bound for a version's bytes in an event, besides its key and value.
 const VERSION_BYTES: usize = 96;
 
-/// How a protocol says events, and how many at a time.
+/// A protocol's encoding of events, and its message limits.
 pub trait Wording {
-    /// Bytes after which a part of a revision ends. One event may have twice as many; few are
-    /// larger, and more would wait for each client that doesn't read.
+    /// The size in bytes at which a part of a revision ends. A single event may be twice as large,
+    /// but few are. Larger parts would take more memory for each client that doesn't read.
     const PART_BYTES: usize;
     /// Bytes of former versions in the message of a whole revision.
     const PREV_BYTES_MAX: usize;
@@ -26,22 +26,22 @@ pub trait Wording {
     /// of them, and a client may hold on to a revision until it is whole.
     const PREV_BYTES_IN_PARTS_MAX: usize;
 
-    /// An event in its words.
+    /// The protocol's event type.
     type Event;
 
-    /// Says it, with the version before or without.
+    /// Converts an event, with or without its previous version.
     fn event(event: &Event, with_prev: bool) -> Self::Event;
 
     /// The size of an event in a message.
     fn bytes(event: &Self::Event) -> usize;
 }
 
-/// How a client takes revisions.
+/// How a client accepts large revisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
-    /// A large one in parts.
+    /// The client accepts a large revision in parts.
     InParts,
-    /// Each as a whole, in events of so many bytes at most: a larger one can't be sent.
+    /// The client needs whole revisions. One whose events exceed this many bytes can't be sent.
     Whole(usize),
 }
 
@@ -58,7 +58,7 @@ pub struct Portion<E> {
 #[derive(Debug, PartialEq, Eq)]
 pub struct TooLarge(pub Revision);
 
-/// See the module.
+/// The changes that a watch has taken but not sent yet.
 #[derive(Debug, Default)]
 pub struct Backlog {
     changes: VecDeque<Arc<Change>>,
@@ -69,18 +69,18 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    /// Takes the next changes, once the watch was sent of those before.
+    /// Adds the next changes. All earlier ones must have been sent.
     pub fn add(&mut self, changes: Vec<Arc<Change>>) {
         debug_assert!(self.changes.is_empty(), "others are still to be told");
         self.changes = changes.into();
     }
 
-    /// The first revision of which the watch wasn't sent all.
+    /// The first revision that wasn't completely sent.
     pub fn next_revision(&self) -> Option<Revision> {
         self.changes.front().map(|change| change.revision)
     }
 
-    /// By mistake, the revision after one that was sent in part.
+    /// Injected bug: returns the revision after a partly sent one.
     #[cfg(madsim)]
     pub fn skipped_by_mistake(&self) -> Option<Revision> {
         let is_skipped = self.sent > 0 && ringfence_probes::on(ringfence_probes::Bug::PartCountsAsWhole);
@@ -99,7 +99,7 @@ impl Backlog {
             let events = events.map(|event| W::event(event, watching.wants_prev())).collect();
             self.changes.drain(..whole);
             if self.changes.is_empty() {
-                // A watch that waits takes no memory for them.
+                // Free the buffer, so that an idle watch takes no memory for it.
                 self.changes = VecDeque::new();
             }
             return Ok(Portion { events, more: false });
@@ -165,7 +165,7 @@ fn entire<W: Wording>(watching: &Watching, change: &Change, bytes_max: usize) ->
     Ok(Portion { events, more: false })
 }
 
-/// No event takes more in a message.
+/// An upper bound for an event's size in a message.
 fn event_bytes(event: &Event, prev_kv: bool) -> usize {
     VERSION_BYTES + event.key().len() + event.value_bytes() + if prev_kv { prev_bytes(event) } else { 0 }
 }

@@ -8,13 +8,13 @@ use ringfence_metrics::{WATCHES, WATCHES_BEHIND};
 
 use super::mailbox::Mailbox;
 
-/// Bytes of changes that wait for one watch. A client that reads at all is seldom so far behind,
-/// and a thousand that don't cost a gigabyte at most. The changes are shared among watches and with
-/// history, so mostly they cost much less. A watch that passes it reads from history until it has
-/// caught up.
+/// Maximum bytes of buffered changes for one watch. A client that reads is seldom this far behind,
+/// and a thousand that don't read cost a gigabyte at most. Watches share the changes with each
+/// other and with history, so the cost is usually much lower. A watch that exceeds the limit reads
+/// history until it has caught up.
 pub const WATCH_BUFFER_BYTES_MAX: usize = 1 << 20;
-/// Bytes of changes that wait for all watches of one stream, however many it has: where they would
-/// be more, each may have less.
+/// Maximum bytes of buffered changes for all watches of one stream. With many watches, each gets a
+/// smaller buffer.
 pub const STREAM_BUFFER_BYTES_MAX: usize = 1 << 30;
 
 /// Selects the events of a watch.
@@ -26,12 +26,12 @@ pub struct Filter {
     pub no_put: bool,
     /// Leave deletions out.
     pub no_delete: bool,
-    /// With the versions before.
+    /// Include previous versions.
     pub prev_kv: bool,
 }
 
 impl Filter {
-    /// Wants this kind of event.
+    /// Whether the filter accepts this kind of event.
     pub fn wants(&self, kind: EventKind) -> bool {
         #[cfg(madsim)]
         if ringfence_probes::on(ringfence_probes::Bug::DeletionsForAll) && kind == EventKind::Delete {
@@ -43,13 +43,13 @@ impl Filter {
         }
     }
 
-    /// Wants this event.
+    /// Whether the filter accepts this event.
     pub fn passes(&self, event: &Event) -> bool {
         self.wants(event.kind()) && contains(&self.span, event.key())
     }
 }
 
-/// Where a watch stands, written by the hub and read by the watch's stream.
+/// A watch's cursor and buffer, which the hub writes and the watch's stream reads.
 pub struct Feed {
     id: u64,
     number: u64,
@@ -58,20 +58,20 @@ pub struct Feed {
     position: Mutex<Position>,
 }
 
-/// The cursor of a watch and what waits behind it.
+/// A watch's cursor and its buffered changes.
 pub struct Position {
-    /// Everything below this revision that the watch wants was handed out, except for what waits.
+    /// All of the watch's events below this revision were handed out.
     pub next: Revision,
     /// Changes are put into `waiting` as they come; otherwise the watch reads history.
     pub live: bool,
-    /// In order; only changes that the watch wants something of.
+    /// The buffered changes that concern the watch, in order.
     pub waiting: VecDeque<Arc<Change>>,
-    /// About how many bytes wait.
+    /// The approximate size of `waiting` in bytes.
     pub bytes: usize,
 }
 
 impl Position {
-    /// Changes come as they are made from now on, or are read from history.
+    /// Switches between live changes and reading history.
     pub fn turn(&mut self, live: bool) {
         match (self.live, live) {
             (true, false) => WATCHES_BEHIND.add_one(),
@@ -81,7 +81,7 @@ impl Position {
         self.live = live;
     }
 
-    /// Forgets what waits: the watch reads it from history.
+    /// Drops the buffer. The watch reads those changes from history instead.
     pub fn fall_back(&mut self) {
         self.turn(false);
         self.waiting.clear();
@@ -90,7 +90,7 @@ impl Position {
 }
 
 impl Feed {
-    /// A feed that stands before `next`.
+    /// Creates a feed whose next revision is `next`.
     pub fn new(id: u64, number: u64, filter: Filter, mailbox: Mailbox, next: Revision, live: bool) -> Self {
         let position = Position { next, live, waiting: VecDeque::new(), bytes: 0 };
         mailbox.joined();
@@ -116,17 +116,17 @@ impl Feed {
         &self.filter
     }
 
-    /// Where it stands.
+    /// Locks the cursor and the buffer.
     pub fn position(&self) -> parking_lot::MutexGuard<'_, Position> {
         self.position.lock()
     }
 
-    /// Says that the watch has something to do.
+    /// Tells the mailbox that the watch has work to do.
     pub fn ready(&self) {
         self.mailbox.ready(self.number);
     }
 
-    /// A change of which it wants something was made.
+    /// Buffers a change that concerns this watch.
     pub fn push(&self, change: &Arc<Change>, bytes: usize) {
         let mut position = self.position();
         let seen = position.waiting.back().is_some_and(|last| last.revision >= change.revision);
@@ -134,7 +134,7 @@ impl Feed {
             return;
         }
         if position.waiting.is_empty() {
-            // All before is not for this watch, so it counts as handed out.
+            // No earlier change concerns this watch, so the cursor can skip them.
             position.next = change.revision;
         }
         let room = WATCH_BUFFER_BYTES_MAX.min(STREAM_BUFFER_BYTES_MAX / self.mailbox.watches());

@@ -18,9 +18,8 @@ use super::{
     signals::{Signal, Signals},
 };
 
-/// Watches that read history or a snapshot at the same time. Each gives way to all else that is
-/// ready after a message, so that thousands of them that catch up together never come between a
-/// write and its answer.
+/// Maximum number of watches that read history or a snapshot at once. Each yields after a message,
+/// so that thousands of watches catching up never delay the answer to a write.
 const CATCHING_UP_MAX: usize = 2;
 
 /// From where a watch begins.
@@ -35,7 +34,7 @@ pub enum Begin {
     Snapshot,
 }
 
-/// Hands on what is applied.
+/// Passes applied changes on to watches and waiters.
 pub struct Hub {
     pub(crate) replica: Arc<Replica>,
     feeds: Mutex<Feeds>,
@@ -43,7 +42,7 @@ pub struct Hub {
     claims: Signals,
     queues: Signals,
     queue_orders: Signals,
-    /// Revision of the rules that everybody was told of.
+    /// The revision of the access rules for which watches and waiters were last woken.
     rules: AtomicU64,
 }
 
@@ -52,8 +51,8 @@ struct Feeds {
     ids: u64,
     /// Changes up to here were put into the live feeds.
     published: Revision,
-    /// The newest revision that was compacted away, with its deletions, unless that was before this
-    /// state came here.
+    /// The newest compacted revision with its deletions, unless it was compacted before this
+    /// member's last snapshot was installed.
     compacted: Option<Arc<Change>>,
     index: Index,
 }
@@ -90,7 +89,7 @@ impl Hub {
         feed
     }
 
-    /// Waits for the turn of a watch that is behind; it is over with the value. Cancel safe.
+    /// Waits until a lagging watch may catch up. Dropping the permit ends its turn. Cancel safe.
     pub async fn turn(&self) -> Option<SemaphorePermit<'_>> {
         // Never closed.
         self.catching_up.acquire().await.ok()
@@ -136,8 +135,8 @@ impl Hub {
                     });
                 }
             }
-            // Also of revisions without a change; an entry that holds nothing for the state says
-            // none.
+            // Advance over revisions without changes too. An entry without state commands reports
+            // no revision.
             feeds.published = feeds.published.max(outcome.revision);
             if outcome.compacted.is_some() {
                 feeds.compacted.clone_from(&outcome.compacted);
@@ -175,8 +174,8 @@ impl Hub {
         self.queue_orders.raise_all();
     }
 
-    /// The state was replaced: what was published is known no more, so everyone reads history from
-    /// where they stand.
+    /// Handles an installed snapshot. Its changes were never published, so each watch reads history
+    /// from its cursor.
     fn replaced(&self, revision: Revision) {
         {
             let mut feeds = self.feeds.lock();
@@ -222,7 +221,7 @@ impl Hub {
         live
     }
 
-    /// Up to where everything was handed out, if that is as far as this member knows.
+    /// The revision up to which all of the feed's events were handed out, if it has one yet.
     pub(super) fn progress(&self, feed: &Feed) -> Option<Revision> {
         let feeds = self.feeds.lock();
         let position = feed.position();
@@ -243,7 +242,7 @@ impl Hub {
         let feeds = self.feeds.lock();
         let is_sent = |feed: &Feed| {
             let position = feed.position();
-            // One that begins in the future wasn't told what is before that.
+            // A watch that begins in the future has no progress before its start.
             position.live && position.waiting.is_empty() && position.next <= feeds.published + 1
         };
         watches.all(is_sent).then_some(feeds.published)
@@ -265,7 +264,7 @@ impl Observer for HubObserver {
             hub.publish(outcome);
             #[cfg(not(madsim))]
             let _ = index;
-            // A mistake: the events are out, and nothing was committed.
+            // Injected bug: publishes events that were never committed.
             #[cfg(madsim)]
             if index == 0 && ringfence_probes::on(ringfence_probes::Bug::UncommittedEvent) {
                 hub.feeds.lock().published = published;

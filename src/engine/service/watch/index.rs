@@ -1,4 +1,4 @@
-//! Which watches a key concerns, found without asking every watch.
+//! Finds the watches for a key without scanning all watches.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -10,8 +10,8 @@ use ringfence_core::Span;
 
 use super::feed::{Feed, contains};
 
-/// The feeds by what they watch. A key looks up the watches of just this key, one prefix for each
-/// length that is watched, and asks only the ranges one by one.
+/// The feeds, indexed by span. A key takes one lookup for exact watches, and one for each watched
+/// prefix length. Only ranges are scanned.
 #[derive(Default)]
 pub struct Index {
     keys: HashMap<Bytes, Vec<Arc<Feed>>>,
@@ -58,8 +58,8 @@ impl Index {
         }
     }
 
-    /// Calls with each feed that this key concerns, in an order that depends on nothing but the
-    /// order of adding.
+    /// Calls `call` for each feed that watches this key. The order depends only on the order of
+    /// insertion.
     pub fn concerned(&self, key: &[u8], mut call: impl FnMut(&Arc<Feed>)) {
         self.keys.get(key).into_iter().flatten().for_each(&mut call);
         for prefix in self.lengths.keys().map_while(|&length| key.get(..length)) {

@@ -1,4 +1,4 @@
-//! Which watches of a stream have something to say.
+//! The queue of a stream's watches that have work to do.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -32,7 +32,7 @@ struct Ready {
 }
 
 impl Mailbox {
-    /// Puts a watch at the end of the turn, unless it is in it.
+    /// Queues a watch at the end, unless it is already queued.
     pub fn ready(&self, number: u64) {
         {
             let mut ready = self.shared.ready.lock();
@@ -49,7 +49,7 @@ impl Mailbox {
         self.shared.watches.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// It has one less.
+    /// The stream has one watch fewer.
     pub(super) fn left(&self) {
         self.shared.watches.fetch_sub(1, Ordering::Relaxed);
     }

@@ -1,5 +1,4 @@
-//! The pause of a stream of watches after events, so that what changes quickly comes together in
-//! one message.
+//! A watch stream's pause after events, which batches rapid changes into one message.
 
 use std::time::Duration;
 
@@ -8,38 +7,37 @@ use tokio::time::{Instant, sleep_until};
 use super::Mailbox;
 use crate::limits::{WATCH_PAUSE_MS_MAX, WATCHES_PER_PAUSE_MS};
 
-/// How much later than asked for a timer may ring.
+/// How late a timer may fire.
 const TICK: Duration = Duration::from_millis(1);
 
-/// When a stream may tell of events again.
+/// The time at which a stream may send events again.
 pub struct Pause {
     until: Instant,
 }
 
 impl Default for Pause {
-    /// None yet.
+    /// Starts without a pause.
     fn default() -> Self {
         Self { until: Instant::now() }
     }
 }
 
 impl Pause {
-    /// Begins after the events of one watch, on a member with so many. Other watches of the stream
-    /// that had something to say at the same time don't make it longer.
+    /// Starts a pause after a watch's events. Its length depends on the member's number of
+    /// `watches`. Other watches of the stream that were ready at the same time don't extend it.
     pub fn begin(&mut self, watches: impl FnOnce() -> usize) {
         let now = Instant::now();
         if now < self.until {
             return;
         }
         let pause = Duration::from_millis(WATCH_PAUSE_MS_MAX.min(watches() as u64 / WATCHES_PER_PAUSE_MS));
-        // Counted from when the last one was to end. Else each would be longer by what the timer
-        // was late, and who watches what changes hardly more often than that would be told late
-        // each time.
+        // Count from the planned end of the last pause. Otherwise the timer's delay would add to
+        // each pause, and changes at about that rate would always be sent late.
         self.until = now + pause.saturating_sub(TICK.min(now - self.until));
     }
 
-    /// Waits until a watch has something to say: at once if others of the stream had, too, else not
-    /// before the pause is over. Cancel safe.
+    /// Waits until a watch is ready. Returns at once if one already is, and otherwise not before
+    /// the pause ends. Cancel safe.
     pub async fn turn(&self, mailbox: &Mailbox) {
         if mailbox.is_empty() {
             mailbox.wait().await;
@@ -59,7 +57,7 @@ mod tests {
     const MANY: usize = 1000;
     const LONGEST: Duration = Duration::from_millis(WATCH_PAUSE_MS_MAX);
 
-    /// After how long a watch has its turn whose event comes after so long.
+    /// Returns the time until a watch gets its turn, if its event arrives after `after`.
     async fn turn_of_event_after(pause: &Pause, after: Duration) -> Duration {
         let (mailbox, begun) = (Mailbox::default(), Instant::now());
         let later = mailbox.clone();
@@ -73,7 +71,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_comes_at_once_again_waits_for_more_and_holds_up_no_other_watch() {
+    async fn a_quick_event_waits_for_the_pause_but_ready_watches_do_not() {
         let (mut pause, mailbox, begun) = (Pause::default(), Mailbox::default(), Instant::now());
         pause.begin(|| MANY);
         mailbox.ready(1);
@@ -83,18 +81,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_few_watches_are_told_at_once() {
+    async fn few_watches_get_no_pause() {
         let mut pause = Pause::default();
         pause.begin(|| 3);
         assert_eq!(turn_of_event_after(&pause, Duration::ZERO).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_waited_once_does_not_wait_for_ever() {
+    async fn a_late_timer_does_not_delay_all_later_events() {
         let mut pause = Pause::default();
         pause.begin(|| MANY);
-        // Each time the timer is late, and what changes comes a little more rarely than pauses
-        // last.
+        // The timer is always late, and changes come at intervals slightly longer than the pause.
         let (period, late) = (LONGEST + TICK, TICK);
         let mut event = Instant::now() + TICK;
         let mut waited = Vec::new();

@@ -1,7 +1,6 @@
-//! Waking those who wait for something that has a name: a claim's grant or end, a change of a
-//! queue's owners.
+//! Wakes waiters by name: for a claim's grant or end, or a change of a queue's owners.
 //!
-//! Listeners are woken by name, so a grant wakes only its waiter, however many wait.
+//! A grant therefore wakes only its own waiter, however many others wait.
 
 use std::{
     collections::BTreeMap,
@@ -43,7 +42,7 @@ impl Signals {
         Signal { signals: self.clone(), name, cell, seen }
     }
 
-    /// Wakes who listens to this name.
+    /// Wakes the listeners of this name.
     pub fn raise(&self, name: &[u8]) {
         if let Some(cell) = self.cells.lock().get(name) {
             cell.raise();
@@ -66,7 +65,7 @@ impl Signals {
     }
 }
 
-/// An ear for one name.
+/// A listener for one name.
 pub struct Signal {
     signals: Signals,
     name: Bytes,
@@ -94,8 +93,7 @@ impl Signal {
 impl Drop for Signal {
     fn drop(&mut self) {
         let mut cells = self.signals.cells.lock();
-        // The map's and this one: nobody else listens, and nobody can begin to while the lock is
-        // held.
+        // Only the map and this listener hold the cell, and the lock keeps new listeners out.
         if Arc::strong_count(&self.cell) == 2 {
             cells.remove(&self.name);
         }

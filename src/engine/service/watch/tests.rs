@@ -128,7 +128,7 @@ fn told(events: &[(Revision, &str)]) -> Vec<(Revision, String)> {
 }
 
 #[test]
-fn a_live_watch_tells_each_event_once_and_in_order() {
+fn a_live_watch_delivers_each_event_once_and_in_order() {
     let world = World::new();
     world.put("a/0", "before");
     let mut watching = world.watch(prefix("a/"), Begin::Next);
@@ -242,7 +242,7 @@ fn watches_of_a_large_stream_have_smaller_buffers() {
 }
 
 #[test]
-fn a_watch_that_begins_in_what_was_compacted_is_told_so() {
+fn a_watch_from_a_compacted_revision_ends_as_compacted() {
     let world = World::new();
     for value in ["1", "2", "3"] {
         world.put("a", value);
@@ -254,7 +254,7 @@ fn a_watch_that_begins_in_what_was_compacted_is_told_so() {
 }
 
 #[test]
-fn a_watch_that_falls_behind_a_compaction_is_told_that_it_was_slow() {
+fn a_watch_that_falls_behind_a_compaction_ends_as_slow() {
     let world = World::new();
     let mut watching = world.watch(prefix("a"), Begin::Next);
     for _ in 0..20 {
@@ -265,7 +265,7 @@ fn a_watch_that_falls_behind_a_compaction_is_told_that_it_was_slow() {
 }
 
 #[test]
-fn what_the_compacted_revision_deleted_is_known_until_the_state_is_replaced() {
+fn the_compacted_revisions_deletions_are_kept_until_a_snapshot_is_installed() {
     let world = World::new();
     world.put("a", "1");
     world.put("b", "1");
@@ -305,7 +305,7 @@ fn a_snapshot_is_followed_by_what_came_after_it() {
     let mut events = Told::default();
     assert!(events.take(&mut watching));
     assert_eq!(watching.progress(), None);
-    // Between two parts: a change of what was told already and one of what was not.
+    // Between two parts, change one key that was already sent and one that wasn't.
     let first = world.put("a/0001", "y");
     let second = world.delete("a/2400");
     while events.take(&mut watching) {}
@@ -344,7 +344,7 @@ fn a_snapshot_of_the_empty_state_is_empty() {
 }
 
 #[test]
-fn progress_is_never_ahead_of_what_was_told() {
+fn progress_is_never_ahead_of_delivered_events() {
     let world = World::new();
     let mut watching = world.watch(prefix("a"), Begin::Next);
     let before = world.put("b", "x");
@@ -383,7 +383,7 @@ fn a_watch_that_is_dropped_leaves_nothing_behind() {
 /// In any order of writes, steps, snapshots and compactions, a watch returns exactly the events
 /// from its beginning on.
 #[test]
-fn any_interleaving_tells_each_event_once_and_in_order() {
+fn any_interleaving_delivers_each_event_once_and_in_order() {
     for seed in 0..50 {
         let mut rng = SmallRng::seed_from_u64(seed);
         let world = World::new();
@@ -429,7 +429,7 @@ fn any_interleaving_tells_each_event_once_and_in_order() {
 }
 
 #[tokio::test]
-async fn a_signal_counts_what_came_between_two_waits() {
+async fn a_signal_raised_between_two_waits_is_not_lost() {
     let signals = Signals::default();
     let mut signal = signals.listen(bytes("name"));
     let mut other = signals.listen(bytes("other"));

@@ -1,7 +1,7 @@
-//! One watch, step by step: what to send next.
+//! Produces one watch's next message, step by step.
 //!
-//! A step never waits. The stream takes one when the mailbox names the watch, sends what it gives,
-//! and comes back when it is named again.
+//! A step never waits. The stream takes a step whenever the mailbox names the watch, and sends the
+//! result.
 
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ use super::{
     feed::{Feed, Filter, change_bytes},
 };
 
-/// Bytes of events or keys after which a message ends, at the end of a revision or of a key. As
-/// much waits as its own copy for each client that doesn't read, so that thousands of them cost no
-/// more than a few hundred mebibytes; larger messages are no faster.
+/// The size in bytes at which a message ends, at the next end of a revision or key. Each client
+/// that doesn't read holds a copy of one message, so thousands of them cost only a few hundred MiB.
+/// Larger messages are no faster.
 pub const MESSAGE_BYTES: usize = 64 << 10;
 /// Keys in one part of a snapshot.
 const SNAPSHOT_KEYS: usize = 1000;
@@ -28,7 +28,7 @@ const SNAPSHOT_KEYS: usize = 1000;
 pub enum Step {
     /// Nothing now; the mailbox will name the watch.
     Idle,
-    /// Nothing of what was looked at is for this watch; the mailbox names it again.
+    /// None of the changes read concerns this watch. The mailbox names it again.
     Again,
     /// A part of the present state.
     Snapshot {
@@ -46,20 +46,20 @@ pub enum Step {
     Over(End),
 }
 
-/// Why a watch can't go on. Revisions up to and with `compacted` are gone.
+/// Why a watch can't go on. Revisions up to and including `compacted` are gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// It began in what was compacted away.
+    /// The watch's start revision was compacted.
     Compacted {
         /// The newest revision that is gone.
         compacted: Revision,
     },
-    /// It fell behind, and what it needed next was compacted away meanwhile.
+    /// The watch fell behind, and its next revision was compacted meanwhile.
     Slow {
         /// The newest revision that is gone.
         compacted: Revision,
     },
-    /// It needs a revision that can't be told.
+    /// The watch's next revision is too large to send.
     TooLarge {
         /// The revision.
         revision: Revision,
@@ -68,22 +68,23 @@ pub enum End {
     Forbidden,
 }
 
-/// A part of the way through a snapshot.
+/// The position within a snapshot that is being sent.
 struct Snapping {
     revision: Revision,
     /// The last key that was handed out.
     after: Option<Bytes>,
 }
 
-/// A watch in its stream's hands. Dropping it ends it.
+/// A watch, owned by its stream. Dropping it ends the watch.
 pub struct Watching {
     hub: Arc<Hub>,
     pub(crate) feed: Arc<Feed>,
-    /// Asked for the present state first.
+    /// The watch begins with a snapshot.
     snapshot: bool,
-    /// Where the snapshot is, while it is not complete.
+    /// The position in the snapshot, until it is complete.
     snapping: Option<Snapping>,
-    /// It has caught up or handed something out: if history is gone then, it was too slow.
+    /// The watch has caught up or read history before, so a compaction now means that it was too
+    /// slow.
     followed: bool,
     /// Checks that the access rules still allow it.
     is_allowed: Box<dyn FnMut() -> bool + Send + Sync>,
@@ -116,8 +117,8 @@ impl Watching {
         }
     }
 
-    /// Everything that this watch wants up to this revision was handed out by [`Watching::step`];
-    /// `None` if there is nothing to say yet.
+    /// The revision up to which [`Watching::step`] has handed out all of this watch's events;
+    /// `None` if there is none yet.
     pub fn progress(&self) -> Option<Revision> {
         match self.snapping {
             Some(_) => None,
@@ -130,7 +131,7 @@ impl Watching {
         self.feed.filter()
     }
 
-    /// Its events are told with the versions before.
+    /// Whether the watch's events include previous versions.
     pub fn wants_prev(&self) -> bool {
         self.feed.filter().prev_kv
     }
@@ -140,8 +141,8 @@ impl Watching {
         change.events.iter().filter(|event| self.feed.filter().passes(event))
     }
 
-    /// Leaves out a revision that was handed out and can't be told. A watch that asked for the
-    /// present state first gets it again, and any other is over.
+    /// Handles a revision that is too large to send. A watch that began with a snapshot gets a new
+    /// one; any other watch ends.
     pub fn pass_over(&mut self, revision: Revision) -> Option<End> {
         if !self.snapshot {
             return Some(End::TooLarge { revision });
@@ -151,8 +152,7 @@ impl Watching {
         None
     }
 
-    /// The next step reads the state, in which much may be behind, and not only what was handed
-    /// over.
+    /// Whether the next step reads the state, which may be expensive, instead of the buffer.
     pub fn is_behind(&self) -> bool {
         self.snapping.is_some() || !self.feed.position().live
     }
@@ -269,7 +269,7 @@ impl Watching {
     fn snapshot_part(&mut self, snapping: Snapping) -> Step {
         let Snapping { revision, after } = snapping;
         let span = match rest(self.feed.span(), after) {
-            // Of revision 0, the empty state, there is nothing; a range would read the newest.
+            // Revision 0 is the empty state, but a range at revision 0 would read the newest one.
             Some(span) if revision > 0 => span,
             _ => {
                 return Step::Snapshot { revision, keys: Vec::new(), complete: true };
@@ -284,12 +284,12 @@ impl Watching {
                 }
                 Step::Snapshot { revision, keys: answer.keys, complete }
             }
-            // Compacted away under the snapshot: from the beginning, with the newest state.
+            // The snapshot's revision was compacted, so start over with the newest state.
             Err(Refusal::RevisionCompacted { .. }) => {
                 self.begin_snapshot();
                 Step::Again
             }
-            // The range was checked when the watch was made, so it has nothing in it.
+            // The range was validated when the watch began, so an error means that it is empty.
             Err(_) => Step::Snapshot { revision, keys: Vec::new(), complete: true },
         }
     }
@@ -306,7 +306,7 @@ fn rest(span: &Span, after: Option<Bytes>) -> Option<Span> {
     let Some(after) = after else {
         return Some(span.clone());
     };
-    // Nothing can follow the longest key but what begins otherwise.
+    // A key of maximum length has no extensions, so continue after its whole prefix.
     let start = if after.len() < limits::key_bytes_max(&after) {
         [after.as_ref(), &[0]].concat().into()
     } else {
