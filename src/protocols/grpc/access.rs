@@ -17,7 +17,7 @@ use crate::{
     errors::{invalid, status},
 };
 
-/// How long a token is good unless it is said.
+/// The default lifetime of a token.
 const TOKEN_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// The service.
@@ -26,7 +26,7 @@ pub struct Access {
 }
 
 impl Access {
-    /// Builds it from its parts.
+    /// Creates the gRPC service for one caller.
     pub fn new(service: Service) -> Self {
         Self { service }
     }
@@ -164,7 +164,7 @@ impl access_server::Access for Access {
     }
 }
 
-/// A user as it is to be, beside what stays.
+/// Applies a request's changes to a user, and keeps the fields that it doesn't mention.
 fn changed_user(
     access: &AccessAnswer,
     request: &v1::AccessPutUserRequest,
@@ -209,7 +209,7 @@ fn role_to(role: &Role) -> v1::AccessRole {
             Span::Key(key) => (key, Bytes::new(), false),
             Span::Between { start, end } => (start, end, false),
             Span::Prefix(prefix) => (prefix, Bytes::new(), true),
-            // Nothing here says it otherwise than from the first key on.
+            // A rule can't express an open-ended range, so use the empty prefix or a very high end.
             Span::From(start) if start.is_empty() => (start, Bytes::new(), true),
             Span::From(start) => (start, Bytes::from_static(&[u8::MAX; 16]), false),
         };

@@ -1,4 +1,4 @@
-//! Statuses of changes of the members, and of who leads.
+//! gRPC statuses for failed membership changes and leader transfers.
 
 use ringfence_consensus::{AdminError, Ineligibility, Ineligible, listed};
 use tonic::{Code, Status};
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn who_cannot_lead_is_named_with_the_reason() {
+    fn members_that_cannot_lead_are_named_with_the_reason() {
         let one = |id, why| Ineligible { id, why };
         let dead = one(2, Ineligibility::Unreachable("nobody listens".to_owned()));
         for (ineligible, reason, members) in [
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_at_risk_names_who_is_silent() {
+    fn a_removal_at_risk_names_the_silent_members() {
         let risk = admin_error(AdminError::QuorumAtRisk { id: 3, reachable: 1, needed: 2, silent: vec![2, 5] });
         let info = risk.get_details_error_info().unwrap();
         assert_eq!((risk.code(), info.reason.as_str()), (Code::FailedPrecondition, "QUORUM_AT_RISK"));

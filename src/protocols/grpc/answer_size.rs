@@ -1,8 +1,8 @@
-//! Answers of a size that every client takes.
+//! Keeps responses within the size that every client accepts.
 //!
-//! Clients of gRPC refuse a message above 4 MiB unless they are told otherwise. Most answers are
-//! bounded where they are read; here are those that put together what was bounded one by one.
-//! Large ones count until the client has them.
+//! By default gRPC clients refuse messages above 4 MiB. Most responses are limited when they are
+//! read. This module trims those that combine several limited parts. Large responses count against
+//! a memory budget until the client has received them.
 
 use prost::Message;
 use ringfence_listen::limits::MESSAGE_BYTES_MAX;
@@ -10,7 +10,8 @@ use ringfence_proto::v1::{self, txn_op_response::Op};
 use ringfence_service::reader::AnswerPermit;
 use tonic::Response;
 
-/// Bytes of an answer. The rest of a message is for the answers that stand before it on a pipeline.
+/// Maximum size of a response in bytes. The rest of a message is reserved for earlier responses in
+/// a pipeline.
 const ANSWER_BYTES_MAX: usize = MESSAGE_BYTES_MAX - (128 << 10);
 
 /// The response with this message, which keeps its part of the budget until the client has it.
@@ -22,7 +23,7 @@ pub fn respond<T>(message: T, held: Option<AnswerPermit>) -> Response<T> {
     response
 }
 
-/// Bytes that must go.
+/// The number of bytes to trim from a response.
 struct Excess(usize);
 
 impl Excess {
@@ -30,7 +31,7 @@ impl Excess {
         Self(answer.encoded_len().saturating_sub(ANSWER_BYTES_MAX))
     }
 
-    /// Takes the last ones of a list out, as long as something must go. True if any went.
+    /// Drops items from the end of a list until the excess is gone. Returns true if it dropped any.
     fn cut<T: Message>(&mut self, list: &mut Vec<T>) -> bool {
         let before = list.len();
         while self.0 > 0
@@ -48,7 +49,7 @@ pub fn fit_locks(answer: &mut v1::LockListResponse) {
     answer.more |= cut;
 }
 
-/// Leaves out the last owners or waiters, whichever are more.
+/// Drops the last owners or waiters, always from the longer list.
 pub fn fit_queue(answer: &mut v1::LockDescribeResponse) {
     let mut excess = Excess::of(answer);
     while excess.0 > 0 {
@@ -58,8 +59,8 @@ pub fn fit_queue(answer: &mut v1::LockDescribeResponse) {
     }
 }
 
-/// Cuts ranges, which say that there is more, and then what deletions give back: the transaction
-/// was done, so that its answer must reach the caller.
+/// Trims ranges first, setting `more`, and then the previous values of deletions. The transaction
+/// was applied, so its response must reach the caller.
 pub fn fit_txn(answer: &mut v1::TxnResponse) {
     let mut excess = Excess::of(answer);
     last_first(&mut answer.responses, &mut |op| {
@@ -74,7 +75,7 @@ pub fn fit_txn(answer: &mut v1::TxnResponse) {
     });
 }
 
-/// Each answer to an operation, those of transactions in transactions, too.
+/// Visits each operation's response from last to first, including nested transactions.
 fn last_first(responses: &mut [v1::TxnOpResponse], each: &mut impl FnMut(&mut Op)) {
     for op in responses.iter_mut().rev().filter_map(|response| response.op.as_mut()) {
         match op {
@@ -136,12 +137,12 @@ mod tests {
     }
 
     #[test]
-    fn deletions_give_back_less_once_there_are_no_ranges() {
+    fn deletions_are_trimmed_only_after_ranges() {
         assert_eq!(fitted(vec![range(3, 0), delete(8, 1 << 20)]), [(0, true), (3, false)]);
     }
 
     #[test]
-    fn what_fits_stays_as_it_is() {
+    fn a_response_that_fits_is_unchanged() {
         assert_eq!(fitted(vec![range(10_000, 200), delete(1, 1 << 20)]), [(10_000, false), (1, false)]);
     }
 

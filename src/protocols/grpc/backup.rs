@@ -1,9 +1,8 @@
-//! Backups: the state at one revision as a stream of chunks, while the member goes on.
+//! Streams a backup of the state at one revision, while the member keeps serving.
 //!
-//! A backup begins with a clone of the state, which costs nothing, and is read from that at the
-//! pace at which the client takes it. A client that doesn't read costs [`CHUNKS_WAITING_MAX`]
-//! chunks, the connection's window and what the state has changed since; after [`TAKEN_WITHIN`] it
-//! is given up.
+//! A backup reads from a cheap clone of the state, as fast as the client receives it. A client that
+//! doesn't read costs [`CHUNKS_WAITING_MAX`] chunks, the connection's window, and the old versions
+//! that the clone keeps alive. The member aborts the backup after [`TAKEN_WITHIN`].
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -23,20 +22,20 @@ use tonic::Status;
 
 use super::errors;
 
-/// Backups that a member gives at a time: each holds on to a state of its own and keeps a processor
-/// busy. Two, so that one that hangs doesn't bar the next.
+/// Maximum number of concurrent backups on a member. Each keeps an old state alive and a CPU busy.
+/// It is two, so that a hung backup doesn't block the next.
 pub const BACKUPS_MAX: usize = 2;
-/// Bytes of a chunk at most: well within what gRPC takes for a message.
+/// Maximum size of a chunk: well within gRPC's message limit.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
 /// Chunks that wait for a client who doesn't read.
 const CHUNKS_WAITING_MAX: usize = 2;
-/// How long a chunk may wait: while it does, an old state is held on to.
+/// How long a chunk may wait for the client. An old state stays in memory meanwhile.
 const TAKEN_WITHIN: Duration = Duration::from_secs(60);
 
 /// The stream to the client.
 pub type Chunks = Pin<Box<dyn Stream<Item = Result<ClusterBackupResponse, Status>> + Send>>;
 
-/// Gives backups. A clone is the same.
+/// Streams backups. Clones share the concurrency limit.
 #[derive(Clone)]
 pub struct Backups {
     cluster_name: String,
@@ -44,27 +43,27 @@ pub struct Backups {
     stopping: Stopping,
 }
 
-/// The right to one backup.
+/// A permit for one backup.
 pub struct Place {
     _permit: OwnedSemaphorePermit,
 }
 
 impl Backups {
-    /// Of the cluster with this name, until the server stops.
+    /// Creates the backup source for the cluster with this name. Backups end when the server stops.
     pub fn new(cluster_name: String, stopping: Stopping) -> Self {
         Self { cluster_name, running: Arc::new(Semaphore::new(BACKUPS_MAX)), stopping }
     }
 
-    /// A place, if there is one.
+    /// Takes a permit for a backup.
     ///
     /// # Errors
-    /// The status of that there is none.
+    /// `BACKUPS_RUNNING` if none is free.
     pub fn place(&self) -> Result<Place, Status> {
         let permit = self.running.clone().try_acquire_owned();
         permit.map(|_permit| Place { _permit }).map_err(|_| errors::backups_running(BACKUPS_MAX))
     }
 
-    /// Begins a backup of this state, which the header's revision is of.
+    /// Starts a backup of this state. The header must have the state's revision.
     pub fn begin(&self, place: Place, state: State, header: ResponseHeader) -> Chunks {
         let (sender, receiver) = mpsc::channel(CHUNKS_WAITING_MAX);
         let (failed, failure) = oneshot::channel();
@@ -78,11 +77,11 @@ impl Backups {
             };
             drop(place);
             if let Err(status) = done {
-                // Nobody may be there any more to hear it.
+                // The client may be gone already.
                 let _ = failed.send(status);
             }
         });
-        // Told after the chunks that wait, for which there may be no room behind them.
+        // The error has its own channel, because the channel of chunks may be full.
         let farewell = stream::once(failure).filter_map(|failed| future::ready(failed.ok().map(Err)));
         Box::pin(ReceiverStream::new(receiver).map(Ok).chain(farewell))
     }
@@ -102,7 +101,7 @@ async fn write(
     send(sender, first).await?;
     let mut frames = backup::begin(origin, &state).map_err(broken)?;
     let mut records = 0;
-    // A frame takes about a millisecond; in between others have their turn.
+    // A frame takes about a millisecond; other tasks can run between frames.
     for gathered in backup::gathered(&state) {
         let gathered = gathered.map_err(broken)?;
         frames.write(&gathered.raw).map_err(broken)?;
@@ -114,7 +113,7 @@ async fn write(
     send(sender, ClusterBackupResponse { records, complete: true, ..ClusterBackupResponse::default() }).await
 }
 
-/// Sends what the file has grown by.
+/// Sends the file's new bytes in chunks.
 async fn send_file(sender: &mpsc::Sender<ClusterBackupResponse>, grown: Vec<u8>, records: u64) -> Result<(), Status> {
     let mut grown = Bytes::from(grown);
     while !grown.is_empty() {

@@ -20,7 +20,7 @@ use crate::{
     errors::{Fault, invalid, status},
 };
 
-/// The service. A clone is the same.
+/// The `Cluster` service. Clones share their state.
 #[derive(Clone)]
 pub struct Cluster {
     service: Service,
@@ -29,12 +29,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Builds it from its parts.
+    /// Creates the gRPC service for one caller.
     pub fn new(service: Service, members: Members, backups: Backups) -> Self {
         Self { service, members, backups }
     }
 
-    /// The same for the caller of this service.
+    /// Returns this service for another caller.
     #[must_use]
     pub fn asked(self, service: Service) -> Self {
         Self { service, ..self }
@@ -45,7 +45,8 @@ impl Cluster {
         self.members.admin(right, admin).await.map_err(admin_error)
     }
 
-    /// The members after a change, which the leader may have made before this member knows of it.
+    /// Returns the members after a change. Catches up first, since this member may not have applied
+    /// the change yet.
     async fn changed_members(&self) -> Response<v1::ClusterMembersResponse> {
         if let Err(error) = self.service.fresh(Freshness::Linearizable).await {
             tracing::debug!(%error, "the answer to a change of members may not show it");
@@ -136,7 +137,7 @@ impl cluster_server::Cluster for Cluster {
         let id = node_id(request.node_id)?;
         self.admin(Admin::Remove { id, force: request.force }).await?;
         let mut response = self.members_response();
-        // One that has left may never hear of it.
+        // A removed member may never learn of its own removal.
         response.get_mut().members.retain(|member| member.node_id != id);
         Ok(response)
     }
@@ -150,9 +151,8 @@ impl cluster_server::Cluster for Cluster {
             id => node_id(id)?,
         };
         let done = self.admin(Admin::TransferLeader { id }).await?;
-        // The member that led before says who leads now; this one may not have heard of it yet. One
-        // of an earlier version says nothing, but it is done only if the one that was asked for
-        // leads.
+        // Use the old leader's report, since this member may not know the new leader yet. Older
+        // members report none, but succeed only if the requested member leads.
         let leader = done.leader.unwrap_or(id);
         Ok(Response::new(v1::ClusterTransferLeaderResponse { header: header(&self.service, 0), leader }))
     }

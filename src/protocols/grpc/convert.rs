@@ -1,4 +1,4 @@
-//! The state's answers as protobuf. The way in is [`super::convert_request`].
+//! The state's answers as protobuf. Requests are converted in [`super::convert_request`].
 
 use ringfence_core::{
     self as core, ClaimView, EventKind, KeyVersion, Mode, OpReply, TxnReply,

@@ -1,8 +1,9 @@
-//! Clients' requests as commands and queries of the core. The way back is [`super::convert`].
+//! Converts clients' requests to the core's commands and queries. Responses are converted in
+//! [`super::convert`].
 //!
-//! Everything that can be known to be wrong without a state is refused here, before anything is
-//! proposed: what the wire can say and the core can't (a session id of 0, an unknown mode, two ways
-//! to name a range), and, through [`ringfence_core::Command::check`], all limits.
+//! Every error that can be detected without the state is refused here, before anything is proposed:
+//! values that the core can't represent (a session id of 0, an unknown mode, two ways to name a
+//! range), and, through [`ringfence_core::Command::check`], all limits.
 
 use std::time::Duration;
 
@@ -19,11 +20,10 @@ use tonic::{Request, Status};
 
 use super::errors::{invalid, refused};
 
-/// Longest wait that a request may name: a day, as the longest TTL. A wait of 0 has no bound of its
-/// own.
+/// Longest wait that a request may name: a day. A wait of 0 has no limit.
 pub const WAIT_MS_MAX: u64 = limits::TTL_MS_MAX;
 
-/// How fresh a read must be. `min_revision` says nothing in a linearizable read.
+/// How fresh a read must be. `min_revision` is ignored in a linearizable read.
 ///
 /// # Errors
 /// INVALID_ARGUMENT for a number that names no consistency.
@@ -40,10 +40,10 @@ pub fn underway<T>(request: &Request<T>) -> Option<Underway> {
     request.extensions().get().cloned()
 }
 
-/// A session that must be named.
+/// Converts a required session id.
 ///
 /// # Errors
-/// INVALID_ARGUMENT for 0 and for what doesn't fit into 63 bits.
+/// INVALID_ARGUMENT for 0, and for an id that doesn't fit into 63 bits.
 pub fn session_id(id: u64) -> Result<SessionId, Status> {
     match id {
         0 => Err(invalid("session_id is required")),
@@ -51,10 +51,10 @@ pub fn session_id(id: u64) -> Result<SessionId, Status> {
     }
 }
 
-/// A session that may be named: 0 is none.
+/// Converts an optional session id; 0 means none.
 ///
 /// # Errors
-/// INVALID_ARGUMENT for what doesn't fit into 63 bits.
+/// INVALID_ARGUMENT for an id that doesn't fit into 63 bits.
 pub fn session_id_or_none(id: u64) -> Result<Option<SessionId>, Status> {
     match id {
         0 => Ok(None),
@@ -131,8 +131,8 @@ pub fn wait(wait_ms: u64) -> Result<Option<Duration>, Status> {
     }
 }
 
-/// The number of an attempt at a claim. A client that doesn't number its attempts gets one without
-/// an order.
+/// Converts a claim's attempt number. A client that sends 0 gets a random number, marked as
+/// unordered.
 pub fn attempt(number: u64) -> u64 {
     match number {
         0 => rand::random::<u64>() | ATTEMPT_DRAWN,
@@ -140,7 +140,7 @@ pub fn attempt(number: u64) -> u64 {
     }
 }
 
-/// The claim that is asked for; how long it may wait is another matter.
+/// Converts a lock request to a claim, without its wait limit.
 ///
 /// # Errors
 /// As [`session_id`] and [`mode`].
@@ -250,8 +250,8 @@ pub fn put(request: v1::PutRequest) -> Result<Put, Status> {
 /// A deletion, as an operation.
 ///
 /// # Errors
-/// INVALID_RANGE as [`span`], and for an empty prefix or first key: deleting everything must be
-/// said otherwise than by leaving something out.
+/// INVALID_RANGE as [`span`], and for an empty prefix or first key: an omitted field must never
+/// delete everything.
 pub fn delete(request: v1::DeleteRequest) -> Result<Delete, Status> {
     if (request.prefix || request.from_key) && request.key.is_empty() {
         let which = if request.prefix { "prefix" } else { "first key" };
@@ -261,11 +261,11 @@ pub fn delete(request: v1::DeleteRequest) -> Result<Delete, Status> {
     Ok(Delete { prev: request.prev_kv, ..Delete::new(span) })
 }
 
-/// A transaction.
+/// Converts a transaction.
 ///
 /// # Errors
-/// INVALID_ARGUMENT for an operation or comparison that says nothing, or an operation with a
-/// request id of its own; and what its parts are refused with.
+/// INVALID_ARGUMENT for an empty operation or comparison, or an operation with its own request id;
+/// and the errors of its parts.
 pub fn txn(request: v1::TxnRequest) -> Result<Txn, Status> {
     // Counted before anything is converted, so that a huge list costs nothing.
     for (what, count) in [
@@ -295,7 +295,7 @@ fn op(op: v1::TxnOp) -> Result<Op, Status> {
         Some(txn_op::Op::Delete(request)) if request.request_id.is_some() => Err(with_id()),
         Some(txn_op::Op::Delete(request)) => delete(request).map(Op::Delete),
         Some(txn_op::Op::Txn(request)) if request.request_id.is_some() => Err(with_id()),
-        // As deep as protobuf reads it; the core takes less.
+        // The protobuf decoder limits the recursion; the core has a lower limit.
         Some(txn_op::Op::Txn(request)) => Ok(Op::Txn(txn(request)?)),
         None => Err(invalid("an operation of the transaction is empty, or of a kind that this server doesn't know")),
     }
@@ -323,7 +323,7 @@ fn compare(compare: v1::Compare) -> Result<Compare, Status> {
     };
     let span = match compare.prefix || compare.from_key || !compare.range_end.is_empty() {
         true => span(compare.key, compare.range_end, compare.prefix, compare.from_key)?,
-        // Whether it can be one is the core's to say: it may be a name.
+        // The core validates the key, because it may be a lock's name.
         false => Span::Key(compare.key),
     };
     Ok(Compare { span, relation, target, value_required: false })

@@ -1,12 +1,12 @@
-//! Statuses: what a call that failed is answered.
+//! The gRPC statuses of failed calls.
 //!
-//! Each is a gRPC code, a message for people, and a `google.rpc.ErrorInfo` for programs: the reason
-//! by its upper-case name as the table in common.proto lists it, [`ERROR_DOMAIN`], and what to do
-//! next in the metadata.
+//! Each has a gRPC code, a human-readable message, and a `google.rpc.ErrorInfo`. That holds the
+//! upper-case reason from the table in common.proto, [`ERROR_DOMAIN`], and metadata that says what
+//! to do next.
 //!
-//! gRPC's own retries, and proxies, repeat a call by its code alone, and UNAVAILABLE is what they
-//! customarily list: so it says that surely nothing was done, or that twice is as good as once.
-//! Those of gRPC also heed a trailer, which has the last word.
+//! gRPC's built-in retries and proxies decide by the code alone, and usually retry UNAVAILABLE. So
+//! that code is used only if nothing was applied, or the call is idempotent. gRPC's retries also
+//! obey a pushback trailer, which overrides the code.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -16,15 +16,15 @@ use ringfence_service::{ServiceError, proposer::WriteError, reader::ReadError};
 use tonic::{Code, Status, metadata::MetadataValue};
 use tonic_types::{ErrorDetails, StatusExt};
 
-/// The trailer by which a server tells gRPC's own retries when to come again, in milliseconds. Less
-/// than 0: not at all.
+/// The trailer that tells gRPC's built-in retries how many milliseconds to wait. A negative value
+/// forbids a retry.
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
 
-/// Bytes of a message for people, which may quote a key. A status goes into headers, this part of
-/// it twice and encoded, and stock clients take 8 KiB of headers in all.
+/// Maximum size of a status message, which may quote a key. The message goes into the headers
+/// twice, encoded, and stock clients accept only 8 KiB of headers.
 const MESSAGE_BYTES_MAX: usize = 1024;
 
-/// A status in the making: code, reason and message, and the metadata of its `ErrorInfo`.
+/// A builder for a status: code, reason, message, and the metadata of its `ErrorInfo`.
 #[must_use]
 pub struct Fault {
     code: Code,
@@ -35,12 +35,12 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// Begins one. `reason` is an upper-case name of the table in common.proto.
+    /// Starts a status. `reason` is an upper-case name of the table in common.proto.
     pub fn new(code: Code, reason: &'static str, message: impl Into<String>) -> Self {
         Self { code, reason, message: message.into(), metadata: HashMap::new(), once: false }
     }
 
-    /// gRPC's own retries leave the call alone, whichever codes they list.
+    /// Forbids gRPC's built-in retries, whichever codes they list.
     pub fn once(self) -> Self {
         Self { once: true, ..self }
     }
@@ -91,8 +91,8 @@ impl From<Fault> for Status {
     }
 }
 
-/// The status of a refusal. A session that isn't known is a precondition of the request here; where
-/// the session itself is what the request is about, see [`refused_subject`].
+/// The status of a refusal. An unknown session is a failed precondition here. If the call is about
+/// the session itself, use [`refused_subject`].
 pub fn refused(refusal: Refusal) -> Status {
     let message = refusal.to_string();
     let (code, reason) = kind(&refusal);
@@ -113,8 +113,7 @@ pub fn refused(refusal: Refusal) -> Status {
     .status()
 }
 
-/// As [`refused`], where the session or the claim named is the very subject of the call: not known
-/// is NOT_FOUND then.
+/// As [`refused`], for a call about the session itself: an unknown or expired session is NOT_FOUND.
 pub fn refused_subject(refusal: Refusal) -> Status {
     match &refusal {
         Refusal::SessionUnknown(_) | Refusal::SessionExpired(_) => {
@@ -162,7 +161,7 @@ fn kind(refusal: &Refusal) -> (Code, &'static str) {
     }
 }
 
-/// Something in a request that no refusal names, and that isn't acceptable.
+/// The status of an invalid argument that has no refusal of its own.
 pub fn invalid(message: impl Into<String>) -> Status {
     refused(Refusal::InvalidArgument(message.into()))
 }
@@ -178,29 +177,28 @@ pub fn no_leader() -> Status {
     .status()
 }
 
-/// The write may or may not have been done. A write with a request id may be sent again; another
-/// should be looked at first. The code is one that neither retry policies nor proxies customarily
-/// list.
+/// The write may have been applied. A write with a request id may be resent; otherwise the client
+/// should read first. Neither retry policies nor proxies usually retry this code.
 pub fn outcome_unknown(message: impl Into<String>) -> Status {
     Fault::new(Code::Unknown, "OUTCOME_UNKNOWN", message).once().status()
 }
 
-/// The time is over that the client gave the call; a write may have been done. Released clients
-/// know it by its code, without a reason.
+/// The client's deadline has passed; a write may have been applied. Released clients recognize this
+/// by its code, so it has no reason.
 pub fn deadline_exceeded() -> Status {
     let mut status = Status::deadline_exceeded("Timeout expired");
     forbid_retries(&mut status);
     status
 }
 
-/// A message of a request has more bytes than are taken; it wasn't read.
+/// A request message exceeded the size limit, and wasn't read.
 pub fn request_too_large(limit: usize) -> Status {
     let message = format!("a message of the request has more than {limit} bytes, which is the limit; nothing was done");
     Fault::new(Code::ResourceExhausted, "REQUEST_TOO_LARGE", message).with("limit", limit).once().status()
 }
 
-/// The error that ended a stream of requests with this message size limit. The transport's own
-/// word for a larger one is a bare code.
+/// Converts the error that ended a request stream. The transport reports an oversized message with
+/// a bare code, so this adds the reason.
 pub fn requests_ended(why: Status, limit: usize) -> Status {
     if is_too_large(&why) { request_too_large(limit) } else { why }
 }
@@ -215,15 +213,15 @@ pub fn stopping() -> Status {
     Fault::new(Code::Unavailable, "STOPPING", "this member is stopping; nothing was done. Ask another member").status()
 }
 
-/// This member has more of `what` waiting than it takes; nothing was done. Ask again after this
+/// This member's queue of `what` is full. Nothing was applied; the client may retry after this
 /// time.
 pub fn overloaded(what: &str, retry_after_ms: u64) -> Status {
     let message = format!("too many {what} wait here; nothing was done. Ask again a little later");
     Fault::new(Code::ResourceExhausted, "OVERLOADED", message).with("retry_after_ms", retry_after_ms).status()
 }
 
-/// The state has no room for more keys and values; nothing was done. Deletions are taken, and end
-/// it.
+/// The state has no room for more keys and values; nothing was done. Deletions are still accepted,
+/// and free the room.
 fn state_full(message: String, limit: u64, actual: u64) -> Status {
     Fault::new(Code::ResourceExhausted, "STATE_FULL", message)
         .with("limit", limit)
@@ -237,7 +235,7 @@ pub fn read_timeout(message: impl Into<String>) -> Status {
     Fault::new(Code::Unavailable, "READ_TIMEOUT", message).with("retry_after_ms", 100).status()
 }
 
-/// The status of a call that the service has no answer for.
+/// Converts a service error to its status.
 pub fn status(error: ServiceError) -> Status {
     let message = error.to_string();
     match error {
@@ -259,7 +257,7 @@ pub fn status(error: ServiceError) -> Status {
     }
 }
 
-/// The status of a write that has no reply of the state.
+/// Converts a write error to its status.
 pub fn write_error(error: WriteError) -> Status {
     match error {
         WriteError::NoLeader => no_leader(),
@@ -279,8 +277,7 @@ pub fn write_error(error: WriteError) -> Status {
     }
 }
 
-/// The status of a read that can't be as fresh as it was asked for. Reads change nothing, so that
-/// all of these may be asked again.
+/// Converts a read error to its status. Reads change nothing, so the client may always retry.
 pub fn read_error(error: ReadError) -> Status {
     match error {
         ReadError::NoLeader => no_leader(),
@@ -290,7 +287,7 @@ pub fn read_error(error: ReadError) -> Status {
     }
 }
 
-/// This member gives as many backups as it does at a time.
+/// This member already runs the maximum number of backups.
 pub fn backups_running(limit: usize) -> Status {
     let message = format!(
         "{limit} backups of this member are under way, which is the limit; wait for one, or ask another member"
@@ -309,7 +306,7 @@ pub fn backup_failed(message: &str) -> Status {
     Fault::new(Code::Internal, "INTERNAL", format!("the backup can't be written: {message}")).status()
 }
 
-/// A bug: the state answered something else than what was asked. Said instead of a panic.
+/// A bug: the state's reply doesn't match the request. Returned instead of a panic.
 pub fn unexpected_reply() -> Status {
     Fault::new(Code::Internal, "INTERNAL", ServiceError::UnexpectedReply.to_string()).status()
 }

@@ -1,4 +1,4 @@
-//! Clients' input, as functions that take any bytes; see [`ringfence_codec::inlets`].
+//! Fuzz targets for clients' input; see [`ringfence_codec::inlets`].
 
 use prost::Message;
 use ringfence_codec::inlets::{apply, survives_a_snapshot};
@@ -50,13 +50,13 @@ fn request(kind: u8, bytes: &mut &[u8]) -> Result<Result<Request, Status>, prost
         }
         4 => {
             let mut message: v1::LockAcquireRequest = next(bytes)?;
-            // Without a number the server draws one, which would be another each time.
+            // Without a number the server draws a random one, which isn't reproducible.
             message.attempt = message.attempt.max(1);
             convert::claim(message, true).and_then(|claim| checked(Command::Claim(claim), None))
         }
         _ => {
             let message: v1::SessionOpenRequest = next(bytes)?;
-            // The server draws the id; here it is the first ones, so that other messages can name
+            // The server draws random ids. Use small ones here, so that other messages can name
             // them.
             let id = ringfence_core::SessionId(1 + u64::from(kind) / 6);
             let open = ringfence_core::OpenSession::new(id, message.ttl_ms, message.owner);

@@ -26,7 +26,7 @@ pub struct Kv {
 }
 
 impl Kv {
-    /// Builds it from its parts.
+    /// Creates the gRPC service for one caller.
     pub fn new(service: Service) -> Self {
         Self { service }
     }
@@ -113,7 +113,7 @@ impl kv_server::Kv for Kv {
         let freshness = freshness(request.consistency, request.min_revision)?;
         let limit = page(request.limit, limits::HISTORY_VERSIONS_MAX)?;
         check_key(&request.key)?;
-        // How far back it goes is of the same state.
+        // Read the compacted revision from the same state.
         let query = (KeyHistory { key: request.key, limit }, Stats);
         let Counted { answer: (history, StatsAnswer { compacted, .. }), header, held } =
             self.service.read_in_turn(query, freshness).await.map_err(status)?;
@@ -128,7 +128,7 @@ impl kv_server::Kv for Kv {
     }
 }
 
-/// Refuses keys of a read by their length, before a quorum is asked for it.
+/// Refuses a read whose keys are too long, before it costs a quorum round.
 fn check_range(range: &Range) -> Result<(), Status> {
     let long = |key: &[u8]| key.len() > limits::key_bytes_max(key);
     match &range.select {

@@ -1,12 +1,13 @@
-//! The door for gRPC: the services of `ringfence.v1`, over HTTP/2 and over [links](ringfence_link).
+//! The native gRPC protocol: the services of `ringfence.v1`, over HTTP/2 and over
+//! [links](ringfence_link).
 //!
-//! A service checks and converts what it is asked, gives it to the [`ringfence_service::Service`],
-//! and converts the answer. It holds no state of its own, and services don't talk to each other. To
-//! add a call, add it to `proto`, and to the file of its service here; if the state must learn
-//! something for it, that is a command or a query of `ringfence-core`.
+//! A service validates and converts a request, passes it to the [`ringfence_service::Service`], and
+//! converts the answer. It holds no state of its own, and services don't call each other. To add a
+//! call, add it to `proto`, and to its service's file here. New behaviour of the state goes into a
+//! command or a query of `ringfence-core`.
 //!
-//! Read [`kv`] for a write and a read from the door on, then [`convert_request`] and [`convert`],
-//! [`errors`], and [`watch`]. [`transport`] is what lies between them and the port.
+//! Read [`kv`] for the path of a write and a read, then [`convert_request`] and [`convert`],
+//! [`errors`], and [`watch`]. [`transport`] connects the services to the port.
 
 #[cfg(not(madsim))]
 pub mod access;

@@ -2,19 +2,17 @@
 
 use std::time::Duration;
 
-/// Bytes of one message of a pipeline, which holds many small calls: large ones go by themselves.
-/// Small, since a message of nothing but empty calls takes a hundred times its bytes when it is
-/// read.
+/// Maximum size of a pipeline message, which holds many small calls; large calls use gRPC. It is
+/// small because a message of empty calls grows a hundredfold when it is decoded.
 pub const PIPELINE_MESSAGE_BYTES_MAX: usize = 256 << 10;
 
-/// How long a client may say nothing on a link for its calls. It asks every three seconds whether
-/// anybody is there.
+/// How long a client may be silent on a link for calls. Clients ping every three seconds.
 pub const LINK_SILENCE_MAX: Duration = Duration::from_secs(20);
 
-/// How long the bytes to a client on a link may wait to be taken: it may have stopped to read its
-/// watches, and goes on elsewhere when it reads.
+/// How long a link's data may stay unread. The client may have stopped reading its watches, and
+/// resumes them elsewhere when it reads again.
 pub const LINK_UNREAD_MAX: Duration = Duration::from_secs(60);
 
-/// Bytes on their way to a client on a link for watches, which its system and this one keep.
-/// Without this it would be some mebibytes for each watch that isn't read.
+/// The limit for unread bytes in the socket buffers of a watch link. Without it, each unread watch
+/// would take several MiB.
 pub const LINK_UNREAD_BYTES: usize = 256 << 10;

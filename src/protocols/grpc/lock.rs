@@ -27,7 +27,7 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Builds it from its parts.
+    /// Creates the gRPC service for one caller.
     pub fn new(service: Service) -> Self {
         Self { service }
     }

@@ -46,7 +46,7 @@ pub async fn set_acl(service: &Service, request: v1::SetNodeAclRequest) -> Resul
         path: Bytes::copy_from_slice(path),
         action: Action::SetAcl { acl: acl.clone(), version: None },
     };
-    // "0" follows "/".
+    // "0" is the byte after "/", so it ends the range of descendants.
     let key = |last: &[u8]| Bytes::from([ROOT_KEY, path.trim_end_matches('/').as_bytes(), last].concat());
     let (mut ops, mut start) = (vec![op(path.as_bytes())], key(b"/"));
     while !ops.is_empty() {

@@ -21,9 +21,9 @@ use crate::{
 const PAGE_MAX: usize = 1000;
 /// Ids in one message of a renewal stream.
 const IDS_PER_MESSAGE_MAX: usize = if RENEWALS_MAX < 1000 { RENEWALS_MAX } else { 1000 };
-/// Messages of one stream that wait for their answer at a time; the next ones wait on the wire.
-/// Each takes a window, so a client with this many sessions in messages of their own renews them
-/// all in one.
+/// Maximum number of a stream's unanswered messages; further ones stay unread. Each waits for a
+/// batching window, so a client can renew this many sessions in separate messages within one
+/// window.
 const RENEWALS_WAITING_MAX: usize = 256;
 /// Answers that wait for a client who doesn't read, before its stream stops taking messages.
 const RENEW_BUFFER: usize = 16;
@@ -34,7 +34,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Builds it from its parts.
+    /// Creates the gRPC service for one caller.
     pub fn new(service: Service) -> Self {
         Self { service }
     }
@@ -152,8 +152,8 @@ fn subject_status(error: ServiceError) -> Status {
     }
 }
 
-/// Takes messages and gives their answers, each as it comes. `None` at the end of the client's
-/// side.
+/// Answers each renewal message as soon as it is done. Returns `None` once the client has closed
+/// its side.
 async fn renewals(
     service: &Service,
     mut asked: Streaming<v1::SessionRenewRequest>,
@@ -171,7 +171,7 @@ async fn renewals(
             },
             message = asked.next(), if open && waiting.len() < RENEWALS_WAITING_MAX => match message {
                 Some(Ok(message)) => waiting.push(renew(service, message)),
-                // If the connection is gone, nobody hears of it.
+                // If the connection is gone, this status is simply dropped.
                 Some(Err(status)) => return Some(requests_ended(status, MESSAGE_BYTES_MAX)),
                 None => open = false,
             },

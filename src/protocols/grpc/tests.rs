@@ -86,7 +86,7 @@ fn faults_say_whether_anything_was_done() {
 }
 
 #[test]
-fn retries_are_told_when_to_come_and_not_to_repeat_what_may_be_done() {
+fn statuses_set_the_retry_delay_or_forbid_retries() {
     let pushback = |status: &Status| status.metadata().get("grpc-retry-pushback-ms").cloned();
     let overloaded = errors::write_error(WriteError::Overloaded { retry_after_ms: 70 });
     let retry = overloaded.get_details_retry_info().unwrap();

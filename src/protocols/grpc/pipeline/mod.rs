@@ -3,10 +3,9 @@
 //! Links carry these calls. The gRPC call `Pipeline.Open` is deprecated, and stays for the clients
 //! that use it.
 //!
-//! All calls of a stream run within the task of its connection, as those do that come by
-//! themselves: in each turn a bounded number of them goes on, and what is answered in one turn
-//! leaves in one message. A client that doesn't read has its calls stand still, since they go on
-//! only when the connection has room for an answer.
+//! All calls of a stream run in its connection's task, as unary calls do. Each turn starts a
+//! bounded number of calls, and sends its answers in one message. If a client doesn't read, its
+//! calls stall, because they are polled only when the connection has room for an answer.
 
 mod open;
 mod own;
@@ -49,27 +48,27 @@ use crate::{
     lock::Lock,
 };
 
-/// Calls that one stream has open at a time: as many as a connection has of calls by themselves.
+/// Maximum number of open calls on a stream: the same as a connection's limit for unary calls.
 const CALLS_MAX: usize = STREAMS_PER_CONNECTION_MAX as usize;
 /// Calls in one message.
 const CALLS_PER_MESSAGE_MAX: usize = 1024;
-/// A message is sent when its answers have so many bytes or are so many, whatever else is ready.
+/// A message is sent once it has this many bytes or answers, even if more are ready.
 const MESSAGE_BYTES: usize = 64 << 10;
 const MESSAGE_ANSWERS: usize = 256;
 
-/// The service. A clone is the same.
+/// The `Pipeline` service. Clones share their state.
 #[derive(Clone)]
 pub struct Pipeline {
     services: Arc<Services>,
 }
 
 impl Pipeline {
-    /// Builds it from its parts.
+    /// Creates the gRPC service for one caller.
     pub fn new(service: &Service, cluster: Cluster) -> Self {
         Self { services: Arc::new(Services::new(service.clone(), cluster)) }
     }
 
-    /// Serves a [link](ringfence_link) that was agreed on, to its end.
+    /// Serves a [link](ringfence_link) after its handshake, until it ends.
     pub async fn serve(&self, wire: impl Wire + 'static) {
         let rules = Rules {
             bytes_max: PIPELINE_MESSAGE_BYTES_MAX,
@@ -80,7 +79,7 @@ impl Pipeline {
             #[cfg(madsim)]
             let requests = transport::noted("/ringfence.v1.Pipeline/Open", requests);
             Calls::new(self.services.clone(), requests.boxed()).map(|answer| {
-                // The last message: nobody is answered any more.
+                // This is the last message; no open call gets an answer.
                 let end = |why: Status| PipelineResponse { end: Some(in_message(&why)), ..PipelineResponse::default() };
                 answer.unwrap_or_else(end)
             })
@@ -100,7 +99,7 @@ impl pipeline_server::Pipeline for Pipeline {
     }
 }
 
-/// Those that do the calls.
+/// The services that handle the calls.
 struct Services {
     kv: Kv,
     lock: Lock,
@@ -120,7 +119,7 @@ impl Services {
         }
     }
 
-    /// The same for a call of this trace.
+    /// Returns the services for a call in this trace.
     fn in_trace(&self, trace: Trace) -> Arc<Self> {
         let service = self.service.in_trace(trace);
         Arc::new(Self::new(service.clone(), self.cluster.clone().asked(service)))
@@ -128,7 +127,8 @@ impl Services {
 
     async fn answer(&self, call: Option<Call>) -> Answer {
         let Some(call) = call else {
-            // One of a later version. Whether there is such a call by itself, is said there.
+            // An unknown call from a newer client. Redirect it to gRPC, which reports whether it
+            // exists.
             return Answer::Alone(v1::PipelineAlone {});
         };
         match call {
@@ -143,14 +143,14 @@ impl Services {
             Call::Validate(request) => said(self.lock.validate(Request::new(request)).await, Answer::Validate),
             Call::Campaign(request) => said(self.election.campaign(Request::new(request)).await, Answer::Campaign),
             Call::Members(request) => said(self.cluster.members(Request::new(request)).await, Answer::Members),
-            // Isn't begun.
+            // `begin` handles cancellations, so they never get here.
             Call::Cancel(v1::PipelineCancel {}) => failed(&Status::cancelled("")),
         }
     }
 }
 
-/// Converts a service's answer. Answers that are counted until they were taken would be held by all
-/// that share the stream.
+/// Converts a service's answer. A large answer is redirected to gRPC, because it would hold up all
+/// calls that share the stream.
 fn said<T>(result: Result<Response<T>, Status>, answer: fn(T) -> Answer) -> Answer {
     match result {
         Ok(response) if response.extensions().get::<AnswerPermit>().is_some() => Answer::Alone(v1::PipelineAlone {}),
@@ -163,7 +163,7 @@ fn failed(status: &Status) -> Answer {
     Answer::Status(in_message(status))
 }
 
-/// A status where it isn't the end of a call of gRPC.
+/// Converts a status for sending inside a message.
 fn in_message(status: &Status) -> v1::PipelinedStatus {
     v1::PipelinedStatus {
         code: status.code() as u32,
@@ -181,15 +181,15 @@ type Requests = BoxStream<'static, Result<v1::PipelineRequest, Status>>;
 /// The calls of one stream; a stream of their answers.
 pub struct Calls {
     services: Arc<Services>,
-    /// Until the client has ended its side.
+    /// `None` once the client has closed its side.
     requests: Option<Requests>,
-    /// Of the last message, those that haven't begun.
+    /// The calls of the last message that haven't started yet.
     next: vec::IntoIter<PipelinedCall>,
     open: FuturesUnordered<Open>,
     unanswered: OpenCalls,
     stops: BoxFuture<'static, ()>,
     closing: bool,
-    /// The last message was full, so that others' turn is first.
+    /// The last message was full, so the stream yields to other tasks first.
     rests: bool,
 }
 
@@ -207,7 +207,7 @@ impl Calls {
         }
     }
 
-    /// The next call that the client made. `None` when there will be none.
+    /// Polls for the client's next call. Returns `None` after the last one.
     fn poll_call(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<PipelinedCall>, Status>> {
         loop {
             if let Some(call) = self.next.next() {
@@ -248,8 +248,8 @@ impl Calls {
             Some(span) => self.services.in_trace(span.trace()),
             None => self.services.clone(),
         };
-        // Refused instead of left unread, since behind it may be what gives up a call that is open.
-        // Those that were given up don't count, though they are dropped at their next turn only.
+        // Refuse the call instead of leaving it unread, because a cancellation may follow it.
+        // Cancelled calls don't count, although they are dropped only at their next poll.
         let refused = match self.unanswered.len() {
             _ if self.closing => Some(stopping()),
             CALLS_MAX.. => Some(overloaded("calls of this stream", RETRY_AFTER_MS)),
@@ -278,9 +278,10 @@ impl Calls {
         Ok(())
     }
 
-    /// Begins what has come, and has everything go on that is open. True if the message is full.
+    /// Starts the calls that have arrived, and polls the open ones. Returns true if the message is
+    /// full.
     fn turn(&mut self, context: &mut Context<'_>, response: &mut PipelineResponse) -> Result<bool, Status> {
-        // The clock is looked at twice a turn, however many calls there are.
+        // Read the clock only twice a turn, however many calls there are.
         let (mut begun, now) = (0, Instant::now());
         while begun < CALLS_PER_TURN
             && let Poll::Ready(Some(call)) = self.poll_call(context)?
@@ -293,7 +294,7 @@ impl Calls {
         }
         let (mut bytes, mut ended_at) = (0, None);
         while let Poll::Ready(Some(ended)) = self.open.poll_next_unpin(context) {
-            // Nobody waits for one that was cancelled.
+            // A cancelled call gets no answer.
             let Ok(answer) = ended else { continue };
             self.unanswered.answered(&answer, *ended_at.get_or_insert_with(Instant::now));
             bytes += answer.encoded_len();
@@ -323,7 +324,7 @@ impl Stream for Calls {
         match this.turn(context, &mut response) {
             Ok(full) => this.rests = full,
             Err(status) => {
-                // Nobody is answered any more.
+                // Drop all open calls without an answer.
                 (this.requests, this.next) = (None, Vec::new().into_iter());
                 this.open.clear();
                 return Poll::Ready(Some(Err(status)));

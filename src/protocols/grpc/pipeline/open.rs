@@ -1,5 +1,4 @@
-//! The calls of a stream that aren't answered yet, by their ids: how they are given up, and what
-//! they count for in the metrics.
+//! Tracks a stream's unanswered calls by id, for cancellation and metrics.
 
 use std::{collections::HashMap, time::Instant};
 
@@ -8,19 +7,19 @@ use ringfence_metrics::{LINK, Outcome};
 use ringfence_proto::v1::{PipelinedAnswer, pipelined_answer::Answer, pipelined_call::Call};
 use ringfence_service::trace::TraceSpan;
 
-/// See the module.
+/// A stream's unanswered calls.
 #[derive(Default)]
 pub struct OpenCalls(HashMap<u64, OpenCall>);
 
-/// One of them.
+/// An unanswered call.
 pub struct OpenCall {
-    /// As [`method`] names it.
+    /// The call's name, from [`method`].
     pub method: &'static str,
-    /// When it came.
+    /// When the call arrived.
     pub begun: Instant,
-    /// Gives it up.
+    /// Cancels the call.
     pub abort: AbortHandle,
-    /// Few have one.
+    /// Boxed, because few calls are traced.
     pub span: Option<Box<TraceSpan>>,
 }
 
@@ -39,12 +38,12 @@ impl OpenCalls {
         self.0.len()
     }
 
-    /// Adds one. False if its id was in use.
+    /// Adds a call. Returns false if its id was in use.
     pub fn begin(&mut self, id: u64, call: OpenCall) -> bool {
         self.0.insert(id, call).is_none()
     }
 
-    /// Gives one up. It is dropped at its next turn, which this brings about.
+    /// Cancels a call. This wakes it, so that its next poll drops it.
     pub fn cancel(&mut self, id: u64) {
         if let Some(call) = self.0.remove(&id) {
             call.abort.abort();
@@ -52,7 +51,7 @@ impl OpenCalls {
         }
     }
 
-    /// One was answered at this time.
+    /// Removes a call that was answered at `now`, and records its metrics.
     pub fn answered(&mut self, answer: &PipelinedAnswer, now: Instant) {
         let Some(call) = self.0.remove(&answer.id) else { return };
         let outcome = match &answer.answer {
@@ -72,7 +71,7 @@ impl Drop for OpenCalls {
     }
 }
 
-/// The name of the same call by itself, without its package.
+/// The call's gRPC method name, without its package.
 pub fn method(call: Option<&Call>) -> &'static str {
     match call {
         Some(Call::Range(_)) => "Kv/Range",
@@ -86,7 +85,7 @@ pub fn method(call: Option<&Call>) -> &'static str {
         Some(Call::Validate(_)) => "Lock/Validate",
         Some(Call::Campaign(_)) => "Election/Campaign",
         Some(Call::Members(_)) => "Cluster/Members",
-        // Those of later versions.
+        // Calls from newer clients.
         Some(Call::Cancel(_)) | None => "other",
     }
 }

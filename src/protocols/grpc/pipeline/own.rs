@@ -1,15 +1,14 @@
-//! Calls that share nothing with the message that they came in.
+//! Detaches calls from the message that they arrived in.
 //!
-//! What is read from a message are slices of it. A write that waits in its lane counts with its own
-//! few bytes; without this it would keep all of a message in memory whose other calls were answered
-//! long ago.
+//! Decoded byte fields are slices of the message. A queued write counts only its own few bytes, but
+//! would keep the whole message in memory long after its other calls were answered.
 
 use bytes::Bytes;
 use ringfence_proto::v1::{
     DeleteRequest, PutRequest, RangeRequest, TxnOp, TxnRequest, compare::Target, pipelined_call::Call, txn_op::Op,
 };
 
-/// Copies what the call says.
+/// Replaces the call's byte fields with copies.
 pub fn own(call: &mut Call) {
     match call {
         Call::Cancel(_) | Call::Members(_) => {}
@@ -75,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_copied_is_the_same_and_leaves_the_message_free() {
+    fn a_copied_call_is_equal_and_releases_the_message() {
         let bytes = |text: &'static str| Bytes::from_static(text.as_bytes());
         let put = PutRequest { key: bytes("key"), value: bytes("value"), ..PutRequest::default() };
         let target = Some(Target::Value(bytes("is")));

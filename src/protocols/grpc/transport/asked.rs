@@ -6,16 +6,16 @@ use http::Request;
 use ringfence_service::Service;
 use tonic::{body::Body, server::NamedService};
 
-/// Makes a service of gRPC for each caller that says who it is.
+/// Builds a gRPC service for each request whose caller is identified.
 #[derive(Clone)]
 pub struct Asked<S, M> {
     make: M,
-    /// For all the others.
+    /// The service for anonymous callers.
     nobody: S,
 }
 
 impl<S, M: Fn(Service) -> S> Asked<S, M> {
-    /// `make` makes it on top of this.
+    /// `make` builds the gRPC service from a caller's service.
     pub fn new(service: &Service, make: M) -> Self {
         Self { nobody: make(service.clone()), make }
     }

@@ -26,8 +26,8 @@ pub const LASTING: [&str; 9] = [
     "/grpc.health.v1.Health/Watch",
 ];
 
-/// All services of this door, for a port. The health service says until `closing` how this member
-/// is. Call it within the runtime.
+/// Returns a port's handler for all gRPC services. The health service reports this member's
+/// readiness until `closing`. Call it within the runtime.
 pub fn calls(
     service: &Service,
     cluster: Cluster,

@@ -1,5 +1,4 @@
-//! The time that a client gives a call: when it is over, the handler ends, so that nothing is done
-//! for somebody who has gone.
+//! Enforces a call's deadline: the handler is cancelled when its client has stopped waiting.
 
 use std::{future::Future, time::Duration};
 
@@ -9,18 +8,18 @@ use tonic::Status;
 
 use crate::errors::deadline_exceeded;
 
-/// The header's name, of gRPC over HTTP/2.
+/// The gRPC header that carries the timeout.
 const TIMEOUT: &str = "grpc-timeout";
-/// So many digits a time may have.
+/// Maximum number of digits in a timeout.
 const DIGITS_MAX: usize = 8;
 
-/// Answers in time, or says that there was none left.
+/// Returns the answer, or DEADLINE_EXCEEDED after `time`.
 pub async fn within<T>(time: Option<Duration>, answer: impl Future<Output = T>, refuse: impl FnOnce(Status) -> T) -> T {
     let Some(time) = time else { return answer.await };
     timeout(time, answer).await.unwrap_or_else(|_| refuse(deadline_exceeded()))
 }
 
-/// The time that a request gives. What can't be read is no limit.
+/// Parses a request's timeout. A malformed one means no limit.
 pub fn time(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(TIMEOUT)?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
@@ -61,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_is_no_limit() {
+    fn a_malformed_timeout_is_no_limit() {
         for text in ["", "5", "m", "-5m", "5.5m", "5 m", "5x", "123456789S", "+5m"] {
             assert_eq!(of(text), None, "{text}");
         }

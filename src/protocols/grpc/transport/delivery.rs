@@ -1,6 +1,6 @@
-//! Large answers on their way out: in pieces, so that only what the client has room for is copied
-//! into its connection, and given up when it takes nothing for a while, so that clients that don't
-//! read can't keep the [budget](ringfence_service::reader::LongReads) from others.
+//! Sends large answers in pieces, so that the connection buffers only as much as the client has
+//! room for. Aborts an answer that isn't read for a while, so that stalled clients can't use up the
+//! [budget](ringfence_service::reader::LongReads).
 
 use std::{
     pin::Pin,
@@ -19,10 +19,10 @@ use tonic::{Status, body::Body};
 
 /// Bytes that are handed over at a time.
 const PIECE_BYTES: usize = 64 << 10;
-/// How long a client may take nothing of a large answer.
+/// How long a large answer may go unread.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Hands an answer that is counted over in pieces; others stay as they are.
+/// Sends an answer in pieces if it counts against the budget; leaves others unchanged.
 pub fn deliver(answer: Answer) -> Answer {
     let mut response = match answer {
         Answer::Unary(Ok(message)) if message.extensions.get::<AnswerPermit>().is_some() => message.into(),
@@ -40,13 +40,14 @@ struct Parcel {
     /// Follows `rest`.
     body: Body,
     rest: Bytes,
-    /// Pieces that were taken.
+    /// The number of pieces that the connection has taken.
     taken: u64,
     held: Option<AnswerPermit>,
 }
 
 impl Parcel {
-    /// Gives it up if nothing was taken since `seen`; otherwise that many were taken now.
+    /// Returns the number of pieces taken. If it is still `seen`, drops the answer and returns
+    /// `None`.
     fn look(&mut self, seen: u64) -> Option<u64> {
         if self.taken > seen {
             return Some(self.taken);
@@ -61,7 +62,7 @@ impl Parcel {
 /// The body of a large answer.
 struct Delivery {
     parcel: Arc<Mutex<Parcel>>,
-    /// Looks whether it is taken; ends with this value.
+    /// The task that checks the progress. Dropping this ends it.
     _watcher: JoinSet<()>,
 }
 
@@ -155,7 +156,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_nobody_takes_is_given_up_with_its_part_of_the_budget() {
+    async fn an_unread_answer_is_dropped_and_frees_its_budget() {
         let long = LongReads::default();
         let mut most = Vec::new();
         while let Ok(Some(held)) = long.hold(BYTES) {

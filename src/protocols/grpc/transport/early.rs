@@ -7,10 +7,10 @@ use futures::future::BoxFuture;
 use ringfence_listen::http::{Answer, unary::Outcome};
 use ringfence_service::underway::Underway;
 
-/// The answer; or its beginning, once the write is under way.
+/// Returns the answer, or starts the response early once the write is under way.
 pub async fn begin(underway: Underway, mut outcome: BoxFuture<'static, Outcome>) -> Answer {
     let ended = poll_fn(|context| match outcome.as_mut().poll(context) {
-        // The handler, which tells of it, has just been polled.
+        // The handler sets the mark, and has just been polled.
         Poll::Pending if underway.has_begun() => Poll::Ready(None),
         ended => ended.map(Some),
     });

@@ -1,9 +1,8 @@
 //! gRPC's health service: SERVING as long as this member is [ready](Readiness), so that it can
 //! serve writes and linearizable reads.
 //!
-//! All services are served or none is, so that they share one status. A name that isn't served is
-//! told as the protocol wants it: who checks gets NOT_FOUND, and who watches a stream that stays
-//! open.
+//! All services are served or none is, so that they share one status. For an unknown name, `Check`
+//! returns NOT_FOUND and `Watch` keeps its stream open, as the protocol requires.
 
 use std::pin::Pin;
 
@@ -39,7 +38,7 @@ const NAMES: [&str; 12] = [
 
 /// Answers about the services.
 pub struct Reports {
-    /// Its sender goes when the server stops, which ends the streams.
+    /// The sender is dropped when the server stops, which ends the streams.
     status: watch::Receiver<ServingStatus>,
 }
 
@@ -78,7 +77,7 @@ impl Health for Reports {
     async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
         let name = request.into_inner().service;
         if !NAMES.contains(&&*name) {
-            // Without the name, whose length nobody has bounded: a status goes into headers.
+            // Leave the name out: its length is unbounded, and a status goes into headers.
             return Err(Status::not_found("no service of this name is served here"));
         }
         Ok(Response::new(response(*self.status.borrow())))
@@ -89,8 +88,7 @@ impl Health for Reports {
         if NAMES.contains(&&*request.into_inner().service) {
             return Ok(Response::new(Box::pin(told.map(|status| Ok(response(status))))));
         }
-        // The services never change while a server runs: nothing more is to be told before its
-        // end.
+        // The set of services never changes, so the stream stays silent until the server stops.
         let unknown = futures::stream::iter([Ok(response(ServingStatus::ServiceUnknown))]);
         let end = told.filter_map(|_| std::future::ready(None));
         Ok(Response::new(Box::pin(unknown.chain(end))))

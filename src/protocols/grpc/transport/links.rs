@@ -1,4 +1,4 @@
-//! Links of clients: what they call all the time, and their watches, without gRPC around them; see
+//! Serves clients' links, which carry frequent calls and watches without gRPC; see
 //! [`ringfence_link`].
 
 use std::io;
@@ -42,7 +42,7 @@ pub async fn serve(service: Service, cluster: Cluster, mut connection: Connectio
     }
 }
 
-/// Bounds what a client costs that reads nothing, or that is gone.
+/// Sets socket limits for clients that don't read, or are gone.
 fn prepare(stream: &TcpStream, kind: Kind) -> io::Result<()> {
     if kind != Kind::Watches {
         return watch_over(stream, KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT);

@@ -1,7 +1,7 @@
-//! What a call goes through between the port and its service: deadlines, early responses to writes,
-//! large answers, and the services that gRPC's own tools ask for. On links calls go without it, and
-//! those are the same in simulation. Its gRPC has messages for connections, and only the services
-//! themselves run on it.
+//! The layers between the port and a service: deadlines, early responses to writes, large answers,
+//! and gRPC's health and reflection services. Calls on links bypass them, and work the same in
+//! simulation. Simulated gRPC passes messages instead of bytes, and runs only the services
+//! themselves.
 
 #[cfg(not(madsim))]
 mod asked;

@@ -1,5 +1,5 @@
-//! gRPC's reflection service, in its present and its former version: tools list and call the
-//! services without any .proto file.
+//! gRPC's reflection service, in versions v1 and v1alpha: tools list and call the services without
+//! any .proto file.
 
 use std::sync::{Arc, OnceLock};
 
@@ -23,8 +23,8 @@ const SERVICES: [&str; 9] = [
     "grpc.health.v1.Health",
 ];
 
-/// Adds reflection, which is made when somebody asks for it: decoded descriptors take a mebibyte,
-/// and hardly any server is ever asked for them.
+/// Adds reflection, which is built on first use: decoded descriptors take a MiB, and few servers
+/// are ever asked for them.
 pub fn add(routes: Routes) -> Routes {
     let made = Arc::new(OnceLock::new());
     let late = service_fn(move |request| made.get_or_init(reflection).clone().call(request));
@@ -32,8 +32,7 @@ pub fn add(routes: Routes) -> Routes {
     [present::SERVICE_NAME, former::SERVICE_NAME].into_iter().fold(routes.into_axum_router(), add).into()
 }
 
-/// Both versions. Without descriptors that can be read it serves nothing: that would be a fault of
-/// the build, and no reason not to serve the rest.
+/// Builds both versions. Unreadable descriptors are a build error, and disable only reflection.
 fn reflection() -> Routes {
     let present = builder().build_v1();
     let former = builder().build_v1alpha();

@@ -1,4 +1,4 @@
-//! What the transport refuses by itself, with the reasons of this service.
+//! Adds Ringfence's reasons to the transport's own errors.
 
 use http::Response;
 use ringfence_listen::limits::MESSAGE_BYTES_MAX;
@@ -6,13 +6,13 @@ use tonic::{Status, body::Body};
 
 use crate::errors::{is_too_large, request_too_large};
 
-/// Gives the refusal of a request that is too large its reason. Streams of requests are seen to
-/// where they are read.
+/// Adds the reason to the error for an oversized request. Request streams do that where they are
+/// read.
 pub fn explain(status: Status) -> Status {
     if is_too_large(&status) { request_too_large(MESSAGE_BYTES_MAX) } else { status }
 }
 
-/// The same of a response.
+/// As `explain`, for the status in a response.
 pub fn explained(response: Response<Body>) -> Response<Body> {
     match response.extensions().get::<Status>() {
         Some(status) if is_too_large(status) => explain(status.clone()).into_http(),

@@ -21,20 +21,20 @@ use super::asked::Asked;
 use crate::{access::Access, limits::PIPELINE_MESSAGE_BYTES_MAX, pipeline::Pipeline};
 use crate::{cluster::Cluster, election::Election, kv::Kv, lock::Lock, session::Session, watch::Watch};
 
-/// To be served on a port.
+/// An empty router for a real port.
 #[cfg(not(madsim))]
 fn begin() -> Routes {
     Routes::default()
 }
 
-/// To be served by a simulated server.
+/// An empty router for a simulated server.
 #[cfg(madsim)]
 fn begin() -> Server {
     Server::builder()
 }
 
-/// The services that the simulated world has no use for. Its connections are messages: on them a
-/// pipeline has nothing to save.
+/// Adds the services that the simulation lacks. Its connections carry messages, so a pipeline would
+/// save nothing.
 #[cfg(not(madsim))]
 pub fn add_real(routes: Routes, service: &Service, cluster: Cluster) -> Routes {
     let pipeline = move |service: Service| {
@@ -67,13 +67,13 @@ pub fn routes(service: &Service, cluster: Cluster) -> Routes {
         .add_service(served(service, move |service| cluster(service).max_decoding_message_size(MESSAGE_BYTES_MAX)))
 }
 
-/// As each caller may use it. The transport ends handlers whose caller has gone.
+/// Builds the service per caller. The transport cancels handlers whose caller has gone.
 #[cfg(not(madsim))]
 fn served<S, M: Fn(Service) -> S>(service: &Service, make: M) -> Asked<S, M> {
     Asked::new(service, make)
 }
 
-/// Nobody says a name in the simulated world.
+/// All simulated gRPC callers are anonymous.
 #[cfg(madsim)]
 fn served<S>(service: &Service, make: impl Fn(Service) -> S) -> Attended<S> {
     Attended { service: make(service.clone()), late: crate::errors::deadline_exceeded }

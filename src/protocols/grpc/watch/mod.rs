@@ -1,8 +1,8 @@
 //! `ringfence.v1.Watch`.
 //!
-//! A stream is asked for its next message when there is room for one, and then looks what there is
-//! to say: so a client that doesn't read costs the connection's window and each watch's buffer, and
-//! no more, and its own requests wait too. Watches of a stream take turns.
+//! A stream builds its next message only when the connection has room for it. So a client that
+//! doesn't read costs only the connection's window and each watch's buffer, and its own requests
+//! wait too. The watches of a stream take turns.
 
 #[cfg(all(test, not(madsim)))]
 mod tests;
@@ -43,14 +43,14 @@ const PROGRESS_MS: u64 = 10_000;
 const PROGRESS_MS_MIN: u64 = 100;
 const PROGRESS_MS_MAX: u64 = 3_600_000;
 
-/// The service. A clone is the same.
+/// The `Watch` service.
 #[derive(Clone)]
 pub struct Watch {
     service: Service,
 }
 
 impl Watch {
-    /// Builds it from its parts.
+    /// Creates the gRPC service for one caller.
     pub fn new(service: Service) -> Self {
         Self { service }
     }
@@ -72,8 +72,8 @@ impl watch_server::Watch for Watch {
 }
 
 impl Watch {
-    /// Answers a client's requests, with what happens to its watches: in this way, unless they ask
-    /// for parts.
+    /// Returns the responses to a client's requests. `delivery` applies to watches that don't ask
+    /// for fragments.
     fn respond(&self, requests: Requests, delivery: Delivery) -> Responses {
         let responses = ResponseStream::new(Session::new(self.service.clone(), requests, delivery));
         let responses = stream::unfold(responses, |mut responses| async { Some((responses.next().await?, responses)) });
@@ -82,12 +82,12 @@ impl Watch {
         responses.boxed()
     }
 
-    /// Serves a [link](ringfence_link) that was agreed on, to its end.
+    /// Serves a [link](ringfence_link) after its handshake, until it ends.
     pub async fn serve(&self, wire: impl ringfence_link::Wire + 'static) {
         let rules = ringfence_link::Rules {
             bytes_max: MESSAGE_BYTES_MAX,
             is_question: |request: &v1::WatchRequest| request.request.is_none(),
-            // A client that doesn't read for a while doesn't ask, either.
+            // A client that has stopped reading doesn't ping either.
             silence_max: None,
         };
         let served = ringfence_link::answer(wire, rules, |requests| {
@@ -96,7 +96,7 @@ impl Watch {
             // A client on a link takes much larger messages than one on gRPC, and may be too old to
             // ask for parts.
             let answers = self.respond(requests.boxed(), Delivery::Whole(usize::MAX));
-            // An error is the end, which the end of the link says as well.
+            // On a link, an error just ends the stream.
             answers.scan((), |(), said| std::future::ready(said.ok()))
         });
         if let Err(error) = served.await {
@@ -122,12 +122,12 @@ fn with_gaps(responses: Responses) -> impl futures::Stream<Item = Sent> {
 /// the client learns the cause only from the refusal of its first watch.
 const REFUSAL_TIME: Duration = Duration::from_secs(2);
 
-/// A session, until this member can't serve it any more.
+/// A stream's responses, until this member can't serve it any more.
 struct ResponseStream {
     session: Session,
-    /// Why it can't.
+    /// Resolves when this member stops or loses its quorum.
     leaves: BoxFuture<'static, Leaving>,
-    /// The last words, once they are to be said.
+    /// The final messages, once the stream is ending.
     farewell: Option<VecDeque<Sent>>,
 }
 
@@ -162,7 +162,7 @@ impl ResponseStream {
     }
 }
 
-/// When a watch is told its progress.
+/// The timer for a watch's progress messages.
 struct Progress {
     interval: Duration,
     /// When it is due, unless something is sent before.
@@ -178,12 +178,12 @@ impl Progress {
 /// The open watches of one stream.
 struct Session {
     service: Service,
-    /// Until the client has ended its side.
+    /// `None` once the client has closed its side.
     requests: Option<Requests>,
     open: Turns<Words, Progress>,
-    /// Watches that still owe a progress that was asked for.
+    /// The watches that haven't answered a progress request yet.
     owed: Vec<u64>,
-    /// To watches that don't ask for parts.
+    /// The delivery for watches that don't ask for fragments.
     delivery: Delivery,
 }
 
@@ -193,9 +193,9 @@ impl Session {
         Self { service, requests: Some(requests), open, owed: Vec::new(), delivery }
     }
 
-    /// Waits for the next occurrence, and returns its message if it has one. Breaks when the client
-    /// has gone or sent what can't be read, with the status of that, and when its side has ended
-    /// with no watch open.
+    /// Waits for the next request, event or timer, and returns its message if it has one. Breaks
+    /// with a status if the request stream fails, and without one if it has ended and no watch is
+    /// open.
     async fn next(&mut self) -> ControlFlow<Option<Status>, Option<v1::WatchResponse>> {
         if let Some(answer) = self.owed_progress() {
             return ControlFlow::Continue(Some(answer));
@@ -214,9 +214,9 @@ impl Session {
             biased;
             request = request => match request {
                 Some(Ok(request)) => ControlFlow::Continue(self.request(request).await),
-                // If the connection is gone, nobody hears of it.
+                // If the connection is gone, this status is simply dropped.
                 Some(Err(status)) => ControlFlow::Break(Some(errors::requests_ended(status, MESSAGE_BYTES_MAX))),
-                // The client has said all it had to say, and may go on listening.
+                // The client has closed its side, but may keep reading.
                 None => {
                     self.requests = None;
                     ControlFlow::Continue(None)
@@ -258,7 +258,7 @@ impl Session {
             revision => Begin::At(revision),
         };
         if !matches!(begin, Begin::At(_)) {
-            // "Now" is not before what the client knows to be done.
+            // The watch must start after every write that the client has seen acknowledged.
             let fresh = self.service.fresh(Freshness::Linearizable).await.map_err(errors::status);
             fresh.map_err(|status| canceled(Reason::Unavailable, status.message(), create.start_revision))?;
         }
@@ -270,8 +270,8 @@ impl Session {
             error => canceled(Reason::Unavailable, errors::status(error).message(), create.start_revision),
         })?;
         let start_revision = opened.next_revision();
-        // A mistake: a watch that is still to be told of the past hears at once how far the present
-        // is.
+        // Injected bug: reports the current revision to a watch that hasn't received its history
+        // yet.
         #[cfg(madsim)]
         if ringfence_probes::on(ringfence_probes::Bug::ProgressAhead) {
             self.owed.push(create.watch_id);
@@ -358,7 +358,7 @@ impl Session {
         v1::WatchResponse { header: header(&self.service, 0), watch_id, response: Some(answer) }
     }
 
-    /// The last words to every watch, and the end of the stream.
+    /// Cancels every watch, and returns those messages followed by the stream's final status.
     fn farewell(&mut self, why: &str) -> VecDeque<Sent> {
         let words = self.open.iter().map(|(id, open)| {
             let canceled = canceled(Reason::Unavailable, why, open.next_revision());

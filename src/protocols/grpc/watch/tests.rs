@@ -33,7 +33,7 @@ impl World {
         self.replica.revision()
     }
 
-    /// Deletes so many keys at once that are so long, each with such a value.
+    /// Creates `keys` keys with these key and value lengths, and deletes them in one revision.
     fn delete(&self, keys: usize, length: usize, value: usize) -> Revision {
         // As many at once as a transaction may write.
         let together = (2 * MIB / (length + value)).clamp(1, 100);

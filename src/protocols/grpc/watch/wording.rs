@@ -1,4 +1,4 @@
-//! Events as `ringfence.v1` says them, and how many at a time.
+//! The encoding and message limits of `ringfence.v1` events.
 
 use prost::{Message, encoding::encoded_len_varint};
 use ringfence_core::Event;
@@ -11,16 +11,16 @@ use crate::convert;
 /// A message's overhead beside its events.
 const HEADER_BYTES: usize = 1 << 10;
 
-/// Whole revisions, to a client that takes as much as those of every language do.
+/// Whole revisions, up to the default message limit of gRPC clients.
 pub const WHOLE: Delivery = Delivery::Whole(MESSAGE_BYTES_MAX - HEADER_BYTES);
 
-/// See the module.
+/// Encodes events for `ringfence.v1`.
 pub struct Words;
 
 impl Wording for Words {
     #[cfg(not(madsim))]
     const PART_BYTES: usize = 1 << 20;
-    /// So few that revisions in the simulation come in parts at all.
+    /// Small enough that the simulation's revisions come in parts.
     #[cfg(madsim)]
     const PART_BYTES: usize = 300;
     const PREV_BYTES_MAX: usize = 3 << 20;
