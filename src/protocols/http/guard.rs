@@ -1,21 +1,20 @@
-//! Keeps pages of other sites out. Any page that somebody opens can send requests to all that their
-//! machine reaches, 127.0.0.1 included; so this stands before everything that speaks HTTP on the
-//! client port. Programs notice nothing of it.
+//! Blocks requests from other sites' pages. Any page that a user opens can send requests to every
+//! address that the user's machine reaches, including 127.0.0.1. So this guard runs before all HTTP
+//! routes on the client port. It doesn't affect other programs.
 //!
-//! - **Names.** A page can have its own name point at a member (DNS rebinding), and is then of the
-//!   same origin as the member. So browsers are answered under addresses, `localhost`, the members'
-//!   own names and those of `http_names` alone.
-//! - **Origins.** A request that may change something is refused where a page of another site sends
-//!   it. Pages of `http_origins` may send it, and read the answers (CORS).
+//! - **Names.** A page can point its own name at a member (DNS rebinding), and then has the
+//!   member's origin. So browsers are answered only under IP addresses, `localhost`, the members'
+//!   own names and those in `http_names`.
+//! - **Origins.** A request that may change something is refused if another site's page sends it.
+//!   Pages of `http_origins` may send it, and read the answers (CORS).
 //!
-//! **Which requests may come from a browser.** Browsers don't always say `Origin` or
-//! `Sec-Fetch-Site`: both are missing where a page reads from its own name over plain HTTP, which
-//! is what a rebound page does, and where an old browser sends a form. So [`may_be_a_browser`] also
-//! goes by `Accept-Language`, which a page can empty and can't leave out, and by the engine in
-//! `User-Agent`, which pages can change in Firefox alone.
+//! **Detecting browsers.** Browsers don't always send `Origin` or `Sec-Fetch-Site`. Both are
+//! missing when a page reads from its own name over plain HTTP, as a rebound page does, and when an
+//! old browser sends a form. So [`may_be_a_browser`] also checks `Accept-Language`, which a page
+//! can empty but not omit, and the engine in `User-Agent`, which pages can change only in Firefox.
 //!
-//! gRPC doesn't come by here: it needs HTTP/2, which browsers speak with TLS alone, and a
-//! certificate ends rebinding.
+//! gRPC bypasses the guard: it needs HTTP/2, which browsers use only with TLS, and the certificate
+//! check defeats rebinding.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -56,10 +55,11 @@ const HEADERS: HeaderValue =
     HeaderValue::from_static("authorization, content-type, if-match, if-none-match, last-event-id");
 const EXPOSED: HeaderValue = HeaderValue::from_static("etag, link, retry-after");
 
-/// Answers run nothing and load nothing, whatever stands in them. The page has a policy of its own.
+/// The content security policy that forbids responses to run or load anything. The page has its own
+/// policy.
 const RUN_NOTHING: HeaderValue = HeaderValue::from_static("default-src 'none'; frame-ancestors 'none'; sandbox");
 
-/// See the module. Clones are the same.
+/// The middleware that blocks foreign pages. Clones share their settings.
 #[derive(Clone)]
 pub struct Guard(Arc<Known>);
 
@@ -70,17 +70,18 @@ struct Known {
 }
 
 impl Guard {
-    /// For a member of these that also has these names, and may be asked by pages of these origins.
+    /// Creates a guard that accepts the members' names, these extra names, and pages of these
+    /// origins.
     pub fn new(members: Members, names: Vec<String>, origins: Vec<String>) -> Self {
         Self(Arc::new(Known { names, origins, members }))
     }
 
-    /// Stands before all of these routes.
+    /// Applies the guard to all of these routes.
     pub fn protect(self, routes: Router) -> Router {
         routes.layer(middleware::from_fn_with_state(self, pass))
     }
 
-    /// The other origin that sends the request and may read the answer, if one does.
+    /// Checks a request. Returns its origin if that is a foreign one which may read the response.
     fn check(&self, request: &Request) -> Result<Option<HeaderValue>, Problem> {
         let (headers, authority) = (request.headers(), authority(request)?);
         if !may_be_a_browser(headers) {
@@ -131,8 +132,8 @@ fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
-/// The host that a request is for: HTTP/2 says it in the URI, HTTP/1.1 in a header, and a proxy's
-/// client in both. A name that can't be read counts as none.
+/// The request's host: from the URI in HTTP/2, from `Host` in HTTP/1.1, or from both for a proxy's
+/// client. An unparsable name counts as none.
 fn authority(request: &Request) -> Result<Option<Authority>, Problem> {
     let named = request.headers().get_all(HOST).iter().map(HeaderValue::as_bytes);
     let named = named.chain(request.uri().authority().map(|authority| authority.as_str().as_bytes()));
@@ -149,7 +150,7 @@ fn authority(request: &Request) -> Result<Option<Authority>, Problem> {
 /// Whether a browser may have sent this, by headers that no page can leave out.
 ///
 /// Browsers send both `Sec-Fetch-Site` and `Sec-Fetch-Mode`, or neither. Node's `fetch`, which also
-/// says a language, sends the mode alone.
+/// sends a language, sends only the mode.
 fn may_be_a_browser(headers: &HeaderMap) -> bool {
     let says = |name: &HeaderName| headers.contains_key(name);
     let resembles_one = says(&ACCEPT_LANGUAGE) || has_engine(headers);
@@ -162,7 +163,7 @@ fn has_engine(headers: &HeaderMap) -> bool {
     })
 }
 
-/// The site whose page asks, if it is another one than the member's.
+/// The site of the requesting page, if it isn't the member's own.
 fn foreign(headers: &HeaderMap, authority: Option<&Authority>) -> Option<String> {
     let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
     let is_own = |page: &String| {
@@ -171,7 +172,7 @@ fn foreign(headers: &HeaderMap, authority: Option<&Authority>) -> Option<String>
     };
     let (origin, referer) = (text(ORIGIN), text(REFERER));
     let is_foreign = match (headers.get(FETCH_SITE).map(HeaderValue::as_bytes), &origin) {
-        // `none`: somebody typed the address.
+        // `none` means that the user typed the address.
         (Some(site), _) => !matches!(site, b"same-origin" | b"none"),
         (None, Some(origin)) => !is_own(origin),
         // Old browsers send forms without an origin.
@@ -211,7 +212,7 @@ async fn pass(State(guard): State<Guard>, request: Request, next: Next) -> Respo
     response
 }
 
-/// The answer to a browser that asks whether a page may send a request.
+/// The response to a CORS preflight request.
 fn preflight() -> Response {
     let allowed = [
         (ACCESS_CONTROL_ALLOW_METHODS, METHODS),
@@ -235,14 +236,14 @@ mod tests {
     }
 
     #[test]
-    fn another_site_is_known_by_what_the_browser_says() {
+    fn another_site_is_detected_from_the_browsers_headers() {
         let is_foreign = |said| foreign(&headers(said), Some(&Authority::from_static("node1:7601"))).is_some();
         assert!(!is_foreign(&[]), "curl says nothing");
         assert!(!is_foreign(&[("sec-fetch-site", "same-origin"), ("origin", "http://node1:7601")]));
         assert!(!is_foreign(&[("sec-fetch-site", "none")]), "typed into the address bar");
         assert!(is_foreign(&[("sec-fetch-site", "cross-site")]));
         assert!(is_foreign(&[("sec-fetch-site", "same-site")]), "another port of the same machine");
-        // Without TLS, browsers say where they come from alone.
+        // Without TLS, browsers send only `Origin`.
         assert!(!is_foreign(&[("origin", "http://node1:7601")]));
         assert!(is_foreign(&[("origin", "http://node1:3000")]));
         assert!(is_foreign(&[("origin", "null")]));

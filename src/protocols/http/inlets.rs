@@ -1,4 +1,4 @@
-//! What browsers and `curl` send, as a function that takes any bytes.
+//! The fuzz target for HTTP request lines.
 
 use axum::http::{Method, Uri};
 

@@ -1,14 +1,14 @@
-//! The door for HTTP: whatever `curl` and a browser can do with Ringfence.
+//! The HTTP protocol, for `curl` and browsers.
 //!
-//! On the client port stand the [`api`] under `/v1/`, the operators' [`page`] at `/`, and before
-//! both, and before what other doors say over HTTP, the [`guard`] against foreign pages. On a port
-//! of its own, which can change nothing, stands [`monitoring`].
+//! The client port serves the [`api`] under `/v1/` and the operators' [`page`] at `/`. The
+//! [`guard`] against foreign pages runs before both, and before other protocols' HTTP routes.
+//! [`monitoring`] has its own read-only port.
 //!
-//! **The way of a request.** [`api`] finds the route by path and method in the tables of its rooms,
-//! reads the path's name and the parameters that the route knows, and gives the handler an
-//! [`Ask`](api::Ask). The handler gives the question to the [service](ringfence_service), and says
-//! the answer in the [`shapes`] that `ringfence --json` prints, or a [`Problem`]. The description
-//! in `/v1/openapi.json` is made from the same tables.
+//! **The path of a request.** [`api`] finds the route by path and method in its files' tables,
+//! parses the name in the path and the route's parameters, and passes an [`Ask`](api::Ask) to the
+//! handler. The handler calls the [service](ringfence_service), and responds with the [`shapes`]
+//! that `ringfence --json` prints, or with a [`Problem`]. `/v1/openapi.json` is generated from the
+//! same tables.
 //!
 //! Read [`api`], then `api/keys.rs` for a read and a write, and `api/hold.rs` for a lock that lasts
 //! as long as its request. `browse/` has the operators' searches.

@@ -1,7 +1,5 @@
-//! The small HTTP side: `/livez` and `/readyz` for whatever watches over processes, `/metrics` in
+//! The read-only monitoring port: `/livez` and `/readyz` for health probes, and `/metrics` in
 //! Prometheus' text format.
-//!
-//! It only tells; nothing can be changed by it.
 
 use std::{collections::BTreeMap, io, net::SocketAddr};
 
@@ -34,12 +32,12 @@ pub async fn serve(listen: SocketAddr, account: AccountSlot) -> io::Result<JoinH
     }))
 }
 
-/// The process runs. One that can't go on ends by itself.
+/// Succeeds while the process runs. A server that can't continue exits by itself.
 async fn livez() -> &'static str {
     "ok\n"
 }
 
-/// Everything can be served: see [`ringfence_service::readiness`].
+/// Succeeds if the member is ready: see [`ringfence_service::readiness`].
 async fn readyz(State(account): State<AccountSlot>) -> impl IntoResponse {
     match account.check() {
         Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
@@ -187,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_start_has_yet_to_find_out_is_left_out() {
+    fn a_starting_member_omits_the_figures_it_does_not_know() {
         let told =
             |status: &MemberStatus, name| text(status, &BTreeMap::new(), &[]).contains(&format!("\nringfence_{name} "));
         let starting = MemberStatus { caught_up: Some(false), ..MemberStatus::default() };

@@ -1,5 +1,4 @@
-//! Why a request isn't answered: problem details as RFC 9457 has them, with the reason that gRPC
-//! gives, by which programs know it.
+//! Error responses: RFC 9457 problem details, with the same machine-readable reasons as gRPC.
 
 use axum::{
     http::{
@@ -17,7 +16,8 @@ use serde::Serialize;
 /// The media type.
 pub const MEDIA_TYPE: &str = "application/problem+json";
 
-/// Nobody knows whether a write was done, so nothing may repeat it unasked.
+/// The status for a write with an unknown outcome, which no client or proxy may retry
+/// automatically.
 ///
 /// That rules out 5xx: Envoy's `5xx` repeats all of them, and Go's retryablehttp all but 501. Of
 /// the others, `curl --retry`, urllib3 and HAProxy repeat 408, 413, 425 and 429, and Envoy's
@@ -40,22 +40,22 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// With this status and reason.
+    /// Creates a problem with this status and reason.
     pub fn new(status: StatusCode, reason: &'static str, detail: impl Into<String>) -> Self {
         Self { status: status.as_u16(), reason, detail: detail.into(), allow: None }
     }
 
-    /// Something in a request that can't be meant.
+    /// A 400 problem for an invalid argument.
     pub fn invalid(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "INVALID_ARGUMENT", detail)
     }
 
-    /// A bug: the state answered something else than what was asked.
+    /// A bug: the state's reply doesn't match the request.
     pub fn unexpected() -> Self {
         ServiceError::UnexpectedReply.into()
     }
 
-    /// Where the session is what the request is about, one that isn't known is not found.
+    /// Converts an error of a request about a session, so that an unknown session is a 404.
     pub fn of_subject(error: ServiceError) -> Self {
         let is_gone = matches!(error, ServiceError::Refused(Refusal::SessionUnknown(_) | Refusal::SessionExpired(_)));
         let problem = Self::from(error);
@@ -222,7 +222,7 @@ fn overloaded(what: &str) -> Problem {
     Problem::new(StatusCode::TOO_MANY_REQUESTS, "OVERLOADED", detail)
 }
 
-/// For everything that no door has a route for.
+/// The fallback for paths that no protocol serves.
 pub async fn no_such_path(uri: Uri) -> Problem {
     Problem::new(
         StatusCode::NOT_FOUND,
@@ -233,7 +233,7 @@ pub async fn no_such_path(uri: Uri) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    /// Reasons that only HTTP has stand in `docs/http.md`.
+    /// Reasons that only HTTP has are listed in `docs/http.md`.
     #[test]
     fn every_reason_is_documented() {
         let tables =

@@ -4,7 +4,7 @@
 use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Stands between a saga's name and its records.
+/// The separator between a saga's name and its records' keys.
 pub const MARK: &str = "~saga/";
 const SHARES: u64 = 64;
 

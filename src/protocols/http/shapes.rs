@@ -89,7 +89,7 @@ impl From<&KeyVersion> for Key {
 }
 
 impl Key {
-    /// Without its value.
+    /// Drops the value.
     #[must_use]
     pub fn without_value(self) -> Self {
         Self { value: None, value_base64: None, ..self }
@@ -226,7 +226,7 @@ pub struct Alive {
 }
 
 impl Alive {
-    /// With its whole TTL before it.
+    /// Describes a session that was just opened or renewed.
     pub fn new(session: SessionId, ttl_ms: u64) -> Self {
         Self { session: session.to_string(), ttl_ms }
     }

@@ -1,4 +1,4 @@
-//! Which media types a client takes, by its `Accept`.
+//! Checks media types against a request's `Accept` header.
 
 use axum::http::{HeaderMap, header::ACCEPT};
 
@@ -22,11 +22,11 @@ pub fn accepts(headers: &HeaderMap, kind: &str) -> bool {
         };
         Some((precision, !is_refused(parameters)))
     });
-    // The most precise one counts.
+    // The most specific media range wins.
     fitting.max_by_key(|(precision, _)| *precision).is_some_and(|(_, takes)| takes)
 }
 
-/// A weight of 0 means anything but this.
+/// Whether the weight is 0, which means "not acceptable".
 fn is_refused(parameters: &str) -> bool {
     let mut weights = parameters.split(';').filter_map(|parameter| parameter.trim().strip_prefix("q="));
     weights.any(|weight| weight.trim().parse::<f32>().is_ok_and(|weight| weight <= 0.0))

@@ -1,4 +1,4 @@
-//! A request on its way to its handler, and what handlers have in common.
+//! A parsed request, and helpers that all handlers share.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -29,28 +29,28 @@ use super::{
 };
 use crate::Problem;
 
-/// How long a body may take to come: the largest by a modem.
+/// The timeout for receiving a body: enough for the largest one over a modem.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Entries of an answer, unless more are asked for.
+/// The default number of entries in a response.
 const PAGE: u64 = 100;
-/// The most.
+/// The maximum number of entries in a response.
 pub const PAGE_MAX: u64 = 1000;
 
 /// How many entries the answer may have.
 pub const LIMIT: Param =
     Param::new("limit", "Most entries of the answer, 100 unless given.", Kind::Number(1, PAGE_MAX));
-/// Answer at once from what this member has.
+/// Allows a read from this member's local state.
 pub const STALE: Param =
     Param::new("stale", "Answer at once from what this member has, also while there is no leader.", Kind::Flag);
-/// Not older than this.
+/// The minimum revision of a stale read.
 pub const MIN_REVISION: Param =
     Param::new("min_revision", "As `stale`, but not older than this revision.", Kind::Number(0, i64::MAX as u64));
 
 /// The response to a request.
 pub type Answer = Result<Response, Problem>;
 
-/// See the module.
+/// A parsed request.
 pub struct Ask {
     /// The parts that all routes share.
     pub door: Door,
@@ -62,12 +62,11 @@ pub struct Ask {
     pub name: Bytes,
     /// The query parameters.
     pub params: Params,
-    /// All of them.
+    /// The request's headers.
     pub headers: HeaderMap,
     /// The client's address.
     pub peer: Option<SocketAddr>,
-    /// The unread body. Locked for the compiler alone: a request may be shared between
-    /// threads.
+    /// The unread body. The mutex only makes the request `Sync`.
     pub body: Mutex<Body>,
 }
 
@@ -86,10 +85,10 @@ impl Ask {
         self.params.number(&LIMIT).unwrap_or(PAGE) as usize
     }
 
-    /// The whole body: a value, which may be as large as the state takes one.
+    /// Reads the whole body, up to the size limit of a value.
     ///
     /// # Errors
-    /// It is larger, or doesn't end.
+    /// The body is too large, breaks off, or times out.
     pub async fn value(&mut self) -> Result<Bytes, Problem> {
         let most = limits::at(LEVEL_NEWEST).value_bytes_max;
         let body = std::mem::take(self.body.get_mut());
@@ -111,13 +110,13 @@ impl Ask {
         }
     }
 
-    /// Answers a question with JSON; with nothing, if the client has the same already.
+    /// Responds with JSON, or with 304 if the client's ETag matches.
     pub fn found(&self, answer: &impl Serialize) -> Answer {
         let body = serde_json::to_vec(answer).map_err(|_| Problem::unexpected())?;
         Ok(self.unless_known(&body, format!("\"{:016x}\"", xxh3_64(&body)), "application/json", &[]))
     }
 
-    /// Answers with these bytes and their tag; without them, if the client has them already.
+    /// Responds with these bytes and their ETag, or with 304 if the client's ETag matches.
     pub fn unless_known(
         &self,
         body: &[u8],
@@ -140,7 +139,7 @@ impl Ask {
         response
     }
 
-    /// Where the page behind this one is.
+    /// The URL of the next page.
     pub fn next_page(&self, after: &[u8]) -> String {
         let (path, query) = &self.uri;
         let others = query.split('&').filter(|part| !part.is_empty() && !part.starts_with("after="));
@@ -156,7 +155,7 @@ impl Ask {
         format!("{}{place}", &agent[..agent.floor_char_boundary(room)])
     }
 
-    /// Notes what an operator did, and why.
+    /// Logs an operator's action and its reason.
     pub fn note(&self, what: &str, object: &str, reason: Option<Bytes>) {
         let reason = reason.map(|reason| String::from_utf8_lossy(&reason).into_owned()).unwrap_or_default();
         let principal = self.service.principal().name();
@@ -164,7 +163,7 @@ impl Ask {
     }
 }
 
-/// Answers that something is done.
+/// Responds to a successful write with JSON.
 pub fn done(answer: &impl Serialize) -> Answer {
     let body = serde_json::to_vec(answer).map_err(|_| Problem::unexpected())?;
     Ok(([(CONTENT_TYPE, "application/json")], body).into_response())

@@ -1,4 +1,4 @@
-//! The members, and who leads them.
+//! Routes for the members and the leader.
 
 use axum::http::Method;
 use ringfence_consensus::Admin;

@@ -1,4 +1,4 @@
-//! Elections: locks whose owner, the leader, says something to everybody.
+//! Routes for elections: locks whose owner, the leader, publishes a value.
 
 use axum::http::Method;
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::shapes::{Claim, Name};
 
-/// A stream says so often that it is there.
+/// The interval between a stream's keepalive comments.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 
 const WATCH: Param = Param::new("watch", "Server-sent events: the leader now, and each later one.", Kind::Flag);

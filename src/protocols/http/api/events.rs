@@ -1,12 +1,12 @@
 //! Watches as server-sent events: each has the JSON that `ringfence watch --json` prints.
 //!
-//! A message's id is its revision, and where a revision has several events, all but the last say
-//! which they are (`17.1`). A client that comes back with the last id goes on right behind it, with
-//! nothing lost or doubled.
+//! A message's id is its revision. If a revision has several events, all but the last add their
+//! position (`17.1`). A client that reconnects with the last id resumes right after it, with
+//! nothing lost or duplicated.
 //!
-//! `EventSource` comes back by itself after a stream that ended, and never after a status other
-//! than 200. So each stream begins with the id that leads to its first change, and while there is
-//! no leader a stream begins and ends at once.
+//! `EventSource` reconnects after a stream ends, but never after a status other than 200. So each
+//! stream begins with the id that leads to its first change, and without a leader a stream begins
+//! and ends at once.
 
 use std::{collections::VecDeque, convert::Infallible, fmt::Write, time::Duration};
 
@@ -38,10 +38,10 @@ use crate::{
     shapes::{Key, KeyName},
 };
 
-/// A stream says so often that it is there, and how far it is.
+/// The interval between an idle stream's progress messages.
 const PROGRESS: Duration = Duration::from_secs(10);
 
-/// When to come back after a stream that ended for want of a leader.
+/// The reconnect delay after a stream that ended because there is no leader.
 const RETRY_MS: u64 = 1000;
 
 pub const WATCH: Param = Param::new("watch", "Server-sent events for each change from now on.", Kind::Flag);
@@ -89,7 +89,7 @@ async fn open(ask: Ask, span: Span, mut begin: Begin, mut sent: usize) -> Answer
         }
     }
     if !matches!(begin, Begin::At(_)) {
-        // "Now" is not before what the client knows to be done.
+        // The watch must start after every write that the client has seen acknowledged.
         ask.service.fresh(Freshness::Linearizable).await?;
     }
     let filter = Filter { span, no_put: false, no_delete: false, prev_kv: ask.params.flag(&PREV) };
@@ -98,7 +98,7 @@ async fn open(ask: Ask, span: Span, mut begin: Begin, mut sent: usize) -> Answer
         Begin::Next => (watch.watching.next_revision() - 1).to_string(),
         Begin::At(revision) if sent > 0 => format!("{revision}.{sent}"),
         Begin::At(revision) => (revision - 1).to_string(),
-        // A client that comes back before it has everything begins anew.
+        // A client that reconnects before the snapshot is complete starts over.
         Begin::Snapshot => String::new(),
     };
     let feed = Feed { watch, snapshot: 0, sent };
@@ -106,13 +106,14 @@ async fn open(ask: Ask, span: Span, mut begin: Begin, mut sent: usize) -> Answer
     Ok(respond(stream::iter([beginning_with(&first)]).chain(messages.take_until(ask.service.leaving()))))
 }
 
-/// An id without a message. Programs that read line by line know messages by the blank in `id: `.
+/// An id without a message. It has no space after `id:`, because line-based clients recognize
+/// messages by `id: `.
 fn beginning_with(id: &str) -> Bytes {
     format!("id:{id}\n\n").into()
 }
 
-/// A stream that ends at once instead of a refusal for want of a leader. `seen` is the revision
-/// from which to go on.
+/// Turns a 503 into a stream that ends at once, so that the client reconnects. `seen` is the
+/// revision to resume after.
 pub fn come_back(problem: Problem, seen: Option<u64>) -> Answer {
     if problem.status != StatusCode::SERVICE_UNAVAILABLE.as_u16() {
         return Err(problem);
@@ -122,7 +123,7 @@ pub fn come_back(problem: Problem, seen: Option<u64>) -> Answer {
     Ok(respond(stream::iter([why].into_iter().chain(seen))))
 }
 
-/// From where to begin, and how many events of that revision were sent.
+/// Returns where the watch starts, and how many events of that revision were already sent.
 fn beginning(ask: &Ask) -> Result<(Begin, usize), Problem> {
     if let Some(id) = ask.headers.get(LAST_EVENT_ID.name).filter(|id| !id.is_empty()) {
         let wrong = || Problem::invalid(format!("Last-Event-ID is {id:?}; it must be the id of a message"));
@@ -153,7 +154,7 @@ pub fn respond(messages: impl Stream<Item = Bytes> + Send + 'static) -> Response
 
 /// A message, with its id.
 pub fn message(text: &mut String, id: &dyn std::fmt::Display, data: &impl Serialize) {
-    // Neither can fail: all keys are strings, and so is what is written to.
+    // Neither call can fail: all JSON keys are strings, and the output is a `String`.
     let _ = writeln!(text, "id: {id}\ndata: {}\n", serde_json::to_string(data).unwrap_or_default());
 }
 
@@ -162,7 +163,7 @@ struct Feed {
     watch: WatchStream,
     /// The revision of the snapshot that is being sent.
     snapshot: u64,
-    /// So many events of the first revision were sent before.
+    /// The number of the first revision's events that an earlier stream sent.
     sent: usize,
 }
 

@@ -2,9 +2,9 @@
 //! have only `curl`.
 //!
 //! The request opens a session of its own, waits for its claim, and is answered with the fencing
-//! token on a line. The line comes again each third of the TTL, and the session is renewed before
-//! each: so a client that takes none is gone, and so is its claim. When the claim is lost, the
-//! answer breaks off, which every client notices.
+//! token on a line. The line comes again each third of the TTL, after a renewal of the session. So
+//! a client that stops reading loses its claim. When the claim is lost, the answer breaks off,
+//! which every client notices.
 //!
 //! A set's line has one token for each name. The line `yield` asks a leader to close the request.
 
@@ -82,7 +82,7 @@ pub async fn claim(ask: &mut Ask, session: SessionId) -> Result<(Claim, Option<D
         attempt: ATTEMPT_DRAWN | rand::random::<u64>(),
         only_if_free,
     };
-    // One that doesn't wait is refused at once, and says who has it.
+    // A claim that doesn't wait is refused at once, with the holder's name.
     Ok((claim, wait.filter(|_| !only_if_free)))
 }
 

@@ -1,4 +1,4 @@
-//! Keys: `/v1/kv/KEY`, and `/v1/kv/PREFIX/` for all that begin so.
+//! Keys: `/v1/kv/KEY`, and `/v1/kv/PREFIX/` for all keys with a prefix.
 
 use axum::http::{
     HeaderValue, Method, StatusCode,
@@ -31,7 +31,7 @@ use crate::{
 const TEXT: &str = "text/plain; charset=utf-8";
 const BYTES: &str = "application/octet-stream";
 const JSON: &str = "application/json";
-/// At the end of the tag that a key has as JSON.
+/// The suffix of the ETag of a key's JSON form.
 const TAG_OF_JSON: &str = "-json";
 
 const REVISION: Param = Param::new("revision", "As of this revision.", Kind::Number(1, i64::MAX as u64));
@@ -195,11 +195,11 @@ async fn get(ask: Ask) -> Answer {
     let Some(key) = answer.keys.first() else {
         return Err(Problem::new(StatusCode::NOT_FOUND, "NO_SUCH_KEY", "there is no such key"));
     };
-    // Never what a browser would run or lay out. Text is bytes, too.
+    // Never use a type that a browser would run or render. Text may also be served as bytes.
     let is_text = std::str::from_utf8(&key.value).is_ok();
     let fitting = if is_text { &[TEXT, BYTES][..] } else { &[BYTES] };
     let accepted = fitting.iter().copied().find(|kind| accepts(&ask.headers, kind));
-    // Caches keep both, and tell them apart by this and by their tags.
+    // Caches store both forms, and tell them apart by `Vary` and their ETags.
     let varies = [(VARY, HeaderValue::from_name(ACCEPT))];
     if accepted.is_none() && accepts(&ask.headers, JSON) {
         let read = Found::Key(Read { key: key.into(), revision: header.revision });
@@ -218,7 +218,7 @@ async fn history(ask: Ask) -> Answer {
     ask.found(&Found::Versions(Versions { versions, more: answer.more, revision: header.revision }))
 }
 
-/// The keys that the path means: with its last slash, which the route has taken off.
+/// The prefix that the path means, including the last slash, which the route has stripped.
 fn prefix(ask: &Ask) -> Bytes {
     match ask.name.is_empty() {
         true => ask.params.text(&BEGINS).unwrap_or_default(),
@@ -250,7 +250,7 @@ async fn list(ask: Ask) -> Answer {
     Ok(response)
 }
 
-/// The keys that begin so, above one of them.
+/// The keys with this prefix that come after `after`.
 fn above(prefix: Bytes, after: Option<Bytes>) -> Span {
     let Some(after) = after.filter(|after| *after >= prefix) else { return Span::Prefix(prefix) };
     let start = if after.len() < key_bytes_max(&after) {
@@ -309,7 +309,7 @@ fn conditions(ask: &Ask) -> Result<Vec<Compare>, Problem> {
         let Some(given) = ask.headers.get(&header) else { continue };
         let (relation, target) = match Tag::read(given) {
             Some(Tag::Any) => (absent, Target::Version(0)),
-            // It may stand for several values, so that nothing is written by it.
+            // A weak ETag may stand for several values, so it can't guard a write.
             Some(Tag::Weak(_)) if header == IF_MATCH => {
                 return Err(precondition_failed(
                     "If-Match has a weak ETag, which never matches: a proxy that compresses answers makes it of a strong one; nothing was done",
@@ -332,7 +332,8 @@ fn conditions(ask: &Ask) -> Result<Vec<Compare>, Problem> {
     Ok(conditions)
 }
 
-/// A key's tag: the revision of its last change. Its version begins again after a deletion.
+/// A key's ETag: the revision of its last change. Its version wouldn't do, since that restarts
+/// after a deletion.
 fn tag(revision: u64, of: &str) -> String {
     format!("\"{revision}{of}\"")
 }
@@ -340,7 +341,7 @@ fn tag(revision: u64, of: &str) -> String {
 /// A tag of a key, as clients send it back.
 #[derive(Debug, PartialEq, Eq)]
 enum Tag {
-    /// `*`: that of any value.
+    /// `*`, which matches any value.
     Any,
     Strong(u64),
     Weak(u64),

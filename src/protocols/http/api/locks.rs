@@ -1,5 +1,5 @@
-//! Locks: who has them and who waits; and taking and giving them back, for sessions that clients
-//! renew themselves.
+//! Routes that inspect locks, and acquire and release them for sessions that clients renew
+//! themselves.
 
 use axum::http::Method;
 use ringfence_core::{

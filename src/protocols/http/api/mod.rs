@@ -105,7 +105,7 @@ async fn respond(State(door): State<Door>, request: Request) -> Response {
     if !is_head {
         return response;
     }
-    // Streams would never end here.
+    // Drop the body of a HEAD response, since a stream would never end.
     let length = response.body().size_hint().exact();
     let mut response = response.map(|_| Body::empty());
     response.headers_mut().extend(length.map(|length| (CONTENT_LENGTH, length.into())));

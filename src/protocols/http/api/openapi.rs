@@ -96,7 +96,7 @@ fn content(route: &Route, generator: &mut SchemaGenerator) -> Value {
     content
 }
 
-/// It may be asked to write only if something holds.
+/// Whether the route supports conditional writes.
 fn has_conditions(route: &Route) -> bool {
     route.params.iter().chain(route.headers).any(|param| matches!(param.kind, Kind::Holds | Kind::Tag))
 }

@@ -1,5 +1,5 @@
-//! What may stand behind the question mark. Each route names the parameters that it knows; any
-//! other is refused, since it would otherwise be overlooked.
+//! Query parameters. Each route lists those that it accepts, and refuses all others, so that a typo
+//! isn't silently ignored.
 
 use std::time::Duration;
 
@@ -16,21 +16,21 @@ use crate::Problem;
 pub struct Param {
     /// Its name.
     pub name: &'static str,
-    /// A sentence for people.
+    /// The description in the OpenAPI document.
     pub about: &'static str,
     /// The values that it accepts.
     pub kind: Kind,
-    /// There is no answer without it.
+    /// The parameter is required.
     pub is_needed: bool,
 }
 
 impl Param {
-    /// One that may be left out.
+    /// Creates an optional parameter.
     pub const fn new(name: &'static str, about: &'static str, kind: Kind) -> Self {
         Self { name, about, kind, is_needed: false }
     }
 
-    /// The same, which may not.
+    /// Makes the parameter required.
     pub const fn needed(self) -> Self {
         Self { is_needed: true, ..self }
     }
@@ -47,13 +47,13 @@ impl Param {
 /// The values that a parameter accepts.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
-    /// It is there or not; `=false` is as if it weren't.
+    /// A flag; `=false` counts as absent.
     Flag,
-    /// A whole number from one to another.
+    /// An integer within these inclusive bounds.
     Number(u64, u64),
     /// Any bytes, percent-encoded.
     Text,
-    /// Text of at most so many characters.
+    /// Text of at most this many characters.
     ShortText(usize),
     /// The name of a lock or an election, which has no control characters.
     LockName,
@@ -63,7 +63,7 @@ pub enum Kind {
     Choice(&'static [&'static str]),
     /// `500ms`, `10s`, `1m30s`; a bare number is seconds.
     Time,
-    /// A session's id, as it is told.
+    /// A session's id in hex, as responses show it.
     Session,
     /// `NAME=TOKEN`.
     Holds,
@@ -96,7 +96,7 @@ impl Kind {
     }
 }
 
-/// The parameters of a request.
+/// A parameter's parsed value.
 #[derive(Debug)]
 enum Given {
     Flag(bool),
@@ -113,10 +113,10 @@ enum Given {
 pub struct Params(Vec<(&'static str, Given)>);
 
 impl Params {
-    /// Reads them.
+    /// Parses a query string.
     ///
     /// # Errors
-    /// Which one isn't known or can't be meant, and what to write.
+    /// A problem that names the unknown, invalid or missing parameter, and says what to write.
     pub fn read(query: &str, known: &[&'static Param]) -> Result<Self, Problem> {
         let mut read = Self::default();
         for part in query.split('&').filter(|part| !part.is_empty()) {
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_meant_is_refused_with_its_name() {
+    fn an_invalid_parameter_is_refused_by_name() {
         for (query, why) in [
             ("limt=7", "limt is not known; known here: watch, limit, after"),
             ("limit=0", "limit: it must be a number from 1 to 1000"),

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::overview::Overview;
 
-/// The parts that all routes share. Clones are the same.
+/// The parts that all routes share. Clones share their state.
 #[derive(Clone)]
 pub struct Door {
     pub(super) service: Service,

@@ -1,8 +1,8 @@
 //! Names in paths: keys, locks and elections are bytes, and may have slashes.
 //!
-//! `/v1/kv/config/colour` and `/v1/kv/config%2Fcolour` are the same key. Clients and proxies take
-//! `.` and `..` out of paths before anybody else sees them, so that such a part never comes alone;
-//! between slashes that are encoded it stays.
+//! `/v1/kv/config/colour` and `/v1/kv/config%2Fcolour` are the same key. Clients and proxies remove
+//! the segments `.` and `..` from paths, so these are refused unless the slashes around them are
+//! encoded.
 
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
@@ -32,7 +32,7 @@ pub fn fit<'a>(template: &str, path: &'a str) -> Option<&'a str> {
     (!name.is_empty()).then_some(name)
 }
 
-/// How much of a template is fixed behind its name: of two that fit, the greater is meant.
+/// The length of a template's fixed suffix. If two templates match, the longer suffix wins.
 pub fn precision(template: &str) -> usize {
     around(template).map_or(usize::MAX, |(_, after)| after.len())
 }
@@ -42,7 +42,7 @@ fn around(template: &str) -> Option<(&str, &str)> {
     Some((before, rest.split_once('}')?.1))
 }
 
-/// The name that stands in a path.
+/// Decodes the name in a path.
 ///
 /// # Errors
 /// An invalid spelling, with advice on how to write it.
@@ -57,10 +57,10 @@ pub fn name(raw: &str) -> Result<Bytes, Problem> {
     Ok(decode(raw, Plus::IsPlus)?.into())
 }
 
-/// The bytes that percent-encoded text means.
+/// Decodes percent-encoded text.
 ///
 /// # Errors
-/// A `%` that stands for itself.
+/// A `%` that isn't followed by two hex digits.
 pub fn decode(text: &str, plus: Plus) -> Result<Vec<u8>, Problem> {
     let is_code = |code: &str| code.len() >= 2 && code.bytes().take(2).all(|digit| digit.is_ascii_hexdigit());
     if text.split('%').skip(1).any(|rest| !is_code(rest)) {
@@ -70,7 +70,7 @@ pub fn decode(text: &str, plus: Plus) -> Result<Vec<u8>, Problem> {
     Ok(percent_decode_str(&text).collect())
 }
 
-/// Bytes as they can stand in a path or a parameter.
+/// Percent-encodes bytes for a path or a parameter.
 pub fn encode(bytes: &[u8]) -> String {
     percent_encode(bytes, ENCODED).to_string()
 }

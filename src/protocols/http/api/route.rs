@@ -1,4 +1,4 @@
-//! A route of the API, as its handler is found by it and as `openapi.json` tells it.
+//! The API's route definitions, which drive both dispatch and `openapi.json`.
 
 use axum::http::{Method, StatusCode};
 use futures::future::BoxFuture;
@@ -7,17 +7,17 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use super::{Answer, Ask, params::Param, path};
 use crate::Problem;
 
-/// See the module.
+/// One route of the API.
 pub struct Route {
     /// GET answers HEAD as well.
     pub method: Method,
     /// With the name in braces, if it has one.
     pub path: &'static str,
-    /// A sentence for people.
+    /// The summary in the OpenAPI document.
     pub about: &'static str,
-    /// All that it knows.
+    /// All query parameters that the route accepts.
     pub params: &'static [&'static Param],
-    /// Headers that it heeds.
+    /// The request headers that the route reads.
     pub headers: &'static [&'static Param],
     /// Describes the body, if the route takes one.
     pub takes: Option<&'static str>,
@@ -42,10 +42,10 @@ pub fn schema<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
     generator.subschema_for::<T>()
 }
 
-/// The route that is meant, with the name in the path as it was written.
+/// Finds the matching route, and the undecoded name in the path.
 ///
 /// # Errors
-/// The response if there is none.
+/// A 404 or 405 problem if no route matches.
 pub fn find<'a>(
     routes: impl Iterator<Item = &'static Route>,
     method: &Method,

@@ -74,7 +74,7 @@ async fn get(ask: &Ask, key: impl Into<Bytes>) -> Result<Option<KeyVersion>, Pro
 async fn open_run(ask: &Ask, saga: &str, id: &str, step: &str) -> Result<KeyVersion, Problem> {
     let conflict = |reason, state: &str| Problem::new(StatusCode::CONFLICT, reason, format!("the run {id:?} {state}"));
     let missing = |reason, detail: String| Problem::new(StatusCode::NOT_FOUND, reason, detail);
-    // In the order in which runs move, so that none is missed.
+    // Read the keys in the order in which a run moves through them, so that it isn't missed.
     let request = get(ask, format!("{saga}{MARK}new/{id}")).await?;
     let Some(stored) = get(ask, run_key(saga, id)).await? else {
         if get(ask, format!("{saga}{MARK}done/{id}")).await?.is_some() {

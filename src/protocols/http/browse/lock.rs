@@ -1,4 +1,4 @@
-//! One lock: its row in a list, and its whole story.
+//! One lock: its row in a list, and its details with queue and history.
 
 use std::collections::BTreeMap;
 

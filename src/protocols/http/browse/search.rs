@@ -29,7 +29,7 @@ impl Needle {
         !text.is_ascii() && lowercase(&String::from_utf8_lossy(text)).contains(&self.0)
     }
 
-    /// Whether it begins a session's id. Fewer than six digits would match by chance.
+    /// Whether the text is a prefix of a session's id. Fewer than six digits would match by chance.
     pub fn begins(&self, session: SessionId) -> bool {
         let digits = self.0.len();
         (6..=16).contains(&digits) && u64::from_str_radix(&self.0, 16) == Ok(session.0 >> (64 - 4 * digits))

@@ -47,7 +47,7 @@ const WAITS_SHARE: u32 = 50;
 const TICK: Duration = Duration::from_secs(1);
 /// Ticks between two samples of the rates.
 const SAMPLE_TICKS: u32 = 10;
-/// An hour of them.
+/// The number of samples kept: one hour.
 const SAMPLES: usize = 360;
 /// The number of waits in a view.
 const WAITS: usize = 100;
@@ -103,7 +103,7 @@ struct Last {
     waits_until: Option<Instant>,
 }
 
-/// See the module.
+/// Builds and caches the overview.
 pub struct Overview {
     members: Members,
     service: Service,
@@ -116,7 +116,7 @@ pub struct Overview {
 }
 
 impl Overview {
-    /// Begins to count. Call it within the runtime.
+    /// Starts sampling. Call it within the runtime.
     pub fn begin(service: &Service, members: &Members, temporary: bool) -> Arc<Self> {
         let rates = Rates { step_ms: (TICK * SAMPLE_TICKS).as_millis() as u64, ..Rates::default() };
         let overview = Arc::new(Self {

@@ -20,10 +20,10 @@ use crate::browse::lock::LockRow;
 const LAG_ENTRIES: u64 = 10_000;
 /// With less than this free, a disk is nearly full: a snapshot and the log's next part fit.
 const DISK_FREE_BYTES: u64 = 1 << 30;
-/// So long before its end a certificate should be renewed: two weeks.
+/// A certificate should be renewed two weeks before it expires.
 const CERTIFICATE_NEAR_MS: u64 = 14 * DAY_MS;
 const DAY_MS: u64 = 24 * 3600 * 1000;
-/// A wait that is worth a word.
+/// A wait of this length is reported as a notice.
 const LONG_WAIT_MS: u64 = 5 * 60 * 1000;
 
 /// A problem in its short form. Scripts may compare `what`.
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn each_problem_is_named_with_its_severity() {
         let silent = MemberStatus { reachable: false, error: "no answer".to_owned(), ..member(2) };
         let full = MemberStatus { disk_full: true, ..member(3) };
         let newer = MemberStatus {
