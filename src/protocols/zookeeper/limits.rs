@@ -6,31 +6,31 @@ use std::time::Duration;
 pub const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of the first message, which normally has 45. A longer one closes the connection.
 pub const GREETING_BYTES_MAX: usize = 1024;
-/// A member that reaches no majority for so long is read-only. Elections take less.
+/// A member that reaches no majority for this long is read-only. Elections take less.
 pub const READ_ONLY_AFTER: Duration = Duration::from_secs(2);
 
 /// The default of `zookeeper_request_bytes_max`, which is that of ZooKeeper's `jute.maxbuffer`.
 pub const REQUEST_BYTES_DEFAULT: u64 = 0xf_ffff;
 /// Its greatest value. A request is one log entry, which must pass well within an election timeout.
 pub const REQUEST_BYTES_MAX: u64 = 4 << 20;
-/// A request may be so much longer than the setting, for the path and the ACL beside its data.
+/// A request may be this much longer than the setting, for the path and the ACL beside its data.
 pub const REQUEST_BYTES_EXTRA: usize = 1024;
 
 /// Unanswered requests of a connection. Beyond it the server stops reading from the socket.
 pub const QUEUE_REQUESTS_MAX: usize = 512;
 /// The same in bytes: a group in flight, and the next one.
 pub const QUEUE_BYTES_MAX: usize = 2 * GROUP_BYTES_MAX;
-/// Writes in a group: the state remembers so many answers for a retry.
+/// Writes in a group: the state remembers this many answers for a retry.
 pub const GROUP_REQUESTS_MAX: usize = ringfence_core::limits::RETRY_REPLIES_MAX;
-/// A group with so many bytes takes no further write, so that log entries stay small.
+/// A group with this many bytes takes no further write, so that log entries stay small.
 pub const GROUP_BYTES_MAX: usize = 512 << 10;
-/// With so many unsent bytes, the server answers no further request until the client reads.
+/// With this many unsent bytes, the server answers no further request until the client reads.
 pub const OUTPUT_BYTES_MAX: usize = 64 << 10;
 /// Unsent events of a connection, about 100 000. Beyond it the server closes the connection.
 pub const EVENT_BYTES_MAX: usize = 16 << 20;
-/// Every connection may buffer so many bytes, whatever the others do.
+/// Every connection may buffer this many bytes, whatever the others do.
 pub const BUFFER_BYTES_FREE: usize = 32 << 10;
-/// All connections together may buffer so many more. Beyond it, one that grows is closed.
+/// All connections together may buffer this many more. Beyond it, one that grows is closed.
 pub const BUFFER_BYTES_SHARED: usize = 256 << 20;
 
 /// About the memory of a watch, without its path.

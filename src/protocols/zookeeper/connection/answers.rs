@@ -120,7 +120,7 @@ impl Connection<'_> {
                 if admitted.is_ok() || restores { self.change_watches(request, &state, revision) } else { Ok(()) };
             (changed, state, revision)
         });
-        // Again, by rules that are as new as the state.
+        // Check again, against rules that are as new as the state.
         let is_allowed = admitted.is_ok() && service.is_allowed(&Read(request));
         if path_bytes(request) > PATH_BYTES_MAX {
             log.limit(address, &Limit::PathBytes(PATH_BYTES_MAX));

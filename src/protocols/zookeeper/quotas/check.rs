@@ -8,7 +8,7 @@ use ringfence_zookeeper_wire::{Create, Request};
 use super::{Counter, Limits, ROOT, Usage};
 use crate::{ancestors::nearest, door::Door, refusals::Limit, writes};
 
-/// What happens to a write.
+/// The result of checking a write against the quotas.
 pub enum Verdict {
     Fits,
     /// The operation with this index would pass a hard quota.
