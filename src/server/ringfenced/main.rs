@@ -1,5 +1,5 @@
 //! ringfenced, the Ringfence server: reads its configuration, runs a
-//! [`Server`](ringfence_server::server::Server) until a signal, and tells by its exit code how it
+//! [`Server`](ringfence_server::server::Server) until a signal, and reports in its exit code how it
 //! ended.
 
 mod documents;

@@ -202,7 +202,7 @@ async fn room(settings: &Settings) {
     );
     loop {
         let place = settings.node.data.clone();
-        // Where the file system doesn't answer, the next start says why.
+        // If the free space can't be read, the next start reports the error.
         match tokio::task::spawn_blocking(move || free_bytes(&place)).await {
             Ok(Ok(free)) if free < wanted => tokio::time::sleep(ROOM_LOOK).await,
             _ => break,
@@ -211,7 +211,7 @@ async fn room(settings: &Settings) {
     tracing::info!("there is room on the disk again");
 }
 
-/// Says that the server is ready once a leader is known, and where its data are; then nothing more.
+/// Prints that the server is ready, and where its data are. Never returns.
 async fn announce(server: &Server, loaded: &Loaded) -> std::convert::Infallible {
     let settings = &loaded.settings;
     let seen = server.ready().await;

@@ -1,7 +1,8 @@
-//! Traces, on their way to a collector: OTLP over gRPC.
+//! Exports traces to a collector with OTLP over gRPC.
 //!
-//! [Spans](ringfence_service::trace) wait in a bounded queue, and leave together. Those that find
-//! no room there, or that the collector doesn't take, are counted and gone: nothing waits for it.
+//! [Spans](ringfence_service::trace) wait in a bounded queue, and are sent in batches. Spans that
+//! don't fit, or that the collector refuses, are counted and dropped, so no request waits for the
+//! collector.
 
 use std::{
     borrow::Cow,
@@ -38,9 +39,9 @@ use tracing::{
 };
 use tracing_subscriber::{Layer, layer::Context};
 
-/// Spans that wait, some hundred bytes each.
+/// Maximum number of queued spans, a few hundred bytes each.
 const WAITING_MAX: usize = 8192;
-/// Spans that leave together, and how long the first waits for the others.
+/// Maximum number of spans in a batch, and the pause between batches.
 const TOGETHER_MAX: usize = 1024;
 const TOGETHER_PAUSE: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -50,23 +51,23 @@ const END_PATIENCE: Duration = Duration::from_millis(500);
 /// The variables that name the CAs of the collector's certificate.
 const CERTIFICATES: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE", "OTEL_EXPORTER_OTLP_CERTIFICATE"];
 
-/// Puts what the server tells of its traces into the queue.
+/// The `tracing` layer that queues the server's spans.
 pub struct Spans(mpsc::Sender<SpanData>);
 
-/// The other end of the queue, and where the spans go from there.
+/// Reads the queue, and exports its spans.
 pub struct Collector {
     waiting: mpsc::Receiver<SpanData>,
     endpoint: String,
-    /// What is wrong with variables that don't count for it.
+    /// Warnings about invalid variables that were ignored.
     ignored: Vec<String>,
     exporter: Option<SpanExporter>,
     fails: bool,
 }
 
-/// Makes a way to the collector. `None` if nobody wants traces.
+/// Creates the queue and its collector, or returns `None` if tracing is off.
 ///
 /// # Errors
-/// Why they can't be sent.
+/// The reason why traces can't be sent.
 pub fn begin(settings: &Settings) -> Result<Option<(Spans, Collector)>, String> {
     let Choice { endpoint, ignored } = collector::choose(settings.otlp_endpoint.as_deref(), variable)?;
     let Some(endpoint) = endpoint else { return Ok(None) };
@@ -75,7 +76,7 @@ pub fn begin(settings: &Settings) -> Result<Option<(Spans, Collector)>, String> 
 }
 
 impl Collector {
-    /// Sends the spans that are told while this goes on, and those that are left then.
+    /// Exports spans while `work` runs, and flushes the rest afterwards.
     pub async fn during<T>(mut self, settings: &Settings, work: impl Future<Output = T>) -> T {
         for wrong in &self.ignored {
             tracing::warn!("{wrong}; the variable is ignored");
@@ -103,7 +104,7 @@ impl Collector {
         }
     }
 
-    /// Sends all that wait now.
+    /// Exports all queued spans.
     async fn send(&mut self) {
         while !self.waiting.is_empty() {
             let mut spans = Vec::new();
@@ -130,7 +131,7 @@ impl Collector {
     }
 }
 
-/// What speaks with the collector. Must be made within the runtime.
+/// Creates the OTLP exporter. Call it within the runtime.
 fn exporter(endpoint: &str, settings: &Settings) -> Result<SpanExporter, Box<dyn std::error::Error>> {
     let channel = Endpoint::from_shared(endpoint.to_owned())?.connect_timeout(CONNECT_TIMEOUT);
     let channel = if endpoint.starts_with("https:") {
@@ -180,7 +181,7 @@ struct Told {
     parent: u64,
     state: TraceState,
     name: String,
-    /// Internal unless said.
+    /// `None` means internal.
     kind: Option<SpanKind>,
     begun_ns: u64,
     ended_ns: u64,
@@ -208,7 +209,7 @@ impl Visit for Told {
     fn record_str(&mut self, field: &Field, value: &str) {
         match (field.name(), value) {
             ("name", _) => value.clone_into(&mut self.name),
-            // One that can't be read is left out, as W3C's specification says.
+            // An unparsable state is dropped, as the W3C specification requires.
             ("state", _) => self.state = value.parse().unwrap_or_default(),
             ("error", _) => self.error = Some(value.to_owned()),
             ("kind", "server") => self.kind = Some(SpanKind::Server),

@@ -4,7 +4,7 @@ use http::{HeaderMap, Request, header::AUTHORIZATION};
 use ringfence_listen::CertificateName;
 use ringfence_service::{Callers, trace::Trace};
 
-/// Where clients of etcd have their token.
+/// The header in which etcd clients send their token.
 const TOKEN: &str = "token";
 
 /// Attaches the caller's service to a request that has credentials or a trace. Protocols get it
@@ -23,7 +23,7 @@ fn token(headers: &HeaderMap) -> Option<&str> {
     let text = |name: &str| headers.get(name)?.to_str().ok().map(str::trim).filter(|text| !text.is_empty());
     let authorization = text(AUTHORIZATION.as_str()).and_then(|shown| match shown.split_once(' ') {
         Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => Some(token.trim()),
-        // Another way to say who one is, which isn't known here.
+        // An unsupported authentication scheme.
         Some(_) => None,
         None => Some(shown),
     });

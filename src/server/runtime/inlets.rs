@@ -1,5 +1,5 @@
-//! Everything that reads bytes from outside, by name: what `scripts/fuzz` feeds, and what the test
-//! below tries again.
+//! The fuzz targets: every parser of outside input. `scripts/fuzz` runs them, and the tests below
+//! replay their corpora.
 
 use std::path::Path;
 
@@ -13,10 +13,10 @@ pub use ringfence_zookeeper::inlets::zookeeper_requests;
 
 use crate::config::{Settings, Values};
 
-/// An inlet, and what it is called.
+/// A fuzz target with its name.
 pub type Inlet = (&'static str, fn(&[u8]));
 
-/// All of them.
+/// All fuzz targets.
 pub const ALL: &[Inlet] = &[
     ("client_requests", client_requests),
     ("configuration", configuration),
@@ -49,7 +49,7 @@ mod tests {
 
     use super::*;
 
-    /// What fuzzers started from, and what they found.
+    /// Replays the fuzzers' seeds and findings.
     #[test]
     fn nothing_that_fuzzers_kept_does_harm() {
         let corpora = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fuzz/corpus"));
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn each_corpus_belongs_to_an_inlet() {
+    fn each_corpus_belongs_to_a_fuzz_target() {
         let corpora = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fuzz/corpus"));
         for directory in fs::read_dir(corpora).unwrap() {
             let name = directory.unwrap().file_name().into_string().unwrap();

@@ -1,4 +1,4 @@
-//! The Ringfence server: its configuration, its start and stop, and what stands on which port.
+//! The Ringfence server: its configuration, its start and stop, and its ports.
 //!
 //! The state itself is `ringfence-core`: pure, and the same on every member. `ringfence-raft`
 //! replicates it and keeps it on disk. `ringfence-service` serves requests, and the crates in

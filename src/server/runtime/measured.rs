@@ -1,6 +1,5 @@
-//! Requests of the client port on their way through it, counted and timed for the
-//! [metrics](ringfence_metrics) and for their [traces](ringfence_service::trace). Calls on links
-//! are counted where they are read.
+//! Counts and times the client port's requests for the [metrics](ringfence_metrics) and for their
+//! [traces](ringfence_service::trace). Calls on links are counted where they are read.
 
 use std::{
     borrow::Cow,
@@ -25,11 +24,12 @@ use ringfence_service::{
 use ringfence_tls::Served;
 use tonic::{Code, Status};
 
-/// Where gRPC has its status: in the head of an answer without a body, else behind the body.
+/// gRPC's status header. It is in the headers of a response without a body, and otherwise in the
+/// trailers.
 const STATUS: &str = "grpc-status";
-/// What the paths of etcd's calls in JSON begin with.
+/// The path prefix of etcd's JSON gateway.
 const ETCD_JSON: &str = "/v3/";
-/// The calls of etcd's API that are open for long, and are counted meanwhile.
+/// etcd's long-lived calls, which are counted as open streams.
 const ETCD_STREAMS: [&str; 5] =
     ["Watch/Watch", "Lease/LeaseKeepAlive", "Election/Observe", "Maintenance/Snapshot", "KV/RangeStream"];
 
@@ -43,10 +43,10 @@ pub fn certificates() -> Vec<Certificate> {
     served.iter().map(|served| Certificate { port: port(served), ends_s: served.ends.as_secs() }).collect()
 }
 
-/// A request that hasn't ended. It ends with this.
+/// A request in progress. Dropping this records its end.
 pub struct Ongoing {
     door: &'static Requests,
-    /// `None` as long as it isn't sure that there is such a method.
+    /// `None` while the method isn't known to exist.
     method: Option<String>,
     begun: Instant,
     ended: Ended,
@@ -55,7 +55,7 @@ pub struct Ongoing {
     span: Option<TraceSpan>,
 }
 
-/// How a request ended, in the words of its protocol.
+/// A request's result, as a gRPC code or an HTTP outcome.
 #[derive(Clone, Copy)]
 enum Ended {
     Call(Code),
@@ -72,7 +72,7 @@ impl Ended {
 }
 
 impl Ongoing {
-    /// Leaves the trace for what the request brings about among its extensions.
+    /// Starts measuring, and stores the request's trace in its extensions for the handler.
     fn begin<B>(door: &'static Requests, service: &Service, request: &mut http::Request<B>, ended: Ended) -> Self {
         let begun = Instant::now();
         let span = service.span(trace(request.headers()).as_deref(), begun);
@@ -97,7 +97,7 @@ impl Ongoing {
         ongoing
     }
 
-    /// The answer to a call, with whose last byte the call ends.
+    /// Wraps a call's answer, so that the call ends with its last byte.
     pub fn answered(mut self, answer: Answer) -> Answer {
         match answer {
             Answer::Unary(outcome) => {
@@ -128,7 +128,7 @@ impl Ongoing {
             self.method = None;
         }
         if code != Code::Ok && std::ptr::eq(self.door, &ETCD) {
-            // Its clients know no other reasons.
+            // etcd's errors have no reason besides their code.
             ringfence_metrics::refused(reason(code));
         }
     }
@@ -149,7 +149,7 @@ fn code<T>(outcome: &Result<T, Status>) -> Code {
 impl Drop for Ongoing {
     fn drop(&mut self) {
         let outcome = self.ended.outcome();
-        // Nobody has said that there is such a method if the client gave its call up.
+        // A cancelled call doesn't prove that its method exists.
         let is_sure = |method: &&str| outcome != Outcome::Cancelled || self.door.knows(method);
         let method = self.method.as_deref().filter(is_sure).unwrap_or("other");
         match self.ended {
@@ -165,7 +165,7 @@ impl Drop for Ongoing {
     }
 }
 
-/// Has a request for anything but gRPC answered.
+/// Middleware that measures all requests other than gRPC.
 pub async fn request(State(service): State<Service>, mut request: Request, next: Next) -> axum::response::Response {
     let path = request.uri().path().to_owned();
     let door = if path.starts_with(ETCD_JSON) { &ETCD } else { &HTTP };
@@ -183,7 +183,7 @@ pub async fn request(State(service): State<Service>, mut request: Request, next:
     answer.map(|body| axum::body::Body::new(Followed { body, ongoing }))
 }
 
-/// A body with whose end the request has ended.
+/// A response body that ends the request's measurement when it is dropped.
 struct Followed<B> {
     body: B,
     ongoing: Ongoing,

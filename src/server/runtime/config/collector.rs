@@ -1,17 +1,16 @@
-//! The collector of traces: how people write its address, and the variables with which
-//! OpenTelemetry's specification of SDK environment variables
-//! lets them say whether and how traces are sent.
+//! Parses the trace collector's address, and OpenTelemetry's standard environment variables for
+//! exporting traces.
 
 use ringfence_input::address;
 
-/// Where collectors take OTLP over gRPC, unless they are told otherwise.
+/// The default port for OTLP over gRPC.
 const PORT: u16 = 4317;
 
-/// Its address as `http://host:port` or `https://host:port`, of which the scheme and the port may
-/// be left out.
+/// Normalizes a collector's address to `http://host:port` or `https://host:port`. The input may
+/// omit the scheme and the port.
 ///
 /// # Errors
-/// What is wrong with it, as the rest of a sentence.
+/// The problem, worded to follow the setting's name.
 pub fn endpoint(text: &str) -> Result<String, String> {
     let text = text.trim();
     let (scheme, host) = text.split_once("://").unwrap_or(("http", text));
@@ -30,7 +29,7 @@ pub fn endpoint(text: &str) -> Result<String, String> {
     Ok(format!("{scheme}://{host}"))
 }
 
-/// Variables whose first is for traces alone, and so goes before the second.
+/// In each pair, the variable for traces overrides the general one.
 const ENDPOINTS: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
 const PROTOCOLS: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"];
 const DISABLED: &str = "OTEL_SDK_DISABLED";
@@ -38,16 +37,16 @@ const EXPORTER: &str = "OTEL_TRACES_EXPORTER";
 const SERVICE_NAME: &str = "OTEL_SERVICE_NAME";
 const ATTRIBUTES: &str = "OTEL_RESOURCE_ATTRIBUTES";
 
-/// Where traces go.
+/// The chosen destination for traces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Choice {
-    /// `None`: nowhere.
+    /// `None` if tracing is off.
     pub endpoint: Option<String>,
-    /// Variables with values that mean nothing, and so don't count, each with what is wrong.
+    /// One warning for each variable that was ignored as invalid.
     pub ignored: Vec<String>,
 }
 
-/// The first of these variables that says anything. OpenTelemetry takes an empty one for none.
+/// The first of these variables that is set. OpenTelemetry treats an empty one as unset.
 fn given(variable: impl Fn(&str) -> Option<String>, names: &[&'static str]) -> Option<(&'static str, String)> {
     names.iter().find_map(|name| {
         let value = variable(name)?.trim().to_owned();
@@ -58,7 +57,7 @@ fn given(variable: impl Fn(&str) -> Option<String>, names: &[&'static str]) -> O
 /// Decides where traces go, by the configuration's endpoint and by the environment.
 ///
 /// # Errors
-/// Why traces aren't sent though somebody wants them.
+/// The reason why the requested traces can't be sent.
 pub fn choose(configured: Option<&str>, variable: impl Fn(&str) -> Option<String>) -> Result<Choice, String> {
     let (mut ignored, mut wanted) = (Vec::new(), false);
     if let Some((name, value)) = given(&variable, &[DISABLED]) {
@@ -102,14 +101,14 @@ pub fn choose(configured: Option<&str>, variable: impl Fn(&str) -> Option<String
     }
     let endpoint = match place {
         Some((name, value)) => endpoint(&value).map_err(|why| format!("{name} {why}"))?,
-        // Where OpenTelemetry looks for a collector unless it is told otherwise.
+        // OpenTelemetry's default endpoint.
         None => format!("http://localhost:{PORT}"),
     };
     Ok(Choice { endpoint: Some(endpoint), ignored })
 }
 
-/// What the environment says of the service whose traces these are, in the order in which later
-/// ones count more, beginning with these. A variable that can't be read doesn't count, and is told.
+/// Returns the resource attributes: `defaults`, then the environment's; later ones override earlier
+/// ones. An invalid variable is ignored, and returned as a warning.
 pub fn resource(
     defaults: &[(&str, &str)],
     variable: impl Fn(&str) -> Option<String>,
@@ -209,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_means_nothing_does_not_count_and_is_told() {
+    fn an_invalid_variable_is_ignored_with_a_warning() {
         for wrong in
             [("OTEL_SDK_DISABLED", "1"), ("OTEL_TRACES_EXPORTER", "oltp"), ("OTEL_EXPORTER_OTLP_PROTOCOL", "http")]
         {
@@ -220,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_this_server_can_not_do_is_told() {
+    fn unsupported_protocols_and_exporters_are_reported() {
         let protocol = |value| ("OTEL_EXPORTER_OTLP_PROTOCOL", value);
         assert!(chosen(None, &[AT, protocol("gRPC")]).is_ok());
         for (variable, word) in [
@@ -231,10 +230,11 @@ mod tests {
             let why = chosen(None, &[AT, variable]).unwrap_err();
             assert!(why.starts_with(variable.0) && why.contains(word), "{why}");
         }
-        // The protocol for traces goes before that for everything.
+        // The protocol for traces overrides the general one.
         let of_traces = ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "grpc");
         assert!(chosen(None, &[AT, protocol("http/protobuf"), of_traces]).is_ok());
-        // Both are about the environment's endpoint; the configuration's is one for OTLP over gRPC.
+        // Both variables apply only to the environment's endpoint; a configured one always uses
+        // gRPC.
         let others = [protocol("http/protobuf"), ("OTEL_TRACES_EXPORTER", "zipkin")];
         assert_eq!(chosen(Some("http://own:1"), &others).unwrap().endpoint.as_deref(), Some("http://own:1"));
         assert_eq!(chosen(None, &[protocol("http/protobuf")]), Ok(Choice::default()));
@@ -254,7 +254,7 @@ mod tests {
         let attributes = ("OTEL_RESOURCE_ATTRIBUTES", "service.name=lock%2Cs, team = a%3Db,");
         assert_eq!(named(&[attributes]), ("lock,s".to_owned(), 4, false));
         assert_eq!(named(&[attributes, ("OTEL_SERVICE_NAME", "own")]), ("own".to_owned(), 5, false));
-        // One mistake in it, and none of it counts.
+        // One mistake invalidates the whole variable.
         for wrong in ["service.name=a,team", "service.name=a%2", "service.name=a%zz", "=a"] {
             assert_eq!(named(&[("OTEL_RESOURCE_ATTRIBUTES", wrong)]), ("ringfence".to_owned(), 2, true), "{wrong}");
         }

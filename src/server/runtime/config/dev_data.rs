@@ -1,8 +1,7 @@
-//! Data of a server that is only tried: a directory that goes with it.
+//! The temporary data directory of `--dev`, which is removed when the server exits.
 //!
-//! A process that is killed can't take its directory along. So each directory holds a file that its
-//! process keeps locked as long as it lives, and the next server that is tried removes those whose
-//! file nobody has locked.
+//! A killed process can't remove its directory. So each directory holds a file that its process
+//! keeps locked, and the next `--dev` server removes the directories whose file is unlocked.
 
 use std::{
     fs::{self, File},
@@ -10,14 +9,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// How the directories' names begin.
+/// The prefix of the directories' names.
 const PREFIX: &str = "ringfence-dev-";
-/// How they begin until the lock is held: a directory is never seen under its final name without.
+/// The prefix until the lock is held, so that no unlocked directory of a live process has its final
+/// name.
 const UNLOCKED: &str = "ringfence-new-";
 /// The file that is locked.
 const OWNER: &str = "owner";
 
-/// A directory of this process, and everything in it. Goes when this is dropped.
+/// This process's temporary directory. Dropping it removes the directory.
 #[derive(Debug)]
 pub struct DevData {
     path: PathBuf,
@@ -31,10 +31,10 @@ pub fn is_temporary(path: &Path) -> bool {
 }
 
 impl DevData {
-    /// Makes one within this directory, and removes those whose processes are gone.
+    /// Creates a directory in `parent`, and removes those of dead processes.
     ///
     /// # Errors
-    /// If nothing can be made there. What can't be removed is left.
+    /// If the directory can't be created. Failed removals are ignored.
     pub fn within(parent: &Path) -> io::Result<Self> {
         sweep(parent);
         let made = tempfile::Builder::new().prefix(UNLOCKED).tempdir_in(parent)?;
@@ -43,12 +43,12 @@ impl DevData {
         let name = made.path().file_name().unwrap_or_default().to_string_lossy().replacen(UNLOCKED, PREFIX, 1);
         let path = parent.join(name);
         fs::rename(made.path(), &path)?;
-        // It is not there any more under the name that this would remove.
+        // The directory was renamed, so `tempfile` must not try to remove it.
         let _ = made.keep();
         Ok(Self { path, _owner: owner })
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -56,7 +56,7 @@ impl DevData {
 
 impl Drop for DevData {
     fn drop(&mut self) {
-        // What can't be removed now is removed by the next one.
+        // If this fails, the next `--dev` server removes the directory.
         let _ = fs::remove_dir_all(&self.path);
     }
 }
@@ -64,13 +64,13 @@ impl Drop for DevData {
 fn sweep(parent: &Path) {
     let Ok(entries) = fs::read_dir(parent) else { return };
     for entry in entries.flatten() {
-        // The entry's own type: a link to a directory is none.
+        // Don't follow symbolic links.
         let directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
         if !directory || !entry.file_name().to_string_lossy().starts_with(PREFIX) {
             continue;
         }
-        // Somebody else's can't be opened; one that is used can't be locked. The lock is held until
-        // the directory is gone, so that two who start at once don't both remove it.
+        // Another user's file can't be opened, and a live server's can't be locked. Hold the lock
+        // during the removal, so that two starting servers don't both remove the directory.
         let Ok(owner) = File::open(entry.path().join(OWNER)) else { continue };
         if owner.try_lock().is_ok() {
             let _ = fs::remove_dir_all(entry.path());
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_with_its_process_and_not_before() {
+    fn a_directory_is_removed_on_drop_and_not_before() {
         let parent = tempfile::tempdir().unwrap();
         let one = DevData::within(parent.path()).unwrap();
         fs::write(one.path().join("data"), "data").unwrap();
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_killed_process_left_is_removed_by_the_next_and_nothing_else_is() {
+    fn the_next_start_removes_only_directories_of_killed_processes() {
         let parent = tempfile::tempdir().unwrap();
         left_behind(parent.path(), "ringfence-dev-killed");
         left_behind(parent.path(), "something-else");

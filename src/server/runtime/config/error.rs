@@ -1,18 +1,17 @@
-//! What is wrong with a configuration, in words that say where it stands and what would be
-//! acceptable.
+//! Configuration errors, which name the value's origin and the acceptable values.
 
 use std::fmt;
 
 use super::source::Origin;
 
-/// A configuration that isn't acceptable: all that was found wrong with it.
+/// All problems of an invalid configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
     problems: Vec<String>,
 }
 
 impl ConfigError {
-    /// With one problem.
+    /// Creates an error with one problem.
     pub fn new(problem: impl Into<String>) -> Self {
         Self { problems: vec![problem.into()] }
     }
@@ -31,7 +30,7 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// Gathers problems, so that one start tells all of them.
+/// Gathers problems, so that one start reports all of them.
 #[derive(Default)]
 pub struct Problems {
     found: Vec<String>,
@@ -53,10 +52,10 @@ impl Problems {
         self.found.is_empty()
     }
 
-    /// The error, if there is anything to tell.
+    /// Converts the problems to a result.
     ///
     /// # Errors
-    /// All that was noted.
+    /// All noted problems, if there are any.
     pub fn into_result(self) -> Result<(), ConfigError> {
         if self.found.is_empty() { Ok(()) } else { Err(ConfigError { problems: self.found }) }
     }

@@ -1,4 +1,4 @@
-//! Whose tokens are taken.
+//! Reads and checks the settings for an external JWT issuer.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use super::read::Reader;
 #[cfg(not(madsim))]
 use super::settings::Settings;
 
-/// Reads the keys, of which three belong together.
+/// Reads the `jwt_` settings. The key file, the issuer and the audience must come together.
 pub fn read(reader: &mut Reader<'_>) -> Option<JwtSettings> {
     const NEEDED: [&str; 3] = ["jwt_keys", "jwt_issuer", "jwt_audience"];
     let is_given = |reader: &Reader<'_>, key| reader.values.get(key).is_some();
@@ -30,7 +30,7 @@ pub fn read(reader: &mut Reader<'_>) -> Option<JwtSettings> {
     Some(JwtSettings { keys: keys?, issuer: issuer?, audience: audience?, algorithms })
 }
 
-/// Reads the file, and notes what is wrong with it.
+/// Checks the key file and the algorithms, and notes their problems.
 #[cfg(not(madsim))]
 pub fn check(settings: &Settings, reader: &mut Reader<'_>) {
     match settings.jwt.as_ref().map(identity::check) {

@@ -9,7 +9,7 @@ pub struct Key {
     pub name: &'static str,
     /// How a value looks, for the help.
     pub form: &'static str,
-    /// One sentence for people.
+    /// The key's help text, in one sentence.
     pub help: &'static str,
     /// The name in earlier releases, which still works in the file, as a flag and as a variable.
     pub old_name: Option<&'static str>,

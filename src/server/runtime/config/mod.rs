@@ -1,11 +1,11 @@
-//! The configuration: from a TOML file, the environment (`RINGFENCE_…`) and flags, the later ones
-//! stronger, to [`Settings`] that are known to be usable.
+//! The configuration: builds validated [`Settings`] from a TOML file, the environment
+//! (`RINGFENCE_…`) and flags. Later sources override earlier ones.
 //!
-//! Read [`keys`] for what there is, [`source`] for where values come from, [`read`] for how each is
-//! checked, [`settings`] for how they must fit together, `tls` and `jwt` for the files that are
-//! looked into, [`collector`] for where traces go, [`flags`] for the command line, [`offline`] for
-//! what is done without a server, [`dev_data`] for what is only tried, and [`show`] for the way
-//! back to text. `docs/configuration.md` tells people the same.
+//! [`keys`] lists the keys, and [`source`] collects their values. [`read`] checks each value, and
+//! [`settings`] checks them against each other. `tls` and `jwt` check the files that keys name, and
+//! [`collector`] the address for traces. [`flags`] defines the command line, and [`offline`] the
+//! commands that need no server. [`dev_data`] holds the data of `--dev`, and [`show`] prints
+//! settings as text. `docs/configuration.md` is the user's guide.
 
 pub mod collector;
 pub mod dev_data;

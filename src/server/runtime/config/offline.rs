@@ -1,5 +1,4 @@
-//! The command lines of what is done without a running server: `ringfenced restore`,
-//! `ringfenced check`.
+//! The commands that need no running server: `ringfenced restore`, `ringfenced check`.
 
 use std::path::PathBuf;
 
@@ -19,10 +18,10 @@ use super::{
 /// The least jump: a minute of 20 000 changes a second. A smaller one could repeat tokens that the
 /// old cluster gave out after the backup.
 pub const REVISION_JUMP_MIN: u64 = 1_000_000;
-/// The most: with it there is still room for another one.
+/// The largest jump. It leaves room for another one.
 const REVISION_JUMP_MAX: u64 = 1 << 61;
 
-/// Where the log is copied to, for the process that checks.
+/// The hidden flag that tells the checking process where to copy the log.
 pub const COPIES: &str = "copies";
 
 const AFTER_RESTORE: &str = "\
@@ -129,8 +128,8 @@ fn json() -> Arg {
 pub fn load_restore(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> Result<Settings, ConfigError> {
     let given = flags::given(Values::default(), matches, variable)?;
     let mut values = Values::default();
-    // A restore speaks to nobody, and the server may be the only one that has the files, as with
-    // systemd's credentials.
+    // Skip the TLS keys: a restore opens no connections, and only the server may be able to read
+    // the files, as with systemd's credentials.
     for key in KEYS.iter().filter(|key| !key.name.contains("_tls_")) {
         if let Some((value, origin)) = given.get(key.name) {
             values.set(key.name, value.clone(), origin.clone());
@@ -147,7 +146,7 @@ pub fn load_restore(matches: &ArgMatches, variable: impl Fn(&str) -> Option<Stri
     Ok(settings)
 }
 
-/// Names this member as the only founder, where nobody is named.
+/// Makes this member the only founder, unless `members` or `join` is set.
 fn found_alone(values: &mut Values) {
     let word = |key: &str| match values.get(key) {
         Some((Value::Word(word) | Value::Text(word) | Value::Number(word), _)) => word.clone(),
@@ -161,7 +160,7 @@ fn found_alone(values: &mut Values) {
     let peer = or(word("peer_address"), word("peer_listen"));
     let node_id = word("node_id");
     if [&client, &peer, &node_id].iter().any(|word| word.is_empty()) {
-        // What is missing is said by its own name.
+        // Validation reports the missing key under its own name.
         return;
     }
     values.set("members", Value::Word(format!("{node_id}={client}/{peer}")), Origin::Default);

@@ -20,17 +20,17 @@ const HISTORY_BYTES: u64 = 64 << 20;
 /// healthy disk or network takes.
 const SLOW_REQUEST_MS: u64 = 1000;
 
-/// A lone founder waits for so many election timeouts. It may have led a grown cluster until it
+/// A lone founder waits for this many election timeouts. It may have led a grown cluster until it
 /// lost its disk, and the others need time to notice that, elect a leader and connect again.
 const FOUNDING_WAIT_ELECTIONS: u64 = 6;
 
 /// Form of the logs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LogFormat {
-    /// Lines for people.
+    /// Human-readable lines.
     #[default]
     Text,
-    /// An object a line, for programs.
+    /// One JSON object per line.
     Json,
 }
 
@@ -47,7 +47,7 @@ pub struct Settings {
     pub client_tls: Option<TlsFiles>,
     /// The issuer whose tokens are accepted, besides the cluster's own. Ignored in simulation.
     pub jwt: Option<JwtSettings>,
-    /// Where to answer over HTTP.
+    /// The address for health checks and metrics over HTTP.
     pub metrics_listen: Option<SocketAddr>,
     /// Names under which browsers find this member, beside those of all members.
     pub http_names: Vec<String>,
@@ -72,7 +72,7 @@ pub struct Settings {
     pub audit_log: Option<AuditLog>,
     /// Writes and reads that take longer are logged; 0: none. Ignored in simulation.
     pub slow_request_ms: u64,
-    /// The collector that traces are sent to. The program does that.
+    /// The collector that traces are sent to. The `ringfenced` binary sets up the exporter.
     pub otlp_endpoint: Option<String>,
     /// Traces started per second for requests that belong to none. Ignored in simulation.
     pub traces_per_second: u32,
@@ -185,7 +185,7 @@ impl Settings {
         let data = DataPlace::Directory(data_dir?);
         let mut settings = Self::new(&cluster?, node_id?, client_listen?, peer_listen?, data);
         settings.members = members.unwrap_or_default();
-        // A member that the list names need not say its addresses again.
+        // A member in `members` needn't repeat its addresses.
         let own = settings.members.iter().find(|member| member.id == settings.node.id).cloned();
         let own_client = own.as_ref().map(|own| own.client_address.clone());
         let own_peer = own.map(|own| own.peer_address);

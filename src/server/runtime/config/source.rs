@@ -34,7 +34,7 @@ pub enum Origin {
     },
     /// By `--dev`.
     Dev,
-    /// Nowhere.
+    /// Not given, so the default applies.
     Default,
 }
 
@@ -92,7 +92,7 @@ pub struct Values {
     by_key: BTreeMap<&'static str, (Value, Origin)>,
     /// The original spelling of paths that normalization changed.
     typed: BTreeMap<&'static str, String>,
-    /// A file without any setting.
+    /// The path of the configuration file, if it has no settings.
     empty: Option<String>,
 }
 

@@ -61,7 +61,7 @@ fn a_good_file_gives_its_values_and_the_defaults() {
 }
 
 #[test]
-fn what_is_no_toml_names_the_line() {
+fn invalid_toml_names_the_line() {
     assert_eq!(problem("cluster = \"a\"\nnode_id = = 2\n").split(": ").next().unwrap(), "node.toml, line 2",);
 }
 
@@ -82,7 +82,7 @@ fn unknown_keys_are_rejected_with_the_nearest_known() {
 }
 
 #[test]
-fn variables_that_are_almost_those_of_keys_are_known_for_it() {
+fn misspelt_variables_are_recognized() {
     let meant = super::keys::misspelt_variable;
     for name in ["RINGFENCE_LOGLEVEL", "ringfence_log_level", "RINGFENCE_LOG-LEVEL"] {
         assert_eq!(meant(name).as_deref(), Some("RINGFENCE_LOG_LEVEL"), "{name}");
@@ -93,7 +93,7 @@ fn variables_that_are_almost_those_of_keys_are_known_for_it() {
 }
 
 #[test]
-fn missing_keys_are_told_all_at_once() {
+fn missing_keys_are_reported_all_at_once() {
     let error = read("join = true\n").unwrap_err();
     let keys: Vec<_> = error.problems().iter().map(|problem| problem.split(' ').next().unwrap()).collect();
     assert_eq!(keys, ["cluster", "node_id", "data_dir", "client_listen", "peer_listen"]);
@@ -200,7 +200,7 @@ fn words_are_checked() {
 }
 
 #[test]
-fn files_of_tls_belong_together_and_are_looked_into() {
+fn tls_files_belong_together_and_are_checked() {
     assert!(with("client_tls_cert = \"c.pem\"").starts_with("client_tls_key is missing; it must be a file: "));
     let error = read(&format!("peer_tls_ca = \"ca.pem\"\n{GOOD}")).unwrap_err();
     let keys: Vec<_> = error.problems().iter().map(|problem| problem.split(' ').next().unwrap()).collect();
@@ -239,7 +239,7 @@ fn a_flag_goes_before_a_variable_before_the_file() {
 }
 
 #[test]
-fn values_are_taken_as_env_files_and_hands_have_them() {
+fn quotes_blanks_and_variables_in_values_are_resolved() {
     let environment = [
         ("HOME", "/home/ann"),
         ("HOST", "db1.example.org"),
@@ -332,7 +332,7 @@ fn the_bytes_between_snapshots_reach_raft() {
 }
 
 #[test]
-fn everything_can_be_said_without_a_file() {
+fn everything_can_be_set_without_a_file() {
     let arguments = [
         "--cluster=c",
         "--node-id=1",
@@ -356,7 +356,7 @@ fn everything_can_be_said_without_a_file() {
 }
 
 #[test]
-fn nothing_said_is_told_what_to_do() {
+fn a_missing_configuration_gets_advice() {
     assert!(load(&[], &[]).unwrap_err().to_string().contains("--config FILE"));
     assert!(
         load(&["--config", "/nowhere/x.toml"], &[])

@@ -1,5 +1,4 @@
-//! The files that the keys of TLS name: what is wrong with them is wrong with the configuration,
-//! and is told with the rest.
+//! Checks the TLS files, so that their problems are reported with all other configuration errors.
 
 use ringfence_tls::{Group, TlsError};
 

@@ -100,7 +100,7 @@ pub struct Server {
     proposer: Proposer,
     stopping: Stopping,
     address: SocketAddr,
-    /// Taken by the first stop.
+    /// Taken by the first call of `stop`.
     serving: Mutex<Option<Serving>>,
     _monitoring: Monitoring,
 }
@@ -172,8 +172,8 @@ async fn open_ports(settings: &Settings, account: &AccountSlot) -> Result<(Ports
 }
 
 impl Server {
-    /// Opens the ports and the data, replays what is there, and serves. Returns when clients can
-    /// connect; whether there is a leader is another matter, see [`Server::ready`].
+    /// Opens the ports and the data, replays the log, and serves. Returns when clients can connect,
+    /// even without a leader; see [`Server::ready`].
     ///
     /// # Errors
     /// See [`StartError`]. Nothing is left running then.
@@ -307,8 +307,8 @@ impl Server {
         &self.replica
     }
 
-    /// Waits until this server is [ready](Readiness): everything can be served, and nothing is
-    /// missing that others have. Cancel safe.
+    /// Waits until this server is [ready](Readiness): it has a leader and has caught up. Cancel
+    /// safe.
     pub async fn ready(&self) -> Leadership {
         self.readiness.ready().await
     }

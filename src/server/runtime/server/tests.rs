@@ -147,7 +147,7 @@ async fn a_lock_is_taken_validated_and_given_back() {
 }
 
 #[tokio::test]
-async fn an_impossible_name_is_refused_by_whoever_is_asked_about_it() {
+async fn an_invalid_name_is_refused_by_every_call() {
     let directory = tempfile::tempdir().unwrap();
     let (server, channel) = start(&directory).await;
     let (mut elections, mut locks) = (ElectionClient::new(channel.clone()), LockClient::new(channel));
@@ -187,7 +187,7 @@ async fn a_description_has_at_most_a_page_of_owners() {
 }
 
 #[tokio::test]
-async fn members_are_told_and_kept() {
+async fn members_are_listed_added_and_removed() {
     let directory = tempfile::tempdir().unwrap();
     let (server, channel) = start(&directory).await;
     let mut cluster = ClusterClient::new(channel);
@@ -210,7 +210,7 @@ async fn members_are_told_and_kept() {
     let bad = cluster.promote(v1::ClusterPromoteRequest { node_id: 9, force: false }).await.unwrap_err();
     assert_eq!(reason(&bad), (Code::NotFound, "MEMBER_UNKNOWN".to_owned()));
 
-    // A learner that nobody can reach is a member all the same, and told as such.
+    // An unreachable learner is still a member, and is listed as unreachable.
     let members = cluster.add_learner(add(2, &free().to_string())).await.unwrap().into_inner().members;
     assert_eq!(
         members.iter().map(|member| (member.node_id, member.voter)).collect::<Vec<_>>(),
@@ -273,7 +273,7 @@ async fn health_and_reflection_are_served() {
 }
 
 #[tokio::test]
-async fn a_taken_port_is_told_and_the_data_are_left_alone() {
+async fn a_taken_port_is_reported_and_the_data_are_left_alone() {
     let directory = tempfile::tempdir().unwrap();
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let data = directory.path().join("data");

@@ -1,18 +1,18 @@
-//! What browsers are told apart by: names and origins.
+//! Reads the host names and origins that browsers may use.
 
 use ringfence_input::address;
 
 use super::Reader;
 
 impl Reader<'_> {
-    /// Host names, parted by commas or blanks.
+    /// Host names, separated by commas or blanks.
     pub fn names(&mut self, key: &str) -> Option<Vec<String>> {
         self.list(key, "host names without ports, parted by commas, such as ringfence.example.org", |name| {
             address::check(&format!("{name}:1")).is_ok()
         })
     }
 
-    /// Origins as browsers send them, parted by commas or blanks.
+    /// Origins as browsers send them, separated by commas or blanks.
     pub fn origins(&mut self, key: &str) -> Option<Vec<String>> {
         self.list(
             key,
@@ -28,7 +28,7 @@ impl Reader<'_> {
         )
     }
 
-    /// In small letters, as browsers send them, and without the slash that people leave at the end.
+    /// Reads a list in lower case, as browsers send it, and strips trailing slashes.
     pub(super) fn list(&mut self, key: &str, form: &str, is_good: impl Fn(&str) -> bool) -> Option<Vec<String>> {
         let text = self.text(key, form)?;
         let parts = text.split([',', ';', ' ']).map(|part| part.trim().trim_end_matches('/').to_ascii_lowercase());

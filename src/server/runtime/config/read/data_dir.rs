@@ -1,8 +1,7 @@
-//! Where the data are: the directory that is meant, unless they stand in one that was called as it
-//! was typed.
+//! Resolves the data directory: the normalized path, unless the path as typed already holds data.
 //!
-//! Earlier versions took `"/data"`, quotes and all, for a name, and `~/rf` for a directory in one
-//! called `~`. An upgrade must not start with an empty cluster.
+//! Earlier versions took `"/data"` literally, with its quotes, and `~/rf` as a directory below one
+//! named `~`. An upgrade must not start with an empty cluster.
 
 use std::{
     fs,
@@ -36,7 +35,7 @@ impl Reader<'_> {
     }
 }
 
-/// Seen from where the server is started.
+/// Resolves a path against the working directory.
 fn absolute(path: &str) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| PathBuf::from(path))
 }

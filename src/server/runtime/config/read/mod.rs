@@ -1,4 +1,4 @@
-//! Reads values by their types: what a key takes, and what it says to anything else.
+//! Reads values by type, and reports invalid ones.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,12 +26,11 @@ use super::{
 /// Largest node id: ids fit into signed 64 bits.
 pub const NODE_ID_MAX: u64 = i64::MAX as u64;
 
-/// Reads typed values, and notes what is wrong with them. A wrong value reads as if it weren't
-/// there.
+/// Reads typed values, and collects their problems. An invalid value reads as absent.
 pub struct Reader<'a> {
-    /// What was given.
+    /// The given values.
     pub values: &'a Values,
-    /// What was found wrong.
+    /// The problems found so far.
     pub problems: Problems,
 }
 
@@ -113,7 +112,7 @@ impl<'a> Reader<'a> {
         const FORM: &str =
             "an IP address and a port from 1 to 65535, such as 127.0.0.1:7601, 0.0.0.0:7601 or [::]:7601";
         let text = self.text(key, FORM)?;
-        // On every machine it is this.
+        // `localhost` is 127.0.0.1 on every machine.
         let address = text.replacen("localhost:", "127.0.0.1:", usize::from(text.starts_with("localhost:")));
         match address.parse::<SocketAddr>() {
             Ok(listen) if listen.port() != 0 => Some(listen),
@@ -124,7 +123,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An address that is given to others.
+    /// An address that is advertised to clients or members.
     pub fn address(&mut self, key: &str) -> Option<String> {
         let text = self.text(key, "host:port, such as node1.example.org:7601")?;
         match address::check(text) {
@@ -148,8 +147,8 @@ impl<'a> Reader<'a> {
         Some(name.to_owned())
     }
 
-    /// The files of a port's TLS, of the keys `client_tls_…` or `peer_tls_…`: certificate and key
-    /// together, and the CA, too, where it isn't left to choose.
+    /// Reads a port's TLS files from `client_tls_…` or `peer_tls_…`. Certificate and key must come
+    /// together, and with `with_ca` the CA too.
     pub fn tls(&mut self, port: &str, with_ca: bool) -> Option<TlsFiles> {
         let keys = ["cert", "key", "ca"].map(|part| format!("{port}_tls_{part}"));
         let given = keys.each_ref().map(|key| self.values.get(key).is_some());
@@ -167,7 +166,7 @@ impl<'a> Reader<'a> {
         Some(TlsFiles { cert: cert?, key: key?, ca })
     }
 
-    /// What each who asks may ask for.
+    /// Reads the per-caller limits.
     pub fn most_each(&mut self) -> Most {
         let mut most = |key| self.number(key, 1..=1_000_000, "").and_then(|number| u32::try_from(number).ok());
         Most {
@@ -202,7 +201,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// What is logged.
+    /// Reads the log filter.
     pub fn log_level(&mut self) -> Option<String> {
         const FORM: &str = "error, warn, info, debug, trace, off, or directives such as info,ringfence_server=debug";
         let level = self.text("log_level", FORM)?;
@@ -307,13 +306,13 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// In whatever letters: people write True, JSON and OFF.
+/// Compares without regard to case, since users write True, JSON and OFF.
 fn is_one_of(word: &str, known: &[&str]) -> bool {
     known.iter().any(|known| word.eq_ignore_ascii_case(known))
 }
 
-/// A directive is for a module by its path; anything else would be taken for one, and nothing would
-/// be logged for it.
+/// Whether a directive's target looks like a module path. Any other text would parse as one, and
+/// match nothing.
 fn is_module(target: &str) -> bool {
     !target.is_empty() && target.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_:-".contains(&byte))
 }
