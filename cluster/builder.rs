@@ -30,7 +30,7 @@ pub const NODES_MAX: usize = 9;
 pub enum Ports {
     /// On free ports, reserved for as long as the cluster lives.
     Auto,
-    /// On consecutive ones.
+    /// On consecutive ports.
     From {
         /// The client port of node 1.
         client: u16,

@@ -63,7 +63,7 @@ pub fn reserve(count: usize) -> Result<Vec<ReservedPort>, ClusterError> {
     Ok(reserved)
 }
 
-/// Reserves one.
+/// Reserves one free port.
 ///
 /// # Errors
 /// As [`reserve`].

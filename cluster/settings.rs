@@ -18,11 +18,11 @@ pub const HTTP_LISTEN: &str = "http_listen";
 
 /// The key of the port for ZooKeeper's clients.
 pub const ZOOKEEPER_LISTEN: &str = "zookeeper_listen";
-/// The same with TLS.
+/// The key of the TLS port for ZooKeeper's clients.
 pub const ZOOKEEPER_TLS_LISTEN: &str = "zookeeper_tls_listen";
 /// The key of the port for Redis' clients.
 pub const REDIS_LISTEN: &str = "redis_listen";
-/// The same with TLS.
+/// The key of the TLS port for Redis' clients.
 pub const REDIS_TLS_LISTEN: &str = "redis_tls_listen";
 
 /// The key for the client port's certificate. Without it, that port has no TLS.
