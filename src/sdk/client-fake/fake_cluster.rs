@@ -1,4 +1,4 @@
-//! The state that all pretended members share.
+//! The state that all fake members share.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
@@ -158,7 +158,7 @@ impl FakeCluster {
         self.inner().sessions.len()
     }
 
-    /// Ends a session and its claims; says how many went.
+    /// Ends a session and its claims; returns the number of claims.
     pub fn close(&self, id: u64) -> Result<u64, Status> {
         let gone: Vec<(Bytes, u64)> = {
             let mut inner = self.inner();
@@ -213,7 +213,7 @@ impl FakeCluster {
         self.inner().queues.get(name).cloned().unwrap_or_default()
     }
 
-    /// Takes the claim that fits out of its queue.
+    /// Removes the first matching claim from its queue.
     pub fn release(&self, name: &Bytes, fits: impl Fn(&v1::Claim) -> bool) -> Option<v1::Claim> {
         let mut inner = self.inner();
         let queue = inner.queues.get_mut(name)?;

@@ -1,5 +1,5 @@
-//! A port in front of a member, which passes HTTP on and gives the test the links that clients ask
-//! for.
+//! A proxy in front of a fake member. It forwards HTTP, and hands clients' link connections to the
+//! test.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use crate::{FakeCluster, Node, builder, header};
 
-/// One member behind such a port, and a client that has asked nothing yet.
+/// One member behind the proxy, and a client that has made no call yet.
 pub struct Front {
     pub world: Arc<FakeCluster>,
     pub node: Node,
@@ -56,12 +56,12 @@ impl Front {
         self.links.recv().await.unwrap()
     }
 
-    /// Whether there is another one by now.
+    /// Whether another link connection has arrived.
     pub fn has_connection(&mut self) -> bool {
         self.links.try_recv().is_ok()
     }
 
-    /// The next link for calls, once it is agreed on.
+    /// Waits for the next link for calls, and completes its handshake.
     pub async fn calls(&mut self) -> CallLink {
         let mut stream = self.connection().await;
         assert_eq!(preface::agree(&mut stream, &[Kind::Calls]).await.unwrap(), Some(Kind::Calls));
@@ -78,7 +78,7 @@ impl Front {
         tokio::spawn(async move { kv.get(key).await })
     }
 
-    /// Answers puts and gets, as the services by themselves do; gives the keys that were asked for.
+    /// Answers puts and gets, and returns their keys.
     pub fn answer(&self, link: &CallLink, calls: Vec<PipelinedCall>) -> Vec<Bytes> {
         let (answers, keys) = self.answers(calls);
         link.say(PipelineResponse { answers, ..Default::default() });
@@ -106,7 +106,7 @@ impl Front {
         (answers, keys)
     }
 
-    /// Answers what comes until this is done; gives the keys that were asked for.
+    /// Answers calls until the task `until` ends. Returns its result and the calls' keys.
     pub async fn serve<T>(&self, link: &mut CallLink, mut until: JoinHandle<T>) -> (T, Vec<Bytes>) {
         let mut keys = Vec::new();
         loop {
@@ -130,10 +130,10 @@ async fn pass_on(mut stream: TcpStream, behind: std::net::SocketAddr, others: Un
     let _ = copy_bidirectional(&mut stream, &mut node).await;
 }
 
-/// A link for calls, on which the test plays the member's part. Dropping it ends it.
+/// A link for calls, on which the test plays the member. Dropping it ends the link.
 ///
-/// Questions whether the member is there are answered, and whoever asks who the members are is sent
-/// to gRPC: clients do both by themselves.
+/// It answers pings and redirects requests for the member list to gRPC, since clients send both on
+/// their own.
 pub struct CallLink {
     calls: UnboundedReceiver<Vec<PipelinedCall>>,
     answers: UnboundedSender<PipelineResponse>,
@@ -166,7 +166,7 @@ impl CallLink {
         self.calls.recv().await
     }
 
-    /// The calls that come next, until there are so many.
+    /// Collects calls until there are at least `count`.
     pub async fn take(&mut self, count: usize) -> Vec<PipelinedCall> {
         let mut calls = Vec::new();
         while calls.len() < count {
@@ -180,7 +180,7 @@ impl CallLink {
     }
 }
 
-/// The answers that leave calls to gRPC.
+/// Answers that redirect these calls to gRPC.
 pub fn over_grpc(calls: Vec<PipelinedCall>) -> Vec<PipelinedAnswer> {
     let answer = |PipelinedCall { id, .. }| PipelinedAnswer { id, answer: Some(Answer::Alone(PipelineAlone {})) };
     calls.into_iter().map(answer).collect()

@@ -1,8 +1,8 @@
-//! A pretended cluster for unit tests: several gRPC servers over one state in memory, with faults
-//! on demand.
+//! A fake cluster for unit tests: several gRPC servers over one state in memory, with faults on
+//! demand.
 //!
-//! It does as much as the tests of the client and of what stands on it need, and nothing that the
-//! real server's tests cover.
+//! It implements only what the tests of the client and its users need, and nothing that the real
+//! server's tests cover.
 
 mod fake_cluster;
 mod front;
@@ -24,7 +24,7 @@ pub use script::{Fault, Script, no_leader, status};
 #[doc(hidden)]
 pub use fake_cluster::FakeCluster as World;
 
-/// One pretended member.
+/// One fake member.
 pub struct Node {
     pub address: SocketAddr,
     id: u64,
@@ -46,7 +46,7 @@ impl Node {
         node
     }
 
-    /// Serves, at the same address as before.
+    /// Starts serving, at the same address as before.
     pub fn restart(&mut self) {
         let listener = std::net::TcpListener::bind(self.address).unwrap();
         listener.set_nonblocking(true).unwrap();
@@ -71,19 +71,19 @@ impl Node {
     /// Breaks all connections and refuses new ones.
     pub fn kill(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // Not here: a runtime must not wait within another.
+            // Shut down on another thread, because a runtime must not block within another.
             let stopped = std::thread::spawn(move || runtime.shutdown_timeout(Duration::from_secs(10)));
             let _ = stopped.join();
         }
     }
 
-    /// The next calls of this name meet these faults, one each.
+    /// Queues faults for the next calls with this name, one fault per call.
     pub fn faults(&self, call: &'static str, faults: impl IntoIterator<Item = Fault>) {
         let mut all = self.script.faults.lock().unwrap();
         all.entry(call).or_default().extend(faults);
     }
 
-    /// How often it was asked this.
+    /// The number of calls with this name that the member has received.
     pub fn calls(&self, call: &'static str) -> u64 {
         self.script.calls.lock().unwrap().get(call).copied().unwrap_or_default()
     }
@@ -109,7 +109,7 @@ pub fn builder(nodes: &[Node]) -> ClientBuilder {
         .deadline(Duration::from_secs(30))
 }
 
-/// A client that knows who leads.
+/// A client that already knows the leader.
 pub async fn client(nodes: &[Node]) -> Client {
     let client = builder(nodes).build().unwrap();
     client.cluster().members().await.unwrap();

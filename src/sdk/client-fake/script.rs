@@ -9,11 +9,11 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 /// A failure that a call meets instead of being served.
 #[derive(Clone, Debug)]
 pub enum Fault {
-    /// It is answered so, and not done.
+    /// The call fails with this status, and isn't applied.
     Refuse(Status),
-    /// It is done, and answered so.
+    /// The call is applied, and then fails with this status.
     DoneBut(Status),
-    /// It is neither done nor answered.
+    /// The call is neither applied nor answered.
     Hang,
 }
 

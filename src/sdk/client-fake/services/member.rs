@@ -1,4 +1,4 @@
-//! The parts that all services of a pretended member share.
+//! The parts that all services of a fake member share.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Does a call, or what the script says instead.
+    /// Runs a call, or injects the script's next fault.
     pub async fn serve<A>(
         &self,
         call: &'static str,
@@ -38,8 +38,8 @@ impl Member {
         header(&self.world, self.id)
     }
 
-    /// Waits in a queue. A wait that is cancelled leaves its claim there, as where a member died:
-    /// the worst case.
+    /// Waits in a queue. A cancelled wait leaves its claim behind, as if the member had died: the
+    /// worst case.
     pub async fn wait(
         &self,
         name: bytes::Bytes,

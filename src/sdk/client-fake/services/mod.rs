@@ -1,4 +1,4 @@
-//! The gRPC services of a pretended member.
+//! The gRPC services of a fake member.
 
 mod cluster;
 mod election;
