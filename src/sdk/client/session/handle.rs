@@ -45,7 +45,8 @@ impl SessionOptions {
         Self::default()
     }
 
-    /// How long the session outlives its last renewal: 500 ms to a day.
+    /// How long the session outlives its last renewal: at least 500 ms. Below feature level 2 the
+    /// maximum is a day.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
         self
