@@ -35,7 +35,7 @@ pub(crate) async fn catch_panic<T>(future: impl Future<Output = T>) -> Result<T,
     })
 }
 
-/// The pause after so many failures in a row: 100 ms, doubled up to `max`, less up to a quarter.
+/// The pause after this many failures in a row: 100 ms, doubled up to `max`, less up to a quarter.
 pub(crate) fn backoff(failures: u32, max: Duration, seed: u64) -> Duration {
     let full = Duration::from_millis(100 << failures.saturating_sub(1).min(30)).min(max);
     full - full / 1024 * (hash(seed, failures.into()) % 256) as u32

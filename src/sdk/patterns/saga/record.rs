@@ -455,7 +455,7 @@ pub(super) fn json(record: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(record).expect("records consist of strings and numbers")
 }
 
-/// Makes one line of a reason, with at most so many bytes as JSON.
+/// Makes one line of a reason, with at most this many bytes as JSON.
 fn clip(why: &str, bytes_max: usize) -> String {
     let (mut line, mut bytes) = (String::new(), 0);
     for letter in why.chars().map(|letter| if letter.is_control() { ' ' } else { letter }) {

@@ -25,7 +25,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const UNSAVED_MAX: usize = 100;
 const UNSAVED_TIME_MAX: Duration = Duration::from_secs(1);
 const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(5);
-/// A consumer looks for parked events to deliver again this often, and takes so many at a time.
+/// A consumer looks for parked events to deliver again this often, and takes this many at a time.
 const AGAIN_PAUSE: Duration = Duration::from_secs(2);
 const AGAIN_AT_ONCE: u32 = 1000;
 const WHY_LETTERS_MAX: usize = 1000;
