@@ -32,7 +32,7 @@ async fn each_workload_works_and_cleans_up() {
 }
 
 #[tokio::test]
-async fn at_a_rate_as_many_are_done_as_were_asked_for() {
+async fn a_fixed_rate_runs_the_requested_number_of_operations() {
     let world = TestCluster::start(1).await;
     let cli = Cli::of(&world);
     let last = cli.objects(&arguments("put", &["--rate", "50"])).await.pop().unwrap();
@@ -43,7 +43,7 @@ async fn at_a_rate_as_many_are_done_as_were_asked_for() {
 }
 
 #[tokio::test]
-async fn what_several_write_is_seen_once_by_each_who_watches() {
+async fn each_watcher_sees_each_write_once() {
     let world = TestCluster::start(1).await;
     let cli = Cli::of(&world);
     let last = cli.objects(&arguments("watch", &["--writers", "4", "--rate", "50"])).await.pop().unwrap();
@@ -75,7 +75,7 @@ async fn more_sessions_than_connections_are_held_and_looked_at_each_second() {
 }
 
 #[tokio::test]
-async fn without_a_cluster_it_says_so() {
+async fn it_reports_a_missing_cluster() {
     let cli = Cli::plain("127.0.0.1:1");
     let failure = cli.fails(69, &["--timeout", "1s", "bench", "put"]).await;
     assert_eq!(failure["error"], "UNAVAILABLE");

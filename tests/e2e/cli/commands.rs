@@ -12,15 +12,15 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::process::Child;
 
-/// Tells its process id, and waits for ever.
+/// Prints its process id and waits forever.
 const WAITING: &str = "echo '{\"pid\":'$$'}'; while :; do sleep 1; done";
-/// Tells its process id, and stops, as after Ctrl-Z.
+/// Prints its process id and stops, as after Ctrl-Z.
 const STOPPED: &str = "echo '{\"pid\":'$$'}'; kill -STOP $$; while :; do sleep 1; done";
 
-/// One letter for what a process does, and its parent's id; nothing once it is gone.
+/// Returns a process's state letter and its parent's id, or `None` once the process is gone.
 fn state(pid: i64) -> Option<(char, i64)> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The name before it may hold anything, brackets included.
+    // The process name before these fields may contain anything, brackets included.
     let mut words = stat.rsplit_once(')')?.1.split_whitespace();
     Some((words.next()?.chars().next()?, words.next()?.parse().ok()?))
 }
@@ -128,7 +128,7 @@ async fn a_background_job_that_reads_from_the_terminal() {
         pid
     };
 
-    // Ended while it waits for the terminal.
+    // The job is terminated while it waits for the terminal.
     let mut shell = in_terminal(&cli, &format!("{reading} & wait $!; exit $?")).spawn().unwrap();
     let command = started().await;
     until_stopped(command).await;
@@ -298,7 +298,7 @@ async fn a_bounded_candidate_ends_with_its_leadership_if_others_lead() {
 }
 
 #[tokio::test]
-async fn where_nobody_ever_answers_a_wait_without_a_bound_ends() {
+async fn an_unbounded_wait_ends_if_no_member_ever_answers() {
     let ports = ringfence_cluster::ports::reserve(1).unwrap();
     let cli = Cli::plain(&format!("127.0.0.1:{}", ports[0].number()));
     for arguments in [&["lock", "run", "l"][..], &["elect", "run", "l", "--value", "v"], &["once", "l"]] {
@@ -337,7 +337,7 @@ async fn the_local_cluster_remembers_its_programs() {
         within("the script to end", command.output()).await.unwrap()
     };
     let up = cluster(&["up", "--free-ports", "--nodes", "1"], true).await;
-    // In another shell, which knows nothing of it.
+    // These commands run as if from another shell, without the first one's environment.
     let mut ended = Vec::new();
     for arguments in [&["kill", "1"][..], &["restart", "1"], &["wipe"]] {
         ended.push(cluster(arguments, false).await);

@@ -23,7 +23,7 @@ async fn keys(cli: &Cli) -> BTreeMap<String, (Value, Value)> {
     keys.map(|key| (key["key"].as_str().unwrap().to_owned(), (key["value"].clone(), key["session"].clone()))).collect()
 }
 
-/// Waits until all is here that is there.
+/// Waits until the target (`here`) has the same keys as the source (`there`).
 async fn followed(there: &Cli, here: &Cli) {
     until("the changes to follow", async || {
         let (theirs, mut ours) = (keys(there).await, keys(here).await);
@@ -70,7 +70,7 @@ async fn keys_leases_and_locks_move_in_while_they_are_used() {
         [&there, &here].map(async |cli| cli.object(&["lock", "show", "/locks/a"]).await["owners"].take());
     assert_eq!(theirs.await[0]["session"], ours.await[0]["session"], "whoever holds it there holds it here");
 
-    // Broken off, and begun again by one that ends it.
+    // Kill the import, then start another that finishes with `--switch`.
     import.kill().await.unwrap();
     there.text(&["kv", "delete", "many/2"]).await;
     let ended = here.objects(&["import", "etcd", "--from", &from, "--switch"]).await;
@@ -100,7 +100,7 @@ async fn one_import_takes_over_from_another() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_imported_is_told() {
+async fn an_import_reports_what_it_cannot_import() {
     let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
     new.level().await;
     let (there, here) = (Cli::of(&old), Cli::of(&new));
@@ -147,7 +147,7 @@ async fn users_and_roles_move_in_if_asked_without_passwords() {
     let told = here.objects(&import).await;
     assert!(told.iter().any(|event| event["event"] == "left_out"), "{told:?}");
     assert_eq!(here.objects(&["user", "list"]).await, Vec::<Value>::new());
-    // A second time they are there already.
+    // In the second round the users already exist.
     for _ in 0..2 {
         let told = here.objects(&[&import[..], &["--users"]].concat()).await;
         assert!(told.iter().any(|event| event["event"] == "users" && event["users"][0] == "web"), "{told:?}");
@@ -198,7 +198,7 @@ fn by<T>(token: &str, request: T) -> Request<T> {
     request
 }
 
-/// Adds an admin to an etcd, and has clients log in from now on.
+/// Adds an admin to an etcd and enables authentication.
 async fn enforce(channel: &Channel) {
     let mut auth = AuthClient::new(channel.clone());
     let name = "root".to_owned();
@@ -208,7 +208,7 @@ async fn enforce(channel: &Channel) {
     auth.auth_enable(AuthEnableRequest {}).await.unwrap();
 }
 
-/// Returns a new token of that admin.
+/// Returns a new token for the admin that `enforce` added.
 async fn log_in(channel: &Channel) -> String {
     let login = AuthenticateRequest { name: "root".to_owned(), password: "secret".to_owned() };
     AuthClient::new(channel.clone()).authenticate(login).await.unwrap().into_inner().token

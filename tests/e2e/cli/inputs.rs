@@ -41,7 +41,7 @@ async fn shell(cli: &Cli, directory: &Path, line: &str) -> (Option<i32>, String,
 }
 
 #[tokio::test]
-async fn the_start_tells_where_the_data_are() {
+async fn the_server_reports_its_data_directory_at_startup() {
     let directory = tempfile::tempdir().unwrap();
     let ports = ringfence_cluster::ports::reserve(1).unwrap();
     let start = |data: Option<&str>| {
@@ -187,7 +187,7 @@ async fn deleting_a_prefix_leaves_the_locks_under_it() {
     let key = held["key"].as_str().unwrap();
     assert_eq!(cli.fails(1, &["kv", "delete", key]).await["error"], "KEY_IS_CLAIM");
     assert_eq!(cli.fails(1, &["kv", "txn", "--then", "delete app/ prefix"]).await["error"], "KEY_IS_CLAIM");
-    // Only with the right token, where one is asked for.
+    // With `--holds`, the deletion needs the right token.
     cli.text(&["kv", "put", "app/a", "v"]).await;
     let (right, wrong) = (format!("app={token}"), "app=1".to_owned());
     assert_eq!(cli.fails(3, &["kv", "delete", "app/", "--prefix", "--holds", &wrong]).await["error"], "NOT_HELD");

@@ -54,7 +54,7 @@ impl Lasting {
         lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
-    /// What every node is doing.
+    /// Returns each node's condition.
     async fn conditions(&self) -> Vec<String> {
         self.status().await.iter().map(|node| node["condition"].as_str().unwrap().to_owned()).collect()
     }
@@ -118,7 +118,7 @@ async fn its_logs_are_shown_and_followed() {
     let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
     within("what is there already", lines.next_line()).await.unwrap().unwrap();
     cluster.done(&["restart", "1"]).await;
-    // It says that it is ready once more, and more is read than what was there before.
+    // The node logs "ready" again, so the follower must print lines written after it started.
     let mut ready = 0;
     while ready < 2 {
         let line =
@@ -128,7 +128,7 @@ async fn its_logs_are_shown_and_followed() {
     follower.kill().await.unwrap();
     assert_eq!(cluster.conditions().await, ["running"], "the node itself runs on");
 
-    // As before `head`, which has seen enough.
+    // The reader has closed the pipe, as `head` does.
     for arguments in [["status", "--json"], ["logs", "1"]] {
         let (reader, closed) = std::io::pipe().unwrap();
         drop(reader);

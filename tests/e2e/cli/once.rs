@@ -15,12 +15,11 @@ use serde_json::json;
 use tempfile::TempDir;
 use tokio::process::Child;
 
-/// What a job does: tells its token, waits for the file that lets it end, and tells that it has
-/// done all.
+/// The job: logs its token, waits for the file `end`, then logs that it is done.
 const JOB: &str =
     "echo begun $RINGFENCE_TOKEN $$ >>told; until [ -e end ]; do sleep 0.05; done; echo done $RINGFENCE_TOKEN >>told";
 
-/// Machines that have one directory, where their jobs tell what they do.
+/// Machines that share one directory, where their jobs log their progress.
 struct Fleet {
     cli: Cli,
     place: TempDir,
@@ -38,12 +37,12 @@ impl Fleet {
         command
     }
 
-    /// A machine that calls.
+    /// Starts one machine's call of the job.
     fn call(&self, options: &[&str]) -> Child {
         self.command(options, JOB).spawn().unwrap()
     }
 
-    /// Calls, and waits for the exit code and what is said.
+    /// Runs one call to its end. Returns the exit code and the output.
     async fn run(&self, options: &[&str], job: &str) -> (Option<i32>, String) {
         let output = within("the call to end", self.command(options, job).output()).await.unwrap();
         (output.status.code(), text(&output.stdout) + &text(&output.stderr))
@@ -57,7 +56,7 @@ impl Fleet {
         fs::write(self.file("end"), "").unwrap();
     }
 
-    /// What jobs have told, as verbs with their numbers.
+    /// Returns the jobs' log lines as verbs with their numbers.
     fn told(&self) -> Vec<(String, Vec<u64>)> {
         let told = fs::read_to_string(self.file("told")).unwrap_or_default();
         let line = |line: &str| {
@@ -67,7 +66,7 @@ impl Fleet {
         told.lines().map(line).collect()
     }
 
-    /// Waits until so many jobs have begun; gives token and process id of the last one.
+    /// Waits until `count` jobs have begun. Returns the token and process id of the last one.
     async fn begun(&self, count: usize) -> (u64, u64) {
         until("a job to begin", async || {
             let told = self.told();
@@ -101,7 +100,7 @@ async fn a_job_succeeds_once_over_killed_machines_and_killed_leaders() {
     let fleet = Fleet::of(&world);
     let mut doomed = fleet.call(&["--ttl", "3s"]);
     let (first, _) = fleet.begun(1).await;
-    // They wait for it, and have enough time for any number of elections.
+    // The other callers wait for the first, with a TTL that outlasts any number of elections.
     let others: Vec<Child> = (0..4).map(|_| fleet.call(&["--ttl", "1m"])).collect();
     until("the others to wait", async || {
         let queue = fleet.cli.object(&["lock", "show", "nightly/1"]).await;
@@ -113,7 +112,7 @@ async fn a_job_succeeds_once_over_killed_machines_and_killed_leaders() {
     doomed.kill().await.unwrap();
     let (second, _) = fleet.begun(2).await;
     assert!(second > first);
-    // The one that runs now finds another leader at its end.
+    // The leader changes again before the running job ends.
     world.revive(leader).await;
     world.node(world.leader().await).kill().await.unwrap();
     fleet.let_end();
@@ -143,7 +142,7 @@ async fn a_suspended_machine_leaves_the_job_to_others() {
     let other = fleet.call(&["--ttl", "1m"]);
     let (second, _) = fleet.begun(2).await;
     assert!(second > first);
-    // It notices that it has lost its turn.
+    // The resumed machine notices that it has lost the lock.
     kill_process(machine, Signal::CONT).unwrap();
     let (code, said) = ended(suspended).await;
     assert!(code == Some(75) && said.contains("LOCK_LOST"), "{code:?} {said}");
@@ -193,7 +192,7 @@ async fn a_full_state_refuses_a_run_and_repeats_none() {
             number += 1;
         }
     }
-    // The one that runs has the room for its end.
+    // The running job can still record its success.
     fleet.let_end();
     assert_eq!(ended(running).await, (Some(0), String::new()));
     let (code, said) = fleet.run(&[], "echo again").await;
@@ -203,7 +202,7 @@ async fn a_full_state_refuses_a_run_and_repeats_none() {
 }
 
 #[tokio::test]
-async fn a_success_that_the_cluster_never_heard_of_is_told() {
+async fn a_success_that_the_cluster_did_not_record_is_reported() {
     let world = TestCluster::start(1).await;
     let fleet = Fleet::of(&world);
     let cut_off = fleet.call(&["--ttl", "3s"]);

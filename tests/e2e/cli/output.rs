@@ -71,7 +71,7 @@ async fn a_command_runs_while_the_lock_is_held() {
     assert_eq!(cli.run(&run(&["/no/such/program"])).await.status.code(), Some(127));
     assert_eq!(cli.run(&run(&["/"])).await.status.code(), Some(126));
 
-    // Held by one: not granted to another within its wait, nor at once.
+    // While the lock is held, another caller gets it neither within its wait nor at once.
     let (mut holder, mut lines) = cli.start(&["lock", "acquire", "l"]);
     let held = next(&mut lines).await;
     assert_eq!(held["event"], "acquired");
@@ -84,7 +84,7 @@ async fn a_command_runs_while_the_lock_is_held() {
     assert_eq!(cli.objects(&["lock", "list"]).await[0]["name"], "l");
     assert_eq!(cli.object(&["session", "show", &session]).await["session"], json!(session));
 
-    // Its session is closed by an operator: it says that it lost the lock.
+    // An operator closes the holder's session, and the holder reports the lost lock.
     assert_eq!(cli.object(&["session", "close", &session]).await["deleted"], 1);
     let status = within("the holder to notice", holder.wait()).await.unwrap();
     assert_eq!(status.code(), Some(75));
@@ -96,7 +96,7 @@ async fn a_command_runs_while_the_lock_is_held() {
 async fn a_command_whose_lock_is_lost_is_stopped() {
     let world = TestCluster::start(1).await;
     let cli = Cli::of(&world);
-    // It minds neither TERM nor anything else, so that only KILL ends it.
+    // The command ignores TERM, so only KILL ends it.
     let script = "trap '' TERM; echo '{\"token\":'$RINGFENCE_TOKEN',\"pid\":'$$'}'; while :; do sleep 1; done";
     let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--grace", "100ms", "--", "sh", "-c", script]);
     let told = next(&mut lines).await;
@@ -106,7 +106,7 @@ async fn a_command_whose_lock_is_lost_is_stopped() {
     assert_eq!(status.code(), Some(75));
     let process = format!("/proc/{}", told["pid"]);
     assert!(!std::path::Path::new(&process).exists(), "the command is gone");
-    // What it would still have written is refused.
+    // A late write under the lost token is refused.
     let late = cli.run(&["kv", "put", "k", "late", "--holds", &format!("l={token}")]).await;
     assert_eq!(late.status.code(), Some(3), "{late:?}");
 }
@@ -126,7 +126,7 @@ async fn elections() {
     let mut lines = BufReader::new(candidate.stdout.take().unwrap()).lines();
     assert_eq!(next(&mut lines).await, leading["leader"]["token"]);
     assert_eq!(cli.text(&["elect", "leader", "e"]).await.trim(), "ann");
-    // The leader says something else; only its own session can.
+    // The leader proclaims a new value, which only its own session may do.
     let (session, token) = (leading["leader"]["session"].as_str().unwrap(), leading["leader"]["token"].to_string());
     let proclaimed = cli.object(&["elect", "proclaim", "e", "--value", "anna", "--session", session]).await;
     assert_eq!((&proclaimed["token"], &proclaimed["value"]), (&leading["leader"]["token"], &json!("anna")));
@@ -155,7 +155,7 @@ async fn the_cluster() {
     assert!(ids.contains(&leader));
     assert_eq!(cli.objects(&["cluster", "members"]).await.len(), 3);
     let heir = leader % 3 + 1;
-    // Another one may be faster on a busy machine: the answer says so then, and it is asked again.
+    // On a busy machine another member may win the election. The command then fails and is retried.
     until("the heir to lead", async || {
         let asked = cli.run(&["cluster", "transfer-leader", &heir.to_string()]).await;
         if asked.status.success() { Ok(()) } else { Err(asked) }
@@ -181,14 +181,14 @@ async fn the_cluster() {
     assert_eq!(unreachable["reachable"], false);
     assert!(unreachable["error"].as_str().is_some_and(|words| !words.is_empty()));
 
-    // Nobody there at all.
+    // No member is running.
     world.kill_all().await.unwrap();
     let reason = cli.fails(69, &["--timeout", "500ms", "cluster", "status"]).await;
     assert_eq!(reason["exit_code"], 69, "{reason}");
 }
 
 #[tokio::test]
-async fn a_program_without_a_login_hears_how_to_get_one() {
+async fn a_program_without_a_login_learns_how_to_get_one() {
     let world = TestCluster::start(1).await;
     let (home, place) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let password = place.path().join("password");
@@ -218,7 +218,7 @@ async fn a_program_without_a_login_hears_how_to_get_one() {
     let missing = Cli::plain(address).fails(1, &["--credentials", "/no/such/token", "kv", "get", "k"]).await;
     assert!(missing["message"].as_str().unwrap().contains("/no/such/token can't be read"), "{missing}");
 
-    // A token that is renewed outlives its end, and one that isn't says so.
+    // A renewed token outlives its first expiry. A token that isn't renewed is reported as expired.
     let (fresh, stale) = (place.path().join("fresh"), place.path().join("stale"));
     let login = ["login", "alice", "--password-file", password, "--for", "2s", "--out"];
     cli.text(&[&login[..], &[stale.to_str().unwrap()]].concat()).await;

@@ -60,7 +60,7 @@ async fn rules_are_enforced_as_those_of_etcd() {
     let put = |key: &str| PutRequest { key: key.to_owned().into(), ..Default::default() };
     let ended = watched.message().await.unwrap_err();
     assert_eq!(ended.code(), Code::Unavailable, "for this clients open their watches again, with a token");
-    // By this clients that began before know that they must log in.
+    // This error tells clients that connected earlier that they must log in.
     assert_eq!(refused(kv.put(put("app/a")).await), (Code::InvalidArgument, "user name is empty".to_owned()));
     let (alice, root) = (login(&mut auth, "alice").await, login(&mut auth, "root").await);
     kv.put(by(&alice, put("app/a"))).await.unwrap();

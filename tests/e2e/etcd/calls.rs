@@ -1,5 +1,5 @@
-//! What clients of etcd are answered, field by field where they depend on it: by the clients that
-//! any language's generator makes of the door's protocol files.
+//! Responses to etcd's clients, checked field by field where clients depend on them. The tests use
+//! clients generated from the etcd API's proto files.
 
 use bytes::Bytes;
 use ringfence_etcd::proto::{
@@ -135,7 +135,7 @@ async fn an_empty_cluster_has_a_size() {
 }
 
 #[tokio::test]
-async fn a_range_is_never_cut_in_silence() {
+async fn a_range_is_never_truncated_silently() {
     let world = TestCluster::start(1).await;
     let mut calls = Calls::of(&world).await;
     let value = "v".repeat(1 << 20);

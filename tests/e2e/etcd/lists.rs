@@ -38,7 +38,7 @@ async fn fill(world: &TestCluster) {
 }
 
 #[tokio::test]
-async fn everybody_who_lists_at_once_is_answered() {
+async fn all_concurrent_lists_are_answered() {
     let world = TestCluster::start(1).await;
     fill(&world).await;
     let lists =

@@ -20,9 +20,9 @@ use ringfence_simulation::history::{Action, Answer, ClientId, Ended, Mode};
 use tokio::sync::oneshot;
 use tonic::Status;
 
-/// The election that all want to lead.
+/// The election in which all clients campaign.
 const ELECTION: &str = "elected";
-/// Turns that show that the cluster works.
+/// The number of lock turns that shows that the cluster works.
 const TURNS: u64 = 12;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -37,7 +37,7 @@ async fn clients_of_both_apis_share_a_lock_and_an_election_while_leaders_are_kil
     let client = world.client().await;
     load.add(|id, shared| lead(id, client, shared));
     let (leader, (stop, stopped)) = (world.leader().await, oneshot::channel());
-    // From the one that is killed first.
+    // The watch starts at the member that is killed first.
     let leader = world.ids().iter().position(|id| *id == leader).unwrap();
     let watch = tokio::spawn(watch(Etcd::new(&[&endpoints[leader..], &endpoints[..leader]].concat()), stopped));
 
@@ -50,7 +50,7 @@ async fn clients_of_both_apis_share_a_lock_and_an_election_while_leaders_are_kil
         load.progress(TURNS).await;
     }
     load.check(&world).await;
-    // Nothing changes any more but by this.
+    // This is the last write.
     let last = Etcd::new(&endpoints).put("last", "").await.unwrap();
     stop.send(last).unwrap();
     within("the watch to be told of the last write", watch).await.unwrap();
@@ -88,7 +88,8 @@ async fn work(id: ClientId, etcd: Etcd, way: Way, name: &'static str, shared: Ar
     }
 }
 
-/// Writes under its token, and gives it back. Whether it had it to the end, as far as it knows.
+/// Writes under the token, then releases the claim. Returns whether the client believes that it
+/// held the claim to the end.
 async fn own(id: ClientId, turn: u64, etcd: &Etcd, name: &str, held: Held, lease: &Lease, shared: &Shared) -> bool {
     let (recorder, token) = (&shared.recorder, held.token);
     let believes = || recorder.belief(id, name, Mode::Exclusive, token, || lease.is_alive());
@@ -96,7 +97,7 @@ async fn own(id: ClientId, turn: u64, etcd: &Etcd, name: &str, held: Held, lease
         if !believes() {
             return false;
         }
-        // The register is the lock's.
+        // Only the lock guards the register.
         if name == LOCK {
             let (key, value) = (REGISTER.to_owned(), format!("{id}-{turn}-{step}"));
             let action = Action::FencedPut { lock: name.to_owned(), token, key, value: value.clone() };
@@ -142,11 +143,11 @@ async fn lead(id: ClientId, client: Client, shared: Arc<Shared>) {
     }
 }
 
-/// Watches everything from the first revision on, wherever it can, until it was told of the last
-/// one.
+/// Watches all keys from the first revision on, at any reachable member, until it has seen the last
+/// revision.
 async fn watch(etcd: Etcd, mut stopped: oneshot::Receiver<u64>) {
     let mut next = 1;
-    // What each key is, by its revision; each event says what it was.
+    // Each key's current `mod_revision`, to check against each event's `prev_kv`.
     let mut keys: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
     let mut breaks = BTreeSet::new();
     let mut last = None;

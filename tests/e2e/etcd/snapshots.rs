@@ -67,7 +67,7 @@ async fn used() -> TestCluster {
 }
 
 #[tokio::test]
-async fn an_etcd_starts_with_all_that_it_knows() {
+async fn etcd_starts_from_our_snapshot_with_all_data_that_it_supports() {
     let Some(etcd) = Programs::find() else { return };
     let world = used().await;
     let place = tempfile::tempdir().unwrap();

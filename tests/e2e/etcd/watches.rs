@@ -26,7 +26,7 @@ struct Stream {
     kv: KvClient<Channel>,
     requests: mpsc::UnboundedSender<WatchRequest>,
     responses: Streaming<WatchResponse>,
-    /// What other watches were told while one was created.
+    /// Responses for other watches that arrived while a watch was being created.
     early: VecDeque<WatchResponse>,
 }
 
@@ -110,7 +110,7 @@ async fn watches_have_ids_and_are_refused_and_cancelled_with_reasons() {
         let refused = stream.create(create).await;
         assert_eq!((refused.watch_id, refused.canceled, &refused.cancel_reason[..]), (-1, true, reason));
     }
-    // Nobody hears of one that isn't there.
+    // Cancelling an unknown watch gets no response.
     for watch_id in [7, 2] {
         stream.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id }));
     }
@@ -120,7 +120,7 @@ async fn watches_have_ids_and_are_refused_and_cancelled_with_reasons() {
 }
 
 #[tokio::test]
-async fn events_come_with_what_was_before_and_progress_when_all_was_told() {
+async fn events_carry_previous_values_and_progress_follows_all_events() {
     let mut stream = Stream::open().await;
     let first = stream.put("w/a", vec![0; 3]).await;
     stream.create(WatchCreateRequest { prev_kv: true, ..all(first) }).await;
@@ -149,7 +149,7 @@ async fn events_come_with_what_was_before_and_progress_when_all_was_told() {
 }
 
 #[tokio::test]
-async fn a_watch_from_the_compacted_revision_is_told_all_of_it() {
+async fn a_watch_from_the_compacted_revision_gets_all_its_events() {
     let mut stream = Stream::open().await;
     let first = stream.put("w/gone", vec![1]).await;
     let delete = DeleteRangeRequest { key: bytes("w/gone"), ..DeleteRangeRequest::default() };
@@ -209,7 +209,7 @@ async fn a_large_revision_comes_whole_unless_fragments_are_wanted() {
 #[tokio::test]
 async fn a_client_that_needs_a_leader_is_told_when_there_is_none() {
     let world = TestCluster::start(3).await;
-    // A leader without followers learns it last.
+    // A leader that loses its followers is the last to notice.
     let leader = world.leader().await;
     let mut client = WatchClient::new(world.raw(leader).channel);
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(all(0))) };

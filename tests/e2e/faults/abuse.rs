@@ -1,5 +1,5 @@
-//! Clients that don't behave: bytes that are no protocol, watches that nobody reads, thousands of
-//! connections opened and dropped. They get what they deserve, and the others notice nothing.
+//! Misbehaving clients: garbage bytes, watches that nobody reads, and thousands of connections
+//! opened and dropped. The server refuses or drops them, and other clients notice nothing.
 
 use std::fs;
 
@@ -58,7 +58,7 @@ async fn bytes_that_are_no_protocol() {
     assert_eq!((after.revision, after.state_hash), (before.revision, before.state_hash));
 }
 
-/// Sends these very bytes as a request.
+/// Sends these raw bytes as a request.
 async fn call(node: &Raw, path: &'static str, message: bytes::Bytes) -> Result<bytes::Bytes, Status> {
     let mut grpc = tonic::client::Grpc::new(node.channel.clone());
     grpc.ready().await.map_err(|error| Status::unknown(error.to_string()))?;
@@ -66,7 +66,7 @@ async fn call(node: &Raw, path: &'static str, message: bytes::Bytes) -> Result<b
     Ok(grpc.unary(tonic::Request::new(message), path, Verbatim).await?.into_inner())
 }
 
-/// Takes bytes for messages as they are.
+/// A codec that passes message bytes through unchanged.
 #[derive(Clone, Copy, Default)]
 pub struct Verbatim;
 
@@ -101,13 +101,13 @@ impl codec::Decoder for Verbatim {
     }
 }
 
-/// How many watches nobody reads, how many writes they miss, and of which size: in all 1.6 GB, if
-/// each were kept for each.
+/// The number of unread watches, the number of writes that they miss, and each write's size: 1.6 GB
+/// in all if the server buffered every event for every watch.
 const WATCHES: usize = 40;
 const WRITES: usize = 640;
 const VALUE_BYTES: usize = 64 * 1024;
-/// What the server may take after this: all versions are in memory once, and each watch has a
-/// bounded buffer.
+/// The server's memory bound afterwards: it stores each version once, and each watch has a bounded
+/// buffer.
 const RESIDENT_BYTES_MAX: u64 = 600 << 20;
 
 #[tokio::test]
@@ -131,8 +131,8 @@ async fn watches_that_nobody_reads() {
     }
     let resident = resident_bytes(&world);
     assert!(resident < RESIDENT_BYTES_MAX, "the server takes {resident} bytes");
-    // History is compacted away under the slow ones. They are told so, after what they got in
-    // order.
+    // Compact the history that the slow watches still need. They get their buffered events in
+    // order, then learn of the compaction.
     node.kv.compact(CompactRequest { revision: WRITES as u64 }).await.unwrap();
     for (_requests, mut responses) in unread {
         let mut next = 2;
@@ -177,7 +177,7 @@ fn count(message: &WatchResponse) -> usize {
     if let Some(Response::Events(batch)) = &message.response { batch.events.len() } else { 0 }
 }
 
-/// What the server's process has in memory.
+/// Returns the server's resident memory in bytes.
 fn resident_bytes(world: &TestCluster) -> u64 {
     let status = fs::read_to_string(format!("/proc/{}/status", world.pid(1))).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
@@ -206,7 +206,7 @@ async fn ten_thousand_connections_opened_and_dropped() {
         let address = address.clone();
         open.spawn(async move {
             let mut socket = within("a connection", TcpStream::connect(address)).await.unwrap();
-            // Some say hello, some begin to, some say nothing.
+            // Clients send all, part or none of the HTTP/2 preface.
             let _ = socket.write_all(&PREFACE[..index % (PREFACE.len() + 1)]).await;
         });
     }

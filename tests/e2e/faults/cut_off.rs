@@ -21,11 +21,11 @@ use tokio::{
 /// The largest `disk_reserve_bytes` that the server takes.
 const RESERVE_BYTES_MAX: u64 = 1 << 40;
 
-/// Stands before a member's peer port. Once it is closed, it passes nothing on in either direction.
+/// A proxy in front of a member's peer port. Once closed, it forwards nothing in either direction.
 struct Firewall(watch::Sender<bool>);
 
 impl Firewall {
-    /// Returns it with the address at which it listens.
+    /// Returns the firewall and the address at which it listens.
     async fn before(target: String) -> (Self, String) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, (closes, closed)) = (listener.local_addr().unwrap().to_string(), watch::channel(false));
@@ -226,7 +226,7 @@ async fn a_followers_stale_reads_show_the_writes_that_it_has_acknowledged() {
     for turn in 0..30 {
         raw.put("k", &turn.to_string()).await.unwrap();
         assert_eq!(etcd.range(stale()).await.unwrap().into_inner().kvs[0].value, turn.to_string());
-        // The reply to a claim isn't a transaction's, and takes the other way.
+        // The reply to a claim takes a different code path than the reply to a transaction.
         let claim = raw.try_lock(&format!("lock{turn}"), session).await.unwrap();
         let revision = etcd.range(stale()).await.unwrap().into_inner().header.unwrap().revision;
         assert!(revision.cast_unsigned() >= claim.token, "{revision} {claim:?}");

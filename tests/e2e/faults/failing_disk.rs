@@ -1,5 +1,5 @@
-//! A disk that takes no more while the server runs: it says so, ends with exit code 4, and has lost
-//! nothing that it had acknowledged.
+//! A disk that fills up while the server runs: the server reports it, exits with code 4, and loses
+//! no acknowledged write.
 
 use std::{
     fs,
@@ -15,13 +15,13 @@ use ringfence_harness::{
 };
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
-/// The server can't go on.
+/// The exit code of a server that can't continue.
 const CANNOT_GO_ON: i32 = 4;
-/// How large its files may get then. The log that it writes for people stays far below this.
+/// The file size limit that simulates a full disk. The server's text log stays far below it.
 const FILE_BYTES_MAX: u64 = 128 * 1024;
 
-/// The server, told as programs are that a file may grow no further: with an error, not with a
-/// signal.
+/// Writes a wrapper that starts the server with SIGXFSZ ignored, so that a write beyond the size
+/// limit fails with an error.
 fn server(directory: &Path) -> PathBuf {
     let path = directory.join("server");
     let script = format!("#!/bin/sh\ntrap '' XFSZ\nexec '{}' \"$@\"\n", binaries::server().display());
@@ -59,7 +59,7 @@ async fn a_full_disk_ends_a_server_and_loses_nothing() {
     assert!(log.contains("can't go on: "), "{log}");
     assert!(!log.contains("panicked"), "{log}");
 
-    // Space was made.
+    // Restart the node without the limit.
     world.revive(1).await;
     let mut node = world.raw(1);
     assert_eq!(node.get("first").await.unwrap().as_deref(), Some("v"));
@@ -76,7 +76,7 @@ async fn the_others_go_on_without_a_leader_whose_disk_is_full() {
     load.progress(10).await;
     let leader = world.leader().await;
     fill_disk(&world, leader);
-    // Large enough to be felt soon.
+    // Large values reach the limit quickly.
     until("its disk to be full", async || {
         let written = world.raw(leader).put("large", &"v".repeat(64 * 1024)).await;
         if world.node(leader).has_died() { Ok(()) } else { Err(written) }

@@ -5,7 +5,7 @@
 use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, cli::Cli, http, load::Load, wait::until};
 
-/// Turns that show that the cluster works.
+/// The number of lock turns that shows that the cluster works.
 const TURNS: u64 = 10;
 
 /// Ends a member, and starts it again with an empty disk.
@@ -17,7 +17,7 @@ async fn lose_disk(world: &TestCluster, id: u64) {
     world.node(id).spawn().unwrap();
 }
 
-/// What a member says that it waits for.
+/// Returns the `waits_for` field of a member's status.
 async fn waits_for(world: &TestCluster, id: u64) -> String {
     world.raw(id).status().await.map(|status| status.waits_for).unwrap_or_default()
 }

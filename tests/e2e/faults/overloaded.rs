@@ -1,4 +1,4 @@
-//! Too much of one kind: everybody else goes on.
+//! One kind of load is excessive, and all other clients still make progress.
 
 use futures::future::join_all;
 use ringfence_cluster::Cluster;
@@ -44,7 +44,7 @@ async fn sessions_that_expire_together() {
 async fn writers_who_never_end_are_refused_at_every_member_until_there_is_room() {
     let most = 16 << 20;
     let world = TestCluster::of(Cluster::builder().nodes(3).setting("state_bytes_max", i64::from(most))).await;
-    // Each asks another member, of which two forward what they are asked.
+    // Each writer uses a different member, so two of them write through a follower.
     let write = async |id: u64| {
         let mut node = world.raw(id);
         for number in 0.. {

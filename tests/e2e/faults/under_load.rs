@@ -9,7 +9,7 @@ use ringfence_proto::v1::SessionDescribeRequest;
 
 /// Clients that want the lock.
 const CLIENTS: u32 = 4;
-/// Turns that show that the cluster works.
+/// The number of lock turns that shows that the cluster works.
 const TURNS: u64 = 10;
 
 async fn working() -> (TestCluster, Load) {
@@ -102,7 +102,8 @@ async fn a_node_comes_back_after_its_log_was_purged() {
     let late = world.follower().await;
     world.node(late).kill().await.unwrap();
     let leader = world.leader().await;
-    // What the late one has can't be asked any more: it is no more than what the leader has by now.
+    // The stopped node can't report its last log index, but the leader's current one is an upper
+    // bound.
     let has = world.raw(leader).status().await.unwrap().last_log_index;
     until("the others to forget what it needs", async || {
         let mut purged = Vec::new();
@@ -119,7 +120,7 @@ async fn a_node_comes_back_after_its_log_was_purged() {
         if applied > has { Ok(()) } else { Err(format!("it has applied {applied}, and had {has} at most")) }
     })
     .await;
-    // It counts again: with another one gone, it is needed.
+    // The node counts toward the quorum again: with another node down, writes need it.
     let other = world.ids().into_iter().find(|id| ![late, leader].contains(id)).unwrap();
     world.node(other).kill().await.unwrap();
     load.progress(TURNS).await;

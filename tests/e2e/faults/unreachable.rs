@@ -81,7 +81,7 @@ async fn the_status_says_why_a_member_is_not_reached() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_without_tls_among_members_with_it_is_told_of() {
+async fn a_member_without_tls_among_members_with_tls_is_reported() {
     let mut world = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
     let cli = Cli::of(&world);
     let id = world.make_joining().unwrap();
@@ -92,7 +92,7 @@ async fn a_member_without_tls_among_members_with_it_is_told_of() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_surely_another_members_address_is_refused_and_the_number_stays_free() {
+async fn another_members_address_is_refused_and_the_id_stays_free() {
     let mut world = TestCluster::start(1).await;
     let cli = Cli::of(&world);
     let (client, peer) = (world.node(1).client_address().to_owned(), world.node(1).peer_address().to_owned());
@@ -101,7 +101,7 @@ async fn what_is_surely_another_members_address_is_refused_and_the_number_stays_
     let own = (world.node(new).client_address().to_owned(), world.node(new).peer_address().to_owned());
     until("the new one to answer", async || world.raw(new).status().await).await;
     let local = |address: &str| address.replace("127.0.0.1", "LOCALHOST");
-    // After this nothing comes into the log by itself.
+    // After this the cluster appends no entries by itself.
     until("the feature level to be raised", async || {
         let status = world.raw(1).status().await.map_err(|status| format!("{status:?}"))?;
         if status.cluster_level == status.level { Ok(()) } else { Err(format!("{status:?}")) }
@@ -175,7 +175,7 @@ async fn leadership_is_not_handed_to_a_voter_that_is_down() {
     assert!(refused["message"].as_str().unwrap().contains(&format!("node {dead} can't lead")), "{refused}");
     let after = world.raw(leader).status().await.unwrap();
     assert_eq!((after.leader, after.term), (leader, before.term), "it leads on");
-    // To whoever can: the third.
+    // Without a target, leadership goes to the only voter that can take it.
     let told = cli.object(&["cluster", "transfer-leader"]).await;
     assert!(told["leader"] != leader && told["leader"] != dead, "{told}");
 }

@@ -47,7 +47,7 @@ async fn keys_are_written_read_and_listed_over_http() {
     let read = send(&address, "GET /v1/kv/config%2Fcolour", "").await;
     assert_eq!((read.code, read.body.as_str(), header(&read, "etag")), (200, "blue", tag.clone()));
     assert_eq!(send(&address, &format!("GET /v1/kv/config/colour\nIf-None-Match: {tag}"), "").await.code, 304);
-    // What one door writes, the others have.
+    // A value written over HTTP is visible through the other APIs.
     let client = world.client().await;
     assert_eq!(client.kv().get("config/colour").await.unwrap().unwrap().value, "blue");
 
@@ -71,7 +71,7 @@ async fn keys_are_written_read_and_listed_over_http() {
     assert_eq!(send(&address, "GET /v1/kv/config/colour", "").await.code, 404);
 }
 
-/// An answer that goes on: its lines, without the head and the lengths of its parts.
+/// Sends a request and returns a reader for its streaming response.
 pub async fn open(address: &str, request: &str) -> BufReader<TcpStream> {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let request = format!("{request} HTTP/1.1\r\nHost: {address}\r\n\r\n");
@@ -79,7 +79,7 @@ pub async fn open(address: &str, request: &str) -> BufReader<TcpStream> {
     BufReader::new(stream)
 }
 
-/// The next line that the condition takes; `None` at the end.
+/// Returns the next line that `wanted` accepts, or `None` at the end.
 pub async fn line(answer: &mut BufReader<TcpStream>, wanted: impl Fn(&str) -> bool) -> Option<String> {
     loop {
         let mut line = String::new();
@@ -105,7 +105,8 @@ async fn a_lock_lasts_as_long_as_its_request() {
     assert_eq!((shown["owners"][0]["token"].as_u64(), shown["owning"].as_u64()), (Some(token), Some(1)));
     let refused = send(&address, "POST /v1/locks/jobs/nightly/hold?wait=0", "").await;
     assert_eq!((refused.code, json(&refused)["reason"].as_str()), (409, Some("LOCK_HELD")));
-    // The token comes each third of the TTL: after four the lock has outlived that.
+    // The server repeats the token every third of the TTL, so after four repeats the lock has
+    // outlived its TTL.
     for _ in 0..4 {
         assert!(line(&mut holder, |line| line == token.to_string()).await.is_some());
     }
@@ -116,7 +117,7 @@ async fn a_lock_lasts_as_long_as_its_request() {
     })
     .await;
 
-    // One that is taken away breaks the answer off.
+    // If the claim is taken away, the server aborts the response.
     let mut holder = open(&address, "POST /v1/elections/leader/hold").await;
     until("a leader", async || {
         let election = json(&send(&address, "GET /v1/elections/leader", "").await);
@@ -177,7 +178,7 @@ const REFUSED: &[(&str, &str, u16, &str)] = &[
     ("POST /v1/sessions?ttl=soon", "", 400, "INVALID_ARGUMENT"),
     ("DELETE /v1/sessions/000000000000001f", "", 404, "SESSION_UNKNOWN"),
     ("DELETE /v1/sessions/blue", "", 400, "INVALID_ARGUMENT"),
-    // Foreign pages, and names that were made to point here.
+    // Cross-origin pages, and DNS rebinding.
     ("PUT /v1/kv/a\nOrigin: http://evil.example", "x", 403, "FOREIGN_ORIGIN"),
     ("PUT /v1/kv/a\nOrigin: null", "x", 403, "FOREIGN_ORIGIN"),
     ("PUT /v1/kv/a\nSec-Fetch-Site: same-site", "x", 403, "FOREIGN_ORIGIN"),
@@ -196,7 +197,7 @@ const REFUSED: &[(&str, &str, u16, &str)] = &[
 ];
 
 #[tokio::test]
-async fn what_cannot_be_meant_is_refused_and_changes_nothing() {
+async fn invalid_requests_are_refused_and_change_nothing() {
     let (world, address) = one_member().await;
     world.level().await;
     let revision = async || world.raw(1).status().await.unwrap().revision;
@@ -233,7 +234,7 @@ async fn programs_may_use_any_name_or_none() {
 }
 
 #[tokio::test]
-async fn a_value_comes_as_the_client_takes_it() {
+async fn a_value_comes_in_the_format_that_the_client_accepts() {
     let (_world, address) = one_member().await;
     let tag = header(&send(&address, "PUT /v1/kv/a", "blue").await, "etag");
     let read = async |accept: &str| send(&address, &format!("GET /v1/kv/a\n{accept}"), "").await;
@@ -247,12 +248,12 @@ async fn a_value_comes_as_the_client_takes_it() {
     let answer = read("Accept: application/json").await;
     let tag_of_json = header(&answer, "etag");
     assert_eq!((json(&answer)["value"].as_str(), header(&answer, "vary").as_str()), (Some("blue"), "accept"));
-    // A cache that has one isn't told that it has the other.
+    // Each format has its own ETag, so a cache never mistakes one for the other.
     assert_ne!(tag, tag_of_json);
     assert_eq!(read(&format!("Accept: application/json\nIf-None-Match: {tag}")).await.code, 200);
     assert_eq!(read(&format!("Accept: application/json\nIf-None-Match: W/{tag_of_json}")).await.code, 304);
 
-    // Either is good for a write, unless it is weak.
+    // Either ETag works as a write's precondition, unless it is weak.
     let write = async |tag: &str| send(&address, &format!("PUT /v1/kv/a\nIf-Match: {tag}"), "red").await;
     let weak = write(&format!("W/{tag}")).await;
     assert_eq!((weak.code, json(&weak)["reason"].as_str()), (412, Some("PRECONDITION_FAILED")));

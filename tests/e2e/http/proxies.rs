@@ -18,7 +18,7 @@ use tokio::{
 
 use crate::http::api::{line, open, send};
 
-/// What clients have sent for the name of a host.
+/// Values that real clients have sent as `:authority`.
 const AUTHORITIES: &[&str] = &[
     "127.0.0.1:7601",
     "",
@@ -38,7 +38,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// A field that the other side adds to its table.
+/// Encodes an HPACK header field that the receiver adds to its dynamic table.
 fn field(name: &str, value: &str) -> Vec<u8> {
     let text = |text: &str| [&[u8::try_from(text.len()).unwrap()], text.as_bytes()].concat();
     [vec![0x40], text(name), text(value)].concat()
@@ -119,7 +119,8 @@ async fn nginx_hands_on_tokens_and_changes_at_once() {
     let (world, port) = (TestCluster::start(1).await, ports::reserve_one().unwrap());
     let (member, address) = (world.node(1).client_address(), format!("127.0.0.1:{}", port.number()));
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|of| format!("{of}_temp_path .;")).concat();
-    // As the manual of nginx begins: members are known by a name of the proxy's own.
+    // As in nginx's introductory example, the members go by an upstream name that only the proxy
+    // knows.
     let configuration = format!(
         "daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
          http {{ access_log off; {paths} upstream ringfence_members {{ server {member}; }}

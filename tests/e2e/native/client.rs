@@ -70,7 +70,7 @@ async fn two_acquisitions_of_one_session_exclude_each_other() {
     first.release().await.unwrap();
     let third = client.lock("l").session(&session).try_acquire().await.unwrap();
     assert!(session.is_valid() && third.is_valid());
-    // Dropped, not released: that comes by itself.
+    // A dropped guard releases its lock in the background.
     drop(third);
     within("the lock to be free", client.lock("l").acquire()).await.unwrap().release().await.unwrap();
     session.close().await.unwrap();
@@ -116,7 +116,7 @@ async fn a_guard_learns_that_it_lost_its_lock() {
     assert!(guard.is_valid() && !guard.remaining().is_zero());
     let session_id = guard.session().id();
     raw.session.close(SessionCloseRequest { session_id }).await.unwrap();
-    // Whichever is noticed first: that the session is over, or that the claim went with it.
+    // The guard reports the loss that it notices first: the session's end or the claim's deletion.
     let lost = within("the guard to notice", guard.lost()).await;
     assert!(matches!(lost, Loss::Expired | Loss::Revoked), "{lost:?}");
     assert!(!guard.is_valid());
@@ -165,7 +165,7 @@ async fn a_session_is_renewed_when_that_is_asked_for() {
     assert_eq!(renewed, (Ok(()), Ok(()), Ok(())));
     assert!(session.remaining() > before.0 && other.remaining() > before.1, "{before:?} {session:?} {other:?}");
 
-    // It goes on elsewhere when the leader is gone.
+    // When the leader is gone, renewal continues at another member.
     world.node(world.leader().await).kill().await.unwrap();
     within("a renewal at another leader", session.renew()).await.unwrap();
     assert!(session.is_valid());
@@ -195,7 +195,7 @@ async fn leadership_goes_over_when_a_candidate_or_a_node_goes() {
     assert!(leader.has_leadership() && !other.has_leadership());
     assert_eq!(leader.token(), Some(token));
 
-    // A node's death costs nobody his leadership: it neither ends nor changes hands.
+    // A node's death doesn't affect the election: the leadership neither ends nor changes hands.
     let raft_leader = world.leader().await;
     world.node(raft_leader).kill().await.unwrap();
     let view = until("the election to be readable again", async || client.election("e").leader().await).await;
@@ -203,8 +203,8 @@ async fn leadership_goes_over_when_a_candidate_or_a_node_goes() {
     assert_eq!(seen.token, token);
     world.revive(raft_leader).await;
 
-    // Somebody ends the session of the one who leads: the other one leads, with a greater token,
-    // and the first stands again.
+    // Close the leading candidate's session: the other candidate leads with a greater token, and
+    // the first campaigns again.
     let mut changes = leader.changes();
     world.raw(world.leader().await).session.close(SessionCloseRequest { session_id: seen.session }).await.unwrap();
     let next = within("the other one to lead", other.wait_for_leadership()).await.unwrap();
@@ -271,7 +271,7 @@ async fn a_watcher_resumes_over_restarts_of_every_node() {
     assert_eq!(seen, written);
     session.close().await.unwrap();
 
-    // From the past, and from the present state on, a later watcher sees the same.
+    // A later watcher sees the same, whether it replays history or starts from a snapshot.
     let mut past = client.watch(WatchOptions::prefix("w/").from_revision(1)).await.unwrap();
     assert_eq!(events(&mut past, written.len()).await, written);
     let mut present = client.watch(WatchOptions::prefix("w/").snapshot()).await.unwrap();

@@ -7,7 +7,7 @@ use ringfence_harness::{
 };
 use ringfence_proto::v1::*;
 
-/// The next leader's value that an observer is told of; `None` where nobody leads.
+/// Returns the leader's value in the observer's next message, or `None` if nobody leads.
 async fn seen(observer: &mut tonic::Streaming<ElectionLeaderResponse>) -> Option<String> {
     let told = within("an observation", observer.message()).await.unwrap().unwrap();
     told.leader.map(|claim| text(&claim.value))

@@ -25,7 +25,7 @@ async fn entries(world: &TestCluster) -> u64 {
     metrics.lines().find_map(|line| line.strip_prefix("ringfence_entry_requests_count ")).unwrap().parse().unwrap()
 }
 
-/// Waits until a lock has so many owners and waiters together.
+/// Waits until a lock has this many owners and waiters together.
 async fn claims(world: &TestCluster, name: &str, number: u64) {
     until("the number of claims", async || {
         let queue = world.raw(1).queue(name).await.unwrap();

@@ -17,7 +17,7 @@ use tonic::Code;
 /// So long that no busy machine lets a lease run out.
 pub const TTL: Duration = Duration::from_secs(3600);
 
-/// Waits until a name has so many owners and waiters.
+/// Waits until a name has this many owners and waiters.
 pub async fn queue_has(world: &TestCluster, name: &str, owners: u64, waiters: u64) {
     until(&format!("{owners} owners and {waiters} waiters of {name}"), async || {
         let queue = world.raw(world.leader().await).queue(name).await.map_err(|status| status.to_string())?;

@@ -14,7 +14,7 @@ async fn two(node: &mut Raw) -> (u64, u64) {
     (node.open(60_000).await.unwrap(), node.open(60_000).await.unwrap())
 }
 
-/// Waits until so many claims wait for the lock.
+/// Waits until this many claims wait for the lock.
 async fn queued(node: &mut Raw, name: &str, length: u64) -> LockDescribeResponse {
     until("the queue's length", async || {
         let told = node.queue(name).await.unwrap();
@@ -74,7 +74,7 @@ async fn a_wait_that_is_over_leaves_nothing_behind() {
     waiting.abort();
     queued(&mut node, "l", 0).await;
 
-    // Taken away by somebody else while it waits, and the owner's after it.
+    // Another client force-releases the waiting claim, then the owner's.
     let mut lock = node.lock.clone();
     let waiting = tokio::spawn(async move { lock.acquire(acquire("l", bob)).await });
     let claim = queued(&mut node, "l", 1).await.waiters.remove(0);
@@ -116,7 +116,7 @@ async fn locks_are_shared_and_counted() {
 }
 
 #[tokio::test]
-async fn claims_with_large_values_are_told_as_far_as_they_fit() {
+async fn claims_with_large_values_are_listed_as_far_as_they_fit() {
     let world = TestCluster::start(1).await;
     let mut node = world.raw(1);
     let session_id = node.open(60_000).await.unwrap();

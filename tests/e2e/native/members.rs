@@ -60,7 +60,8 @@ async fn the_feature_level_is_raised_when_all_members_answer() {
         let status = world.raw(id).status().await.unwrap();
         assert!(status.level > 0 && status.cluster_level == status.level, "{status:?}");
     }
-    // It is part of the state: it is there after a restart of all, before anybody could raise it.
+    // The level is replicated state: it survives a restart of all members, even before a leader
+    // could raise it again.
     world.kill_all().await.unwrap();
     for id in [1, 2] {
         world.node(id).spawn().unwrap();
@@ -77,10 +78,10 @@ async fn leadership_is_handed_over_on_request() {
     let world = TestCluster::start(3).await;
     let leader = world.leader().await;
     let heir = leader % 3 + 1;
-    // Asked of a member that neither leads nor will.
+    // Send the request to a member that is neither the leader nor the target.
     let mut node = world.raw(heir % 3 + 1);
     node.put("before", "x").await.unwrap();
-    // Another one may be faster on a busy machine: the answer says so then, and it is asked again.
+    // On a busy machine another member may win the election. The call then fails and is retried.
     let transfer = ClusterTransferLeaderRequest { node_id: heir };
     until("the heir to lead", async || {
         let told = node.cluster.transfer_leader(transfer).await?;

@@ -14,18 +14,18 @@ use tokio::sync::mpsc;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-/// What a server takes of one message, and of one stream at a time.
+/// The server's limits on calls per message and on open calls per stream.
 const CALLS_PER_MESSAGE_MAX: u64 = 1024;
 const CALLS_MAX: u64 = 2048;
 
-/// What carries a stream.
+/// The transport of a stream.
 #[derive(Clone, Copy, Debug)]
 enum Way {
     Grpc,
     Link,
 }
 
-/// Makes each a test of either way.
+/// Runs each of these tests over both transports.
 macro_rules! on_either_way {
     ($($test:ident),* $(,)?) => {
         mod over_grpc {
@@ -59,7 +59,7 @@ on_either_way! {
 struct Calls {
     requests: mpsc::Sender<PipelineRequest>,
     responses: BoxStream<'static, Result<PipelineResponse, Status>>,
-    /// Those that came while another was waited for.
+    /// Answers that arrived while the test waited for another.
     answers: HashMap<u64, Answer>,
     closing: bool,
 }
@@ -115,7 +115,7 @@ impl Calls {
         self.answer(id).await
     }
 
-    /// What it ends with.
+    /// Returns the status that ends the stream.
     async fn end(&mut self) -> Status {
         loop {
             match self.next().await {
@@ -127,7 +127,7 @@ impl Calls {
     }
 }
 
-/// What comes on a link, on which something is sent only while somebody waits for what comes.
+/// Polls a link in the background and returns its responses. A link sends only while it is polled.
 fn driven(
     mut link: impl Stream<Item = Result<PipelineResponse, Status>> + Send + Unpin + 'static,
 ) -> BoxStream<'static, Result<PipelineResponse, Status>> {
@@ -147,7 +147,7 @@ fn driven(
     tokio_stream::wrappers::ReceiverStream::new(responses).boxed()
 }
 
-/// The message, unless it says that it is the last.
+/// Returns the message, or its status as an error if the message ends the stream.
 fn ended(response: PipelineResponse) -> Result<PipelineResponse, Status> {
     match response.end {
         Some(end) => Err(from_message(end)),
@@ -177,7 +177,7 @@ fn status(answer: Answer) -> Status {
     from_message(status)
 }
 
-/// Waits until so many claims wait for `l`.
+/// Waits until this many claims wait for `l`.
 async fn queued(node: &mut Raw, length: u64) {
     until("the queue's length", async || match node.queue("l").await.unwrap().waiting {
         waiting if waiting == length => Ok(()),
@@ -229,7 +229,7 @@ async fn calls_of_one_message_are_all_answered_as_calls_by_themselves(way: Way) 
     assert!(!node.owns("m", token).await.unwrap());
     let Answer::Campaign(won) = calls.ask(7, Call::Campaign(campaign("e", bob))).await else { panic!("campaign") };
     assert!(won.claim.unwrap().owner);
-    // One that waits is answered when it is granted, after others that came later.
+    // A waiting acquire is answered when it is granted, after calls that were sent later.
     calls.send([wait(8, bob), call(9, Call::Put(put("k", "v")))]).await;
     assert!(matches!(calls.answer(9).await, Answer::Put(_)));
     queued(&mut node, 1).await;
@@ -294,7 +294,7 @@ async fn what_makes_no_sense_ends_the_stream(way: Way) {
         let status = calls.end().await;
         assert_eq!(status.code(), code, "{what}: {status:?}");
     }
-    // What had begun there has ended with it, and the connection hasn't.
+    // The stream's calls have ended with it, but the connection is still open.
     queued(&mut node, 0).await;
     let mut calls = Calls::open(way, &world).await;
     calls.send((1..=CALLS_PER_MESSAGE_MAX).map(cancel)).await;
@@ -311,7 +311,7 @@ async fn a_wait_that_is_given_up_is_withdrawn(way: Way) {
     queued(&mut node, 2).await;
     let left: Vec<_> = node.queue("l").await.unwrap().waiters.into_iter().map(|claim| claim.suffix).collect();
     assert!(!left.contains(&bytes("2")), "{left:?}");
-    // With the stream all go.
+    // Dropping the stream cancels all its calls.
     drop(calls);
     queued(&mut node, 0).await;
 }
@@ -336,7 +336,7 @@ async fn more_calls_than_a_stream_may_have_are_refused_and_may_be_given_up(way: 
     queued(&mut node, CALLS_MAX).await;
     let told = status(calls.ask(CALLS_MAX + 1, Call::Put(put("k", "v"))).await);
     assert_eq!(refusal(Err::<(), _>(told)), (Code::ResourceExhausted, "OVERLOADED".into()));
-    // What is given up makes room at once.
+    // A cancelled call frees its slot at once.
     calls.send([cancel(7), call(CALLS_MAX + 2, Call::Put(put("k", "v")))]).await;
     let answer = calls.answer(CALLS_MAX + 2).await;
     assert!(matches!(answer, Answer::Put(_)), "{answer:?}");
@@ -355,7 +355,7 @@ async fn a_large_answer_and_an_unknown_call_are_left_to_calls_by_themselves(way:
     assert_eq!(calls.answer(2).await, Answer::Alone(PipelineAlone {}));
     let small = calls.ask(2, Call::Range(get("small"))).await;
     assert!(matches!(small, Answer::Range(_)));
-    // Many small ones are more than a message, and all come.
+    // Many small answers together exceed one message, and all arrive.
     calls.send((3..100).map(|id| call(id, Call::Range(get("small"))))).await;
     for id in 3..100 {
         let Answer::Range(range) = calls.answer(id).await else { panic!("call {id}") };

@@ -1,6 +1,5 @@
-//! Input that is right in itself and can not be done now: sessions that are not alive, tokens that
-//! are stale or foreign, revisions that are gone or not yet there. Each has its typed answer, and
-//! changes nothing.
+//! Valid requests whose preconditions fail: dead sessions, stale or foreign tokens, compacted or
+//! future revisions. Each gets its typed error and changes nothing.
 
 use ringfence_harness::{
     TestCluster,

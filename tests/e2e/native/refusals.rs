@@ -12,7 +12,7 @@ use tonic::{Code, Request, client::Grpc};
 use crate::faults::abuse::Verbatim;
 
 #[tokio::test]
-async fn what_is_too_large_or_malformed_is_not_even_proposed() {
+async fn oversized_or_malformed_requests_are_not_even_proposed() {
     let world = TestCluster::start(1).await;
     let mut node = world.raw(1);
     node.put("k", "v").await.unwrap();
@@ -94,7 +94,7 @@ async fn ranges(node: &mut Raw) {
 }
 
 #[tokio::test]
-async fn names_and_claims_that_cannot_be() {
+async fn invalid_names_and_claims() {
     let world = TestCluster::start(1).await;
     let mut node = world.raw(1);
     let session_id = node.open(60_000).await.unwrap();
@@ -147,7 +147,7 @@ async fn a_write_that_may_be_done_is_never_called_unavailable() {
     let key = Request::new(bytes::Bytes::from_static(b"\x0a\x01k"));
     let response = grpc.server_streaming(key, "/ringfence.v1.Kv/Put".parse().unwrap(), Verbatim);
     let mut outcome = within("the response to begin", response).await.unwrap().into_inner();
-    // This one can't know what has become of it there.
+    // The follower can't know whether the leader applied the write.
     let process = world.node(follower).process().unwrap();
     assert!(process.signal(rustix::process::Signal::TERM).unwrap());
     let outcome = within("an outcome", outcome.message()).await;

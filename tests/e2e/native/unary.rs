@@ -1,5 +1,4 @@
-//! Calls with one message each way, as any client of gRPC makes them: what the transport owes them
-//! beside an answer.
+//! Unary calls from any gRPC client: what the transport guarantees besides an answer.
 
 use std::time::Duration;
 
@@ -25,7 +24,7 @@ async fn one_member() -> (TestCluster, Channel) {
     (world, channel)
 }
 
-/// Waits until so many wait for the lock.
+/// Waits until `count` claims wait for the lock.
 async fn waiting(cli: &Cli, count: u64) {
     until(&format!("{count} to wait"), async || {
         let queue = cli.object(&["lock", "show", "a"]).await;
@@ -35,7 +34,7 @@ async fn waiting(cli: &Cli, count: u64) {
 }
 
 #[tokio::test]
-async fn whoever_gives_a_call_up_waits_no_more() {
+async fn a_cancelled_call_leaves_the_queue() {
     let (world, channel) = one_member().await;
     let cli = Cli::of(&world);
     let mut locks = LockClient::new(channel.clone());
@@ -85,7 +84,7 @@ async fn waits_do_not_hold_back_the_calls_that_end_them() {
 }
 
 #[tokio::test]
-async fn a_message_that_is_too_large_is_refused_in_the_words_of_its_door() {
+async fn an_oversized_message_gets_the_error_of_its_api() {
     let (_world, channel) = one_member().await;
     let value = Bytes::from(vec![0; 5 << 20]);
     let put = v1::PutRequest { key: "a".into(), value: value.clone(), ..Default::default() };
@@ -96,7 +95,7 @@ async fn a_message_that_is_too_large_is_refused_in_the_words_of_its_door() {
     assert_eq!((refused.code(), refused.message()), (Code::InvalidArgument, "etcdserver: request is too large"));
 }
 
-/// A put of this value, which comes in many frames, and what is read of it.
+/// Puts a value that spans many frames and reads it back.
 async fn round_trip(mut kv: KvClient<Channel>, number: u8) -> Result<bool, Status> {
     let (key, value) = (Bytes::from(vec![b'k', number]), Bytes::from(vec![number; 100_000 * usize::from(number % 8)]));
     kv.put(etcdserverpb::PutRequest { key: key.clone(), value: value.clone(), ..Default::default() }).await?;

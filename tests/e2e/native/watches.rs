@@ -197,7 +197,7 @@ async fn progress_and_cancelling() {
     let (1, Response::Progress(progress)) = stream.any().await else { panic!("no progress") };
     assert_eq!(progress.revision, 2, "nothing happened up to here");
 
-    // By itself, too, while nothing happens.
+    // The server also sends progress unasked while nothing changes.
     stream.send(Request::Create(WatchCreate { progress_interval_ms: 100, ..watch(2, "w/", 0) })).await;
     stream.created(2).await;
     let (2, Response::Progress(progress)) = stream.any().await else { panic!("no progress") };
@@ -210,7 +210,7 @@ async fn progress_and_cancelling() {
 }
 
 #[tokio::test]
-async fn what_a_watch_cannot_do_it_says() {
+async fn a_watch_reports_why_it_cannot_run() {
     let world = TestCluster::start(1).await;
     let mut node = world.raw(1);
     for value in ["1", "2", "3"] {
@@ -257,7 +257,7 @@ async fn what_a_watch_cannot_do_it_says() {
 }
 
 #[tokio::test]
-async fn every_member_tells_the_same() {
+async fn every_member_sends_the_same_events() {
     let world = TestCluster::start(3).await;
     let mut expected = Vec::new();
     let mut streams = Vec::new();
@@ -277,8 +277,8 @@ async fn every_member_tells_the_same() {
     }
 }
 
-/// Deletes 1500 keys of 3000 bytes in one revision, which is given: more than the 4 MiB that a
-/// client takes in one message.
+/// Deletes 1500 keys of 3000 bytes in one revision and returns that revision. Its events exceed the
+/// 4 MiB that a client accepts in one message.
 async fn delete_long_keys(node: &mut Raw) -> u64 {
     for first in (0..1500).step_by(100) {
         let key = |index: usize| format!("w/{index:0>2998}");
@@ -292,7 +292,7 @@ async fn delete_long_keys(node: &mut Raw) -> u64 {
 }
 
 #[tokio::test]
-async fn a_large_revision_comes_in_parts_to_who_takes_them() {
+async fn a_large_revision_comes_in_parts_if_the_watch_accepts_parts() {
     let world = TestCluster::start(1).await;
     let mut node = world.raw(1);
     let in_parts = WatchCreate { fragment: true, prev_kv: true, ..watch(1, "w/", 0) };
@@ -314,7 +314,7 @@ async fn a_large_revision_comes_in_parts_to_who_takes_them() {
             if !part.more {
                 break;
             }
-            // Progress doesn't reach beyond what was told.
+            // Progress never runs ahead of the delivered events.
             stream.send(Request::Progress(WatchProgressRequest {})).await;
         }
         assert_eq!(events.len(), 1500);
@@ -326,7 +326,7 @@ async fn a_large_revision_comes_in_parts_to_who_takes_them() {
 }
 
 #[tokio::test]
-async fn who_takes_no_parts_is_told_of_a_revision_that_is_too_large() {
+async fn a_watch_without_parts_learns_that_a_revision_is_too_large() {
     let world = TestCluster::start(1).await;
     let mut node = world.raw(1);
     let deletions = WatchCreate { no_put: true, ..watch(1, "w/", 0) };
@@ -347,7 +347,7 @@ async fn who_takes_no_parts_is_told_of_a_revision_that_is_too_large() {
     assert!(canceled.message.contains("fragment"), "{canceled:?}");
     assert!(empty(with_snapshot.next().await.1), "the state after it, instead of its events");
 
-    // Both go on behind it.
+    // Both watches continue after that revision.
     plain.create(1, "w/", canceled.compacted_revision + 1).await;
     plain.created(1).await;
     node.put("w/a", "after").await.unwrap();
@@ -375,7 +375,7 @@ async fn former_versions_give_way_to_the_events_themselves() {
 
 /// More of them than have a link each, so that some are on gRPC.
 #[tokio::test]
-async fn our_client_gives_large_revisions_as_a_whole() {
+async fn our_client_delivers_large_revisions_whole() {
     let world = TestCluster::start(1).await;
     let client: Client = world.client().await;
     let mut watchers = Vec::new();

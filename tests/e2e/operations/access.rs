@@ -26,7 +26,7 @@ fn gather(directory: &Path, bytes: &mut Vec<u8>) {
         if path.is_dir() {
             gather(&path, bytes);
         } else {
-            // One that was there a moment ago may be gone.
+            // A file may have been deleted since the listing.
             bytes.extend(std::fs::read(&path).unwrap_or_default());
         }
     }
@@ -102,7 +102,8 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
         assert!(!is_written(secret), "{secret}");
     }
 
-    // A watch ends with its right, and a token with its password.
+    // Revoking a right ends the watches that need it, and changing a password invalidates its
+    // tokens.
     let own = Client::builder(world.endpoints()).credentials(Credentials::token(&token)).build().unwrap();
     let mut watcher = own.watch(WatchOptions::prefix("app/")).await.unwrap();
     alice.text(&["user", "revoke", "bob", "app"]).await;
@@ -125,7 +126,7 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
     })
     .await;
 
-    // The way back in.
+    // The machine token is the way back in.
     let machine = world.node(1).data().join(".machine-token").display().to_string();
     let there = Cli::plain(world.node(1).client_address()).at_home(place.path());
     assert_eq!(there.object(&["whoami", "--credentials", &machine]).await["machine"], true);
@@ -151,7 +152,7 @@ async fn whoever_asks_for_more_than_each_may_is_refused_by_name_and_shown() {
 }
 
 #[tokio::test]
-async fn at_the_bound_on_keys_each_door_refuses_more_and_takes_the_rest() {
+async fn at_the_key_limit_each_api_refuses_new_keys_and_accepts_other_writes() {
     let world = TestCluster::of(Cluster::builder().nodes(3).setting("keys_each", 2)).await;
     let (home, client) = (tempfile::tempdir().unwrap(), world.client().await);
     let rule = |prefix: &'static str, rights| Rule { keys: Keys::Prefix(prefix.into()), rights };
@@ -247,7 +248,7 @@ async fn users_change_their_own_passwords_by_the_present_one() {
     let by = |present| [&change[..], &["--present-password-file", present]].concat();
     assert_eq!(bob.fails(1, &by(&of_alice)).await["error"], "UNIDENTIFIED");
     bob.text(&by(&of_bob)).await;
-    // The token of the present password is no good any more, and he has another one.
+    // The old password's token is now invalid, and bob has a new one.
     bob.text(&["kv", "put", "app/a", "1"]).await;
     assert_eq!(bob.fails(1, &["login", "bob", "--password-file", &of_bob]).await["error"], "UNIDENTIFIED");
     alice.text(&["user", "password", "bob", "--password-file", &of_bob]).await;
@@ -273,7 +274,7 @@ async fn a_member_that_is_open_to_others_says_so_with_the_cure() {
 }
 
 #[tokio::test]
-async fn a_certificate_says_who_it_is_on_links_too() {
+async fn a_certificate_identifies_its_client_on_links_too() {
     let world = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
     let home = tempfile::tempdir().unwrap();
     let cli = Cli::of(&world).at_home(home.path());

@@ -1,4 +1,4 @@
-//! The audit trail of real members: each thing that happens has its line, whoever leads.
+//! The audit trail of real members: each event has its line, regardless of which member leads.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -19,7 +19,7 @@ fn lines(path: &Path) -> Vec<Value> {
     whole.lines().filter(|line| !line.is_empty()).map(line).collect()
 }
 
-/// How often each token of a lock was told to be taken, and to be released.
+/// Counts, for each token of a lock, the lines that log its grant and its release.
 fn turns(path: &Path, lock: &str) -> BTreeMap<u64, [usize; 2]> {
     let mut turns = BTreeMap::<u64, [usize; 2]>::new();
     for line in lines(path).iter().filter(|line| line["lock"] == lock) {
@@ -31,7 +31,7 @@ fn turns(path: &Path, lock: &str) -> BTreeMap<u64, [usize; 2]> {
 }
 
 #[tokio::test]
-async fn each_turn_of_a_lock_has_its_lines_whoever_leads() {
+async fn each_turn_of_a_lock_is_logged_across_leader_changes() {
     const TURNS: usize = 6;
     let place = tempfile::tempdir().unwrap();
     // Members on machines of their own have a file each.
@@ -60,7 +60,7 @@ async fn each_turn_of_a_lock_has_its_lines_whoever_leads() {
     .await;
     assert_eq!(transfers, TURNS);
 
-    // What a member that dies had no time to tell, it tells when it is back.
+    // A member that dies before it writes its lines writes them after its restart.
     for _ in 0..TURNS {
         let leader = world.leader().await;
         hold("killed").await;
@@ -71,7 +71,7 @@ async fn each_turn_of_a_lock_has_its_lines_whoever_leads() {
 }
 
 #[tokio::test]
-async fn who_waits_loses_changes_and_is_refused_is_in_the_file_that_is_there() {
+async fn waits_losses_changes_and_refusals_are_logged_in_the_current_file() {
     let place = tempfile::tempdir().unwrap();
     let [log, old] = ["audit.log", "audit.log.1"].map(|name| place.path().join(name));
     let world = TestCluster::of(Cluster::builder().nodes(1).setting("audit_log", log.display().to_string())).await;

@@ -1,6 +1,5 @@
-//! A backup is taken while everything runs, and becomes a new cluster: nothing that was
-//! acknowledged before is missing in it, no token is given out twice, and whoever held a session
-//! still has it.
+//! A backup of a running cluster becomes a new cluster: it has every write acknowledged before the
+//! backup, gives out no token twice, and keeps all sessions.
 
 use std::{
     fs,
@@ -22,10 +21,10 @@ use tempfile::TempDir;
 use tokio_stream::StreamExt;
 
 const TTL_MS: u64 = 60_000;
-/// The least jump of the revision, unless the operator names one.
+/// The minimum revision jump, unless the operator sets one.
 const JUMP: u64 = 1_000_000_000;
 
-/// Runs the server's program to its end, with nothing of this process's own settings.
+/// Runs `ringfenced` to its end, without this process's `RINGFENCE*` variables.
 async fn ringfenced(arguments: &[&str]) -> Output {
     let mut command = tokio::process::Command::new(binaries::server());
     for (name, _) in std::env::vars_os() {
@@ -40,7 +39,7 @@ fn path(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-/// A directory with the place of a backup in it.
+/// Returns a temporary directory and the path for a backup in it.
 fn place() -> (TempDir, PathBuf) {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("ringfence.backup");
@@ -87,12 +86,12 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     assert_eq!(backup["bytes"].as_u64(), Some(fs::metadata(&file).unwrap().len()));
     assert_eq!(cli.object(&["backup", "inspect", path(&file)]).await, backup);
     assert!(!file.with_extension("backup.partial").exists());
-    // The old cluster goes on: its later tokens must be passed, too.
+    // The old cluster keeps running, and new tokens must exceed its later ones too.
     load.progress(5).await;
     let last = takes_a_lock(&mut node, "later").await;
     node.put("after", "not in the backup").await.unwrap();
     waiting.abort();
-    // What is over there lives on in the backup.
+    // Sessions that are closed now still exist in the backup.
     for session_id in [holder, waiter, last.session_id] {
         node.session.close(SessionCloseRequest { session_id }).await.unwrap();
     }
@@ -115,15 +114,15 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     let mut renewed = node.session.renew(tokio_stream::once(renewal)).await.unwrap().into_inner();
     let renewed = within("the renewal", renewed.next()).await.unwrap().unwrap();
     assert_eq!(renewed.renewals[0].ttl_ms, TTL_MS, "{renewed:?}");
-    // Former waiters ask again.
+    // The restore drops waiters, which must ask again.
     assert_eq!(node.queue("held").await.unwrap().waiting, 0);
     assert!(takes_a_lock(&mut node, "fresh").await.token > last.token.max(revision + jump));
-    // What was to be watched from the old cluster on is known to be gone.
+    // The old cluster's revisions are reported as compacted.
     let old = RangeRequest { revision, ..ringfence_harness::raw::get("before") };
     assert_eq!(ringfence_harness::raw::refusal(node.kv.range(old).await).1, "REVISION_COMPACTED");
 
     grow_to_three(&mut new).await;
-    // The founder is one of three by now, and its data are what any restart finds.
+    // The restored member is now one of three, and restarts from its data like any other.
     new.node(1).kill().await.unwrap();
     until("the other two to go on", async || new.raw(2).put("without", "the founder").await).await;
     new.revive(1).await;
@@ -169,7 +168,7 @@ async fn a_restored_member_starts_with_the_settings_of_its_restore() {
 }
 
 #[tokio::test]
-async fn what_is_damaged_or_cut_off_is_refused() {
+async fn a_damaged_or_truncated_backup_is_refused() {
     let world = TestCluster::start(1).await;
     let mut node = world.raw(1);
     for n in 0..50 {
@@ -203,7 +202,7 @@ async fn what_is_damaged_or_cut_off_is_refused() {
 }
 
 #[tokio::test]
-async fn what_is_there_is_not_replaced() {
+async fn existing_files_and_data_are_not_replaced() {
     let world = TestCluster::start(1).await;
     let (directory, file) = place();
     let cli = Cli::of(&world);
@@ -215,7 +214,7 @@ async fn what_is_there_is_not_replaced() {
     assert_ne!(second["revision"], first["revision"]);
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
 
-    // Neither is a directory that holds anything, nor may the new cluster be the old one.
+    // A restore also refuses a directory that isn't empty, and the old cluster's name.
     let (new, _) = restored(&file).await;
     let config = path(new.node(1).config()).to_owned();
     let again = ringfenced(&["restore", path(&file), "--config", &config]).await;
@@ -231,10 +230,10 @@ async fn what_is_there_is_not_replaced() {
 }
 
 #[tokio::test]
-async fn a_member_gives_two_at_a_time() {
+async fn a_member_streams_two_backups_at_a_time() {
     let world = TestCluster::start(1).await;
     let mut node = world.raw(1);
-    // More than fits into what may be on its way to who doesn't read.
+    // Write more than fits into the buffers of a client that doesn't read.
     let mut noise = 1_u64;
     for n in 0..24 {
         let large: Vec<u8> = std::iter::repeat_with(|| {

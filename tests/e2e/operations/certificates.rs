@@ -10,7 +10,7 @@ use ringfence_harness::{TestCluster, binaries, cli::Cli, http, wait::until};
 use serde_json::Value;
 
 #[tokio::test]
-async fn a_certificate_that_ends_soon_is_told_wherever_operators_look() {
+async fn a_certificate_that_expires_soon_is_reported_wherever_operators_look() {
     let place = tempfile::tempdir().unwrap();
     let authority = Authority::open(place.path()).unwrap();
     let own = authority.sign("node", &LOCAL_NAMES, Use::Node, Validity::Days(3)).unwrap();
@@ -60,7 +60,7 @@ async fn a_certificate_that_ends_soon_is_told_wherever_operators_look() {
     assert!(!status.contains("certificate"), "{status}");
 }
 
-/// Runs OpenSSL as its manuals say it. False if it isn't installed.
+/// Runs these OpenSSL commands. Returns false if OpenSSL isn't installed.
 fn openssl(directory: &Path, commands: &[&str]) -> bool {
     for command in commands {
         let words: Vec<&str> = command.split_whitespace().collect();
@@ -79,7 +79,7 @@ fn openssl(directory: &Path, commands: &[&str]) -> bool {
 /// A certificate as a beginner makes it, and the words of the message that says what is wrong.
 struct Attempt {
     name: &'static str,
-    /// Of `openssl x509 -req`.
+    /// The extensions for `openssl x509 -req`.
     extensions: Option<&'static str>,
     words: &'static [&'static str],
 }

@@ -1,5 +1,5 @@
-//! The files for containers: their settings are ones that the server takes, and their health check
-//! tells who is ready.
+//! The deployment files for containers: the server accepts their settings, and their health check
+//! reports readiness.
 
 use std::{
     fs,
@@ -15,10 +15,10 @@ fn file(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../cluster").join(name)
 }
 
-/// What stands there for each variable of the server, `NAME: value` or
-/// `{name: NAME, value: "value"}`. The first time counts.
+/// Returns the server's variables in a file, written as `NAME: value` or
+/// `{name: NAME, value: "value"}`. The first occurrence counts.
 fn variables(name: &str) -> Vec<(String, String)> {
-    // A text goes on in the next line after a backslash.
+    // A backslash continues a string on the next line.
     let text =
         fs::read_to_string(file(name)).unwrap().replace("\\\n", "\u{0}").replace("\n              value:", " value:");
     let mut found: Vec<(String, String)> = Vec::new();
@@ -105,7 +105,7 @@ async fn a_pod_knows_its_number_and_its_names() {
 }
 
 #[tokio::test]
-async fn the_health_check_tells_who_is_ready() {
+async fn the_health_check_reports_readiness() {
     let world = TestCluster::of(Cluster::builder().nodes(1).http()).await;
     let address = world.node(1).http_address().unwrap().to_owned();
     let healthy = async |listen: &str| {

@@ -15,7 +15,7 @@ use tokio::{
     process::Command,
 };
 
-/// The user of a service, where the test may become one.
+/// The service's user id, for runs in which the test may switch users.
 const SERVICE: u32 = 7601;
 
 const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/released/628441e/cluster.backup");
@@ -27,7 +27,7 @@ fn new_cluster() -> TestCluster {
 async fn restore(world: &TestCluster, backup: &str, input: Stdio) -> Output {
     let mut command = Command::new(binaries::server());
     command.args(["restore", backup, "--config"]).arg(world.node(1).config()).stdin(input).kill_on_drop(true);
-    // Only the server will have them.
+    // These files will exist only when the server starts, and a restore must not need them.
     command.args(["--client-tls-cert", "/nowhere/cert", "--client-tls-key", "/nowhere/key"]);
     within("the restore to end", command.output()).await.unwrap()
 }
@@ -64,7 +64,7 @@ async fn a_restore_that_was_cut_off_starts_no_server() {
     assert!(refused.status.code() == Some(3) && text(&refused.stderr).contains("cut off"), "{refused:?}");
 }
 
-/// Everything below, with whom it belongs to.
+/// Collects every path below `path` with its owner's user id.
 fn owners(path: &Path, found: &mut Vec<(String, u32)>) {
     for entry in fs::read_dir(path).unwrap() {
         let path = entry.unwrap().path();
@@ -76,7 +76,7 @@ fn owners(path: &Path, found: &mut Vec<(String, u32)>) {
 }
 
 #[tokio::test]
-async fn what_root_restored_serves_the_owner_of_the_directory() {
+async fn data_that_root_restored_serve_the_owner_of_the_directory() {
     let world = new_cluster();
     let (data, home) = (world.node(1).data(), world.node(1).data().parent().unwrap());
     let is_root = rustix::process::geteuid().is_root();
@@ -89,7 +89,7 @@ async fn what_root_restored_serves_the_owner_of_the_directory() {
     owners(data, &mut found);
     assert!(found.len() > 7 && found.iter().all(|(_, uid)| *uid == service), "{found:?}");
 
-    // The program may stand where that user can't go.
+    // The service user may have no access to the build directory.
     let program = world.directory().join("ringfenced");
     fs::hard_link(binaries::server(), &program).or_else(|_| fs::copy(binaries::server(), &program).map(drop)).unwrap();
     let mut command = Command::new(&program);

@@ -19,7 +19,7 @@ use ringfence_harness::{
 use ringfence_proto::v1::{self, access_client::AccessClient};
 use tonic::{Code, Request, Status, transport::Channel};
 
-/// Of everybody in these tests.
+/// The password of every user in these tests.
 const PASSWORD: &str = "secret";
 const LEASE: i64 = 0x77;
 
@@ -51,7 +51,7 @@ fn by<T>(token: &str, message: T) -> Request<T> {
     request
 }
 
-/// The TTL after a renewal.
+/// Renews the lease and returns its TTL.
 async fn renew(channel: &Channel, token: &str) -> Result<i64, Status> {
     let requests = tokio_stream::once(LeaseKeepAliveRequest { id: LEASE });
     let mut answers = LeaseClient::new(channel.clone()).lease_keep_alive(by(token, requests)).await?.into_inner();
@@ -74,7 +74,7 @@ async fn no_protocol_binds_anything_to_the_lease_of_another_user() {
     let bound = |key: &str| etcd::PutRequest { key: key.to_owned().into(), lease: LEASE, ..Default::default() };
     leases.lease_grant(by(&alice, LeaseGrantRequest { ttl: 60, id: LEASE })).await.unwrap();
 
-    // Before and after she has bound a key to it.
+    // Both before and after alice has bound a key to the lease.
     for _ in 0..2 {
         is_denied(etcd_kv.put(by(&bob, bound("bob/x"))).await);
         let success = vec![etcd::RequestOp { request: Some(etcd::request_op::Request::RequestPut(bound("bob/x"))) }];
@@ -94,7 +94,7 @@ async fn no_protocol_binds_anything_to_the_lease_of_another_user() {
         etcd_kv.put(by(&alice, bound("alice/service"))).await.unwrap();
     }
 
-    // A login is enough to see when it ends; its keys are for those who may read them.
+    // Any logged-in user may read a lease's TTL, but listing its keys needs the right to read them.
     let term = |keys| LeaseTimeToLiveRequest { id: LEASE, keys };
     let seen = leases.lease_time_to_live(by(&bob, term(false))).await.unwrap().into_inner();
     assert!(seen.granted_ttl == 60 && seen.ttl > 0 && seen.keys.is_empty(), "{seen:?}");
@@ -103,8 +103,8 @@ async fn no_protocol_binds_anything_to_the_lease_of_another_user() {
     assert_eq!(session.describe(by(&alice, describe(0x77))).await.unwrap().into_inner().keys, ["alice/service"]);
     assert_eq!(leases.lease_leases(by(&bob, LeaseLeasesRequest {})).await.unwrap().into_inner().leases.len(), 1);
 
-    // Without a login nobody can do anything with one, also if it has no keys. By this answer
-    // etcd's clients log in.
+    // Without a login every lease call fails, even for a lease without keys. The error makes etcd's
+    // clients log in.
     leases.lease_revoke(by(&alice, LeaseRevokeRequest { id: LEASE })).await.unwrap();
     leases.lease_grant(by(&alice, LeaseGrantRequest { ttl: 60, id: LEASE })).await.unwrap();
     let revoked = leases.lease_revoke(LeaseRevokeRequest { id: LEASE }).await.map(drop);
@@ -116,7 +116,7 @@ async fn no_protocol_binds_anything_to_the_lease_of_another_user() {
     assert_eq!(renew(&channel, &alice).await.unwrap(), 60);
 }
 
-/// After a restart each of etcd's clients logs in for each of its streams. One that is refused may
+/// After a restart each etcd client logs in once per stream. A client whose login is refused may
 /// give up its watches.
 #[tokio::test]
 async fn clients_that_log_in_together_all_get_a_token() {

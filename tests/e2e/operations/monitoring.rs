@@ -1,4 +1,4 @@
-//! The HTTP side, as whatever watches over processes uses it: alive, ready, figures.
+//! The monitoring endpoints as a supervisor uses them: liveness, readiness and metrics.
 
 use std::{collections::BTreeSet, fs, process::Command, time::Duration};
 
@@ -10,7 +10,7 @@ async fn get(world: &TestCluster, id: u64, path: &str) -> http::Answer {
     http::ask(world.node(id).http_address().unwrap(), "GET", path).await.unwrap()
 }
 
-/// Waits until a node says so of its readiness.
+/// Waits until a node's `/readyz` answers with this status code.
 async fn says(world: &TestCluster, id: u64, code: u16) -> http::Answer {
     until(&format!("/readyz of node {id} to say {code}"), async || {
         let answer = get(world, id, "/readyz").await;
@@ -19,7 +19,7 @@ async fn says(world: &TestCluster, id: u64, code: u16) -> http::Answer {
     .await
 }
 
-/// It is alive, it isn't ready, and it says why.
+/// Checks that a node is alive but not ready, and names the missing leader as the reason.
 async fn without_a_leader(world: &TestCluster, id: u64) {
     let answer = says(world, id, 503).await;
     assert!(answer.body.contains("no leader"), "{answer:?}");
@@ -27,7 +27,7 @@ async fn without_a_leader(world: &TestCluster, id: u64) {
     assert_eq!(sample(&get(world, id, "/metrics").await.body, "ringfence_leader"), Some(0.0));
 }
 
-/// Three nodes, of which each says that it is ready, and their leader.
+/// Starts three nodes and waits until all are ready. Returns the cluster and its leader.
 async fn ready() -> (TestCluster, u64) {
     let world = TestCluster::of(TestCluster::steady(3).http()).await;
     for id in world.ids() {
@@ -66,13 +66,13 @@ async fn a_follower_is_ready_while_somebody_leads() {
 }
 
 #[tokio::test]
-async fn one_that_starts_alone_is_not_ready() {
+async fn a_member_that_starts_alone_is_not_ready() {
     let (world, _) = ready().await;
     world.kill_all().await.unwrap();
     world.node(1).spawn().unwrap();
     let address = world.node(1).http_address().unwrap().to_owned();
     until("the HTTP side to be there", async || http::ask(&address, "GET", "/livez").await).await;
-    // Its last vote names a leader, and nobody is there whom it could follow.
+    // Its last vote names a leader, but that leader isn't running.
     without_a_leader(&world, 1).await;
 }
 
@@ -88,7 +88,7 @@ const LASTING: [&str; 7] = [
 ];
 
 #[tokio::test]
-async fn one_that_was_restarted_is_ready_once_it_has_caught_up_and_its_counters_never_fall() {
+async fn a_restarted_member_is_ready_once_it_has_caught_up_and_its_counters_never_fall() {
     let (world, leader) = ready().await;
     let (mut writer, restarted) = (world.raw(leader), leader % 3 + 1);
     let mut write = async |prefix| {
@@ -160,7 +160,7 @@ fn documented() -> BTreeSet<String> {
     names.map(|(name, _)| format!("ringfence_{name}")).collect()
 }
 
-/// A cluster in which something of everything was measured: what its leader tells.
+/// Starts a cluster and runs some load of every kind. Returns it with the leader's metrics.
 async fn busy() -> (TestCluster, String) {
     let world = TestCluster::of(TestCluster::steady(3).http().tls()).await;
     let leader = world.leader().await;
@@ -180,7 +180,7 @@ async fn busy() -> (TestCluster, String) {
 }
 
 #[tokio::test]
-async fn the_figures_are_those_that_the_manual_names() {
+async fn the_metrics_are_those_that_the_manual_names() {
     let world = TestCluster::of(Cluster::builder().nodes(1).http()).await;
     says(&world, 1, 200).await;
     let before = get(&world, 1, "/metrics").await;
@@ -202,7 +202,7 @@ fn monitoring(name: &str) -> String {
     fs::read_to_string(format!("{}/../../cluster/monitoring/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
-/// The metrics that a text names, without what a histogram's series have at their ends.
+/// Returns the metric names in a text, without the suffixes of histogram series.
 fn named(text: &str) -> BTreeSet<&str> {
     let names = text.match_indices("ringfence_").map(|(at, _)| {
         let name = &text[at..];
@@ -248,7 +248,7 @@ fn the_alerts_fire_when_they_should() {
 }
 
 #[tokio::test]
-async fn the_leader_tells_which_members_it_can_not_reach() {
+async fn the_leader_reports_the_members_that_it_cannot_reach() {
     let (world, leader) = ready().await;
     let other = leader % 3 + 1;
     let reachable = async |wanted: &str| {
@@ -396,7 +396,7 @@ async fn slow_writes_are_logged_with_where_their_time_went() {
 }
 
 #[tokio::test]
-async fn requests_are_counted_by_door_and_by_how_they_end() {
+async fn requests_are_counted_by_api_and_by_outcome() {
     let (world, leader) = ready().await;
     let client = world.client().await;
     client.kv().put("secret", "v").await.unwrap();
@@ -458,7 +458,7 @@ fn listening(pid: i32) -> usize {
 }
 
 #[tokio::test]
-async fn nobody_who_did_not_ask_for_it_has_it() {
+async fn the_monitoring_port_is_closed_unless_it_is_configured() {
     let without = TestCluster::start(1).await;
     let with = TestCluster::of(Cluster::builder().nodes(1).http()).await;
     assert_eq!(listening(without.pid(1)), 2, "clients and peers");

@@ -17,7 +17,7 @@ use tonic::Code;
 
 /// Clients that want the lock.
 const CLIENTS: u32 = 4;
-/// Turns that show that the cluster works.
+/// The number of lock turns that shows that the cluster works.
 const TURNS: u64 = 10;
 
 fn learner(world: &TestCluster, id: u64) -> ClusterAddLearnerRequest {
@@ -49,7 +49,7 @@ async fn a_fourth_joins_and_two_of_the_founders_leave() {
 
     let new = world.make_joining().unwrap();
     world.node(new).spawn().unwrap();
-    // Asked of one that has to pass it on.
+    // Send the request to a follower, which must forward it.
     let follower = world.follower().await;
     let mut asked = world.raw(follower);
     let added = asked.cluster.add_learner(learner(&world, new)).await.unwrap().into_inner();
@@ -74,7 +74,7 @@ async fn a_fourth_joins_and_two_of_the_founders_leave() {
     world.retire(dead).await.unwrap();
     load.progress(TURNS).await;
 
-    // The leader itself is told to go, and the other two go on while its process still runs.
+    // Remove the leader itself. The other two continue while its process still runs.
     let leader = world.leader().await;
     let mut old = world.raw(leader);
     old.cluster.remove(ClusterRemoveRequest { node_id: leader, force: false }).await.unwrap();
@@ -99,7 +99,7 @@ async fn a_fourth_joins_and_two_of_the_founders_leave() {
     load.check(&world).await;
 }
 
-/// The answer to an earlier try may have been lost on its way.
+/// Treats `MEMBER_UNKNOWN` as success, since the answer to an earlier try may have been lost.
 fn gone(status: tonic::Status) -> Result<(), tonic::Status> {
     let unknown = refusal(Err::<(), _>(status.clone())) == (Code::NotFound, "MEMBER_UNKNOWN".to_owned());
     if unknown { Ok(()) } else { Err(status) }
@@ -154,7 +154,7 @@ async fn a_member_whose_disk_is_lost_is_replaced() {
     load.check(&world).await;
 }
 
-/// A new node becomes a voter, as docs/operations.md tells it. Gives its id.
+/// Adds a new node as a voter, following docs/operations.md. Returns its id.
 async fn join(world: &mut TestCluster, cli: &Cli) -> u64 {
     let id = learn(world, cli).await;
     until("the learner to be promoted", async || {
@@ -165,7 +165,7 @@ async fn join(world: &mut TestCluster, cli: &Cli) -> u64 {
     id
 }
 
-/// A new node becomes a learner, and has what was committed. Gives its id.
+/// Adds a new node as a learner and waits until it has caught up. Returns its id.
 async fn learn(world: &mut TestCluster, cli: &Cli) -> u64 {
     let with = world.leader().await;
     let id = world.make_joining().unwrap();
@@ -176,7 +176,7 @@ async fn learn(world: &mut TestCluster, cli: &Cli) -> u64 {
     id
 }
 
-/// Hands leadership to a voter; another one may be faster on a busy machine.
+/// Transfers leadership to a voter. Retries, since another voter may win on a busy machine.
 async fn lead(world: &TestCluster, cli: &Cli, id: u64) {
     until("it to lead", async || {
         let told = cli.run(&["cluster", "transfer-leader", &id.to_string()]).await;
@@ -225,7 +225,7 @@ async fn one_grows_to_five_and_shrinks_while_a_lock_is_held() {
     join(&mut world, &cli).await;
     load.progress(TURNS).await;
 
-    // A learner that has all, and has died since.
+    // The learner catches up and then dies.
     let learner = learn(&mut world, &cli).await;
     world.node(learner).kill().await.unwrap();
     let promote = ["cluster", "promote", &learner.to_string()];
@@ -253,7 +253,7 @@ async fn one_grows_to_five_and_shrinks_while_a_lock_is_held() {
     load.check(&world).await;
 }
 
-/// Of three, one hangs and another is to leave.
+/// Of three members, one hangs while another is to be removed.
 async fn needs_all_that_is_left(world: &mut TestCluster, cli: &Cli, load: &Load) {
     let [hangs, leaves] = others(world, &[1])[..] else { panic!("three are left: {:?}", world.ids()) };
     world.node(hangs).pause().await.unwrap();
@@ -265,7 +265,7 @@ async fn needs_all_that_is_left(world: &mut TestCluster, cli: &Cli, load: &Load)
     assert!(refused["next"].as_str().unwrap().contains("--force"), "{refused}");
     load.progress(TURNS).await;
 
-    // By force it is begun, and done when the one that hangs goes on.
+    // With `--force` the removal starts, and it completes when the paused member resumes.
     let forced = [&remove[..], &["--force"]].concat();
     let (forced, resumed) = tokio::join!(cli.run(&forced), world.node(hangs).resume());
     resumed.unwrap();
@@ -325,7 +325,7 @@ async fn the_last_voter_stays() {
 }
 
 #[tokio::test]
-async fn one_that_waits_to_be_added_founds_nothing() {
+async fn a_node_that_waits_to_be_added_founds_no_cluster() {
     let mut world = TestCluster::start(1).await;
     let new = world.make_joining().unwrap();
     world.node(new).spawn().unwrap();
@@ -341,7 +341,7 @@ async fn one_that_waits_to_be_added_founds_nothing() {
 }
 
 #[tokio::test]
-async fn one_that_waits_to_be_added_is_promoted_at_once() {
+async fn a_node_that_waits_to_be_added_is_promoted_at_once() {
     let mut world = TestCluster::start(1).await;
     let new = world.make_joining().unwrap();
     world.node(new).spawn().unwrap();

@@ -5,7 +5,7 @@ use ringfence_harness::{TestCluster, load::Load};
 
 /// Clients that want the lock.
 const CLIENTS: u32 = 4;
-/// Turns that show that the cluster works.
+/// The number of lock turns that shows that the cluster works.
 const TURNS: u64 = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,4 +1,4 @@
-//! SIGTERM: a server says good-bye to whom it serves, ends with exit code 0, and loses nothing. A
+//! On SIGTERM a server ends its clients' streams cleanly, exits with code 0, and loses nothing. A
 //! second signal ends it at once.
 
 use ringfence_client::{SessionOptions, WatchItem, WatchOptions};
@@ -49,7 +49,7 @@ async fn a_server_with_open_streams_stops_and_keeps_its_data() {
     let acquire = LockAcquireRequest { name: bytes("l"), session_id: other, ..Default::default() };
     let waiting = tokio::spawn(async move { lock.acquire(acquire).await });
 
-    // The product promises an end within 5 s. The bound here tells a hang, not a speed.
+    // The product promises to stop within 5 s. The bound here only detects a hang.
     world.node(1).stop().await.unwrap();
     assert_eq!(world.node(1).exit_code(), Some(0), "{}", world.node(1).log_tail(20));
     let last = loop {
@@ -102,11 +102,12 @@ async fn a_second_signal_ends_a_server_at_once() {
     let world = TestCluster::start(3).await;
     let leader = world.leader().await;
     world.raw(leader).put("k", "v").await.unwrap();
-    // Nobody is there to take the leadership over, so that a stop in good order takes its time.
+    // No member can take over the leadership, so a graceful stop takes a while.
     for id in world.ids().into_iter().filter(|id| *id != leader) {
         world.node(id).pause().await.unwrap();
     }
-    // Both wait for the process when it goes on: no stop can be over before the second one comes.
+    // Both signals are pending when the process resumes, so the stop can't finish before the
+    // second.
     let node = world.node(leader);
     node.pause().await.unwrap();
     let process = node.process().unwrap();

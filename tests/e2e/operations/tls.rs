@@ -50,7 +50,7 @@ async fn everything_works_with_tls_on_both_ports() {
     // The others find each other without the leader, and it finds them again.
     let leader = world.leader().await;
     world.node(leader).kill().await.unwrap();
-    // One that was on its way to the leader may be lost with it.
+    // A write in flight to the killed leader may be lost.
     until("a write without the leader", async || client.kv().put("t/c", "3").await).await;
     world.revive(leader).await;
     assert_eq!(world.raw(leader).get("t/c").await.unwrap().as_deref(), Some("3"));
@@ -63,7 +63,8 @@ fn impatient(endpoints: Vec<String>, options: TlsOptions) -> Client {
     Client::builder(endpoints).deadline(Duration::from_secs(20)).tls(options).build().unwrap()
 }
 
-/// What a client is told that isn't trusted, or doesn't trust.
+/// Returns the error message for a client that the server doesn't trust, or that doesn't trust the
+/// server.
 async fn untrusted(client: &Client) -> String {
     match within("a refusal", client.kv().put("never", "v")).await {
         Err(Error::Untrusted { message }) => message,
@@ -101,7 +102,7 @@ async fn clients_that_are_not_trusted_are_refused_and_told_why() {
     let error = error.unwrap_err().to_string();
     assert!(error.contains("expired.pem expired at") && error.contains("renew it"), "{error}");
 
-    // By bytes instead of files, all is the same.
+    // Certificates given as bytes work like files.
     let read = |path: &Path| std::fs::read(path).unwrap();
     let own = certs::of_name(&world.certs(), "client");
     let given = TlsOptions::new().ca_pem(read(&authority.ca())).identity_pem(read(&own.cert), read(&own.key));
@@ -141,7 +142,7 @@ async fn the_command_line_says_what_to_mend() {
 }
 
 #[tokio::test]
-async fn a_client_with_tls_says_so_of_a_server_without() {
+async fn a_tls_client_reports_a_server_without_tls() {
     let world = TestCluster::start(1).await;
     let place = tempfile::tempdir().unwrap();
     let authority = Authority::open(place.path()).unwrap();
@@ -167,7 +168,7 @@ async fn a_server_may_have_tls_and_ask_for_no_certificate() {
     until("a write", async || client.kv().put("k", "v").await).await;
 }
 
-/// Asks a member's peer port who it is, as a member of this cluster or of another.
+/// Asks a member's peer port for its identity, as a member of this cluster or of another.
 async fn ask_peer(address: &str, group: Option<Group>, cluster: u64) -> Result<(), Status> {
     let channel = match group {
         Some(group) => tls::channel(address, group),

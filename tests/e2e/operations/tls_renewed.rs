@@ -81,10 +81,10 @@ async fn a_whole_cluster_moves_to_another_ca_without_a_restart() {
         .await;
     }
 
-    // A member that comes back knows the new CA alone, and the others reach it, and it them.
+    // A restarted member knows only the new CA, and it and the others still reach each other.
     let leader = world.leader().await;
     world.node(leader).kill().await.unwrap();
-    // One that was on its way to the leader may be lost with it.
+    // A write in flight to the killed leader may be lost.
     until("a write without the leader", async || client.kv().put("b", "2").await).await;
     world.revive(leader).await;
     assert_eq!(world.raw(leader).get("b").await.unwrap().as_deref(), Some("2"));
@@ -111,7 +111,7 @@ async fn a_broken_renewal_keeps_the_old_certificate_until_it_is_mended() {
     };
     until("the complaint", complaints(2)).await;
     is_served(&world, 1, &own).await;
-    // One that is over is no better.
+    // An expired certificate is rejected too.
     let authority = Authority::open(&own).unwrap();
     authority.sign("node1", &LOCAL_NAMES, Use::Node, Validity::Expired).unwrap();
     until("the other complaint", complaints(3)).await;
@@ -133,8 +133,8 @@ async fn a_client_takes_its_new_certificate_for_its_next_connection() {
         replace(place.path(), &own, name);
     }
     fs::copy(place.path().join("ca.pem"), own.join("ca.pem")).unwrap();
-    // The restarted server knows nothing of the old CA, nor would the client's first certificates
-    // do.
+    // The restarted server no longer trusts the old CA, so the client must load its new
+    // certificates.
     world.restart(1).await.unwrap();
     until("the client to be served", async || client.kv().put("b", "2").await).await;
 }

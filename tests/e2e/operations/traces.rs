@@ -21,7 +21,7 @@ use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
 
-/// A span, with the member that told it.
+/// A span, with the member that exported it.
 #[derive(Clone, Debug)]
 struct Told {
     member: String,
@@ -66,7 +66,7 @@ impl TraceService for Collector {
 }
 
 impl Collector {
-    /// Listens; gives its address.
+    /// Starts the collector and returns its address.
     async fn start(&self) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -156,7 +156,7 @@ async fn a_write_is_followed_from_its_caller_to_the_member_that_applies_it() {
         assert_eq!(told.resource["service.name"], "ringfence");
         assert!(told.span.start_time_unix_nano <= told.span.end_time_unix_nano, "{told:#?}");
     }
-    // It was sent before.
+    // The unsampled request was sent earlier, so its spans would have arrived by now.
     let all = collector.0.lock().unwrap();
     assert!(all.iter().all(|told| told.span.trace_id == bytes(TRACE)), "who isn't sampled leaves none: {all:#?}");
 }
@@ -243,7 +243,7 @@ async fn the_environment_names_the_service_and_its_attributes() {
 }
 
 #[tokio::test]
-async fn traces_are_switched_off_and_a_protocol_that_is_not_there_is_told() {
+async fn traces_are_switched_off_and_an_unsupported_protocol_is_reported() {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     let collector = Collector::default();
     let endpoint = collector.start().await;
@@ -255,7 +255,7 @@ async fn traces_are_switched_off_and_a_protocol_that_is_not_there_is_told() {
         let builder = Cluster::builder().nodes(1).http().environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint);
         let world = TestCluster::of(builder.environment(name, value)).await;
         put(world.node(1).client_address(), &header(TRACE, true)).await;
-        // A span that is counted nowhere was never made, and so can't come later.
+        // A span that neither counter includes was never created, so it can't arrive later.
         let figures = http::ask(world.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
         for outcome in ["sent", "dropped"] {
             let line = format!("ringfence_spans_total{{outcome=\"{outcome}\"}} 0\n");

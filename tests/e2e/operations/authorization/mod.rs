@@ -1,6 +1,6 @@
-//! The same verdict through every door: random roles, and random requests by gRPC, links, HTTP and
-//! etcd's API. What one door allows, each allows that can say it; and so does a model that fits on
-//! a page.
+//! Every API gives the same authorization verdict: random roles, and random requests over gRPC,
+//! links, HTTP and etcd's API. All APIs that can express a request agree with each other and with a
+//! one-page model.
 
 mod protocols;
 
@@ -17,27 +17,27 @@ use ringfence_tls::Source;
 
 use self::protocols::Way;
 
-/// Roles that are tried.
+/// The number of random roles.
 const ROLES: usize = 20;
-/// Requests by each of them.
+/// The number of requests per role.
 const REQUESTS: usize = 8;
-/// Whose role it is.
+/// The name of the role under test.
 const ROLE: &str = "some";
 
 /// Keys, and names of locks.
 const NAMES: [&str; 5] = ["a", "a/a", "a/b", "b", "b/a"];
 const PREFIXES: [&str; 5] = ["a", "a/", "a/a", "b", "b/"];
-/// All that rules and requests begin and end with, in order.
+/// All keys at which a rule or a request begins or ends, sorted.
 const EDGES: [&str; 12] = ["a", "a/", "a/a", "a/b", "a/c", "a0", "b", "b/", "b/a", "b/b", "b0", "c"];
 
-/// What somebody asks for.
+/// A request, independent of the API that carries it.
 #[derive(Clone, Debug)]
 pub enum Ask {
     Read(Keys),
     History(&'static str),
     Watch(Keys),
     Put(&'static str),
-    /// A put that tells what was there.
+    /// A put that returns the previous value.
     Replace(&'static str),
     /// A put if there is no such key.
     Create(&'static str),
@@ -48,7 +48,7 @@ pub enum Ask {
     Sessions,
     Lock(&'static str),
     Campaign(&'static str),
-    /// The owner of a lock.
+    /// Reads a lock's owner.
     Holder(&'static str),
     ForceRelease(&'static str),
     Compact,
@@ -75,8 +75,8 @@ fn holds(keys: &Keys, key: &str) -> bool {
     }
 }
 
-/// The model: each key that is touched must be allowed by some rule. Between two edges all keys are
-/// alike, so that the edges and what follows each stand for all.
+/// The model: some rule must allow each key that the request touches. All keys between two edges
+/// get the same verdict, so the model checks only each edge and the key after it.
 fn model(rules: &[Rule], ask: &Ask) -> bool {
     let all = || Keys::Prefix("".into());
     let touched = match ask {
@@ -107,7 +107,7 @@ fn allows(rules: &[Rule], right: Right, key: &str) -> bool {
         Right::Read => rule.rights.read,
         Right::Write => rule.rights.write,
         Right::Lock => rule.rights.lock,
-        // One rule for everything: a part of the cluster can't be administered.
+        // Admin rights count only in a rule that covers all keys.
         Right::Admin => rule.rights.admin && rule.keys == Keys::Prefix("".into()),
     })
 }
@@ -162,7 +162,7 @@ fn random_ask(random: &mut SmallRng) -> Ask {
     }
 }
 
-/// Tries random roles of whoever has these ways in.
+/// Gives the test user random roles, and checks random requests through each of `ways`.
 async fn check(admin: &Client, ways: &[Way]) {
     let seed = std::env::var("VERDICTS_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().expect("a number"));
     println!("run it again with VERDICTS_SEED={seed}");
@@ -198,7 +198,7 @@ async fn add_admin(client: &Client, name: &str) {
 }
 
 #[tokio::test]
-async fn whoever_has_a_certificate_or_a_token_may_do_the_same_through_every_door() {
+async fn a_certificate_or_a_token_gives_the_same_rights_through_every_api() {
     let world = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
     let admin = world.client().await;
     add_admin(&admin, "Ringfence client").await;
@@ -213,7 +213,7 @@ async fn whoever_has_a_certificate_or_a_token_may_do_the_same_through_every_door
     let client = Client::builder(world.endpoints()).tls(options.identity_files(alice.cert, alice.key)).build().unwrap();
     let address = world.node(1).client_address();
     let by_certificate = tls::channel(address, own);
-    // The certificate of the connection is an admin's: a token goes before it.
+    // The connection has an admin's certificate, but a token takes precedence over it.
     let by_token = tls::channel(address, tls::group(&world.certs()));
     let mut ways = Way::all(&by_certificate, None, &admin);
     ways.push(Way::links(client));
@@ -222,7 +222,7 @@ async fn whoever_has_a_certificate_or_a_token_may_do_the_same_through_every_door
 }
 
 #[tokio::test]
-async fn whoever_says_no_name_may_do_the_same_through_every_door() {
+async fn an_anonymous_client_has_the_same_rights_through_every_api() {
     let world = TestCluster::start(1).await;
     let nobody = world.client().await;
     add_admin(&nobody, "root").await;

@@ -1,4 +1,4 @@
-//! The ways in, and how each says what is asked for.
+//! The APIs under test, and how each expresses a request.
 
 use std::{fmt, future::poll_fn};
 
@@ -28,13 +28,13 @@ use tonic::{
 
 use super::Ask;
 
-/// Of sessions that nobody renews.
+/// The TTL of sessions that nobody renews.
 const TTL_MS: u64 = 60_000;
 
-/// A door, and by what it knows who asks.
+/// An API, and the credentials by which it identifies the caller.
 pub struct Way {
     door: Door,
-    /// Shown with each request, before the connection's certificate.
+    /// Sent with each request. It takes precedence over the connection's certificate.
     token: Option<String>,
 }
 
@@ -58,19 +58,19 @@ impl fmt::Display for Way {
 }
 
 impl Way {
-    /// The doors of one connection. The admin ends the sessions that are opened there.
+    /// Returns all APIs of one connection. The admin closes the sessions that they open.
     pub fn all(channel: &Channel, token: Option<&str>, admin: &Client) -> Vec<Self> {
         let channel = || channel.clone();
         let doors = [Door::Grpc(channel(), admin.clone()), Door::Http(channel()), Door::Etcd(channel(), admin.clone())];
         doors.into_iter().map(|door| Self { door, token: token.map(str::to_owned) }).collect()
     }
 
-    /// Where the Rust client makes its calls, unless it has a token.
+    /// Links, which the Rust client uses unless it has a token.
     pub fn links(client: Client) -> Self {
         Self { door: Door::Links(client), token: None }
     }
 
-    /// Whether this is allowed; `None` if it can't be said here.
+    /// Returns whether the request is allowed, or `None` if this API can't express it.
     pub async fn ask(&self, ask: &Ask) -> Option<bool> {
         let verdict = async {
             match &self.door {
@@ -159,7 +159,7 @@ impl Way {
         let Err(status) = done else { return true };
         match refusal(Err::<(), _>(status)) {
             (Code::PermissionDenied, reason) if reason == "FORBIDDEN" => false,
-            // Let through, and refused for what it is.
+            // The request passed authorization and failed for another reason.
             (Code::FailedPrecondition | Code::OutOfRange, _) => true,
             other => panic!("{ask:?}: {other:?}"),
         }
@@ -284,7 +284,7 @@ impl Way {
             Ask::Users => {
                 AuthClient::new(channel.clone()).user_list(self.show(etcd::AuthUserListRequest {})).await.map(drop)
             }
-            // Its list of leases tells their ids alone, which a login is enough for.
+            // etcd's lease list returns only ids, and any logged-in user may read it.
             Ask::Sessions | Ask::History(_) | Ask::Holder(_) | Ask::ForceRelease(_) => return None,
         };
         let Err(status) = done else { return Some(true) };
@@ -312,7 +312,7 @@ impl Way {
     }
 }
 
-/// What clients of etcd are told; the second, where they haven't said who they are.
+/// Recognizes etcd's two authorization errors. The second goes to clients that haven't logged in.
 fn is_forbidden(message: &str) -> bool {
     ["permission denied", "user name is empty"].iter().any(|words| message.ends_with(words))
 }
@@ -383,7 +383,7 @@ async fn by_client(client: &Client, ask: &Ask) -> Option<bool> {
     };
     Some(match done {
         Ok(()) | Err(Error::NotHeld { .. } | Error::Compacted { .. }) => true,
-        // A watch says it in words alone.
+        // A refused watch has only a message, no reason code.
         Err(Error::Refused { reason, message, .. }) => {
             let is_forbidden = reason == "FORBIDDEN" || message.contains("may not read");
             assert!(is_forbidden || reason == "KEY_IS_CLAIM", "{ask:?}: {reason}: {message}");
@@ -393,7 +393,7 @@ async fn by_client(client: &Client, ask: &Ask) -> Option<bool> {
     })
 }
 
-/// These keys, as the client's options have them.
+/// Converts the keys into the client's options.
 fn selected<T>(
     keys: &Keys,
     one: impl FnOnce(Bytes) -> T,
