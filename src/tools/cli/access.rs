@@ -15,12 +15,12 @@ use crate::failure::Failure;
 use crate::output::{Object, Table, escape, wall_time};
 use crate::tokens::{self, Token};
 
-/// The role that `access on` gives whoever has given it.
+/// The role that `access on` grants to its caller.
 const ADMIN: &str = "admin";
-/// How often it is looked whether a token must be renewed.
+/// Shortest interval between checks whether a token needs renewal.
 const RENEWAL_LOOK_MIN: Duration = Duration::from_millis(100);
 const RENEWAL_LOOK_MAX: Duration = Duration::from_secs(60);
-/// Longer files are no passwords.
+/// Maximum size of a password file. A longer file can't be a password.
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
 /// Switches rules on and off.
@@ -95,7 +95,7 @@ async fn switch_on(context: &Context, admin: Option<String>, password: &Password
     tokens::keep(&context.endpoints.0, &token).map_err(|error| Failure::io("the token can't be kept", &error))
 }
 
-/// Users.
+/// Runs a `user` subcommand.
 pub async fn user(context: &Context, command: UserCommand) -> Done {
     let access = context.client.access();
     let (name, done) = match command {
@@ -135,7 +135,7 @@ pub async fn user(context: &Context, command: UserCommand) -> Done {
     Ok(exit::DONE)
 }
 
-/// Admins need not know the present password. A user who gives it stays logged in.
+/// Changes a password. Admins don't need the current one. A user who gives it stays logged in.
 async fn change_password(
     context: &Context,
     name: &str,
@@ -174,7 +174,7 @@ fn user_row(user: &User) -> Vec<String> {
     vec![name, password.to_owned(), escape(user.roles.join(", ").as_bytes())]
 }
 
-/// Roles.
+/// Runs a `role` subcommand.
 pub async fn role(context: &Context, command: RoleCommand) -> Done {
     let access = context.client.access();
     let (name, done) = match command {
@@ -233,7 +233,7 @@ fn role_row(role: &Role) -> Vec<String> {
     vec![escape(role.name.as_bytes()), rules.join("; ")]
 }
 
-/// `app/*`: all that begin so.
+/// Parses a key, or a prefix with a trailing `*` such as `app/*`.
 fn keys_of(text: &OsStr) -> Keys {
     let bytes = text.as_bytes();
     match bytes.strip_suffix(b"*") {
@@ -251,7 +251,7 @@ fn rights_of(verb: Verb) -> Rights {
     }
 }
 
-/// Gets a token, and with `--renew` the next ones, too.
+/// Logs in. With `--renew`, keeps running and replaces the token before it expires.
 pub async fn login(context: &Context, args: LoginArgs) -> Done {
     let mut token = log_in(context, &args).await?;
     if !args.renew {
@@ -262,8 +262,8 @@ pub async fn login(context: &Context, args: LoginArgs) -> Done {
             return Err(Failure::new(exit::INTERNAL, "PROTOCOL", "the token doesn't say when it ends"));
         };
         let life = current.left();
-        // The wall clock counts, and timers stand still while the machine is suspended: so it is
-        // looked at often.
+        // Tokens expire by the wall clock, but timers pause while the machine is suspended. So the
+        // loop polls the clock instead of sleeping once.
         let look = (life / 20).clamp(RENEWAL_LOOK_MIN, RENEWAL_LOOK_MAX);
         while current.left() > life / 3 {
             tokio::time::sleep(look).await;
@@ -307,7 +307,7 @@ fn until_words(until_wall_ms: Option<u64>) -> String {
     until_wall_ms.map_or_else(String::new, |until| format!(", until {}", wall_time(until)))
 }
 
-/// Shows who asks.
+/// Shows the current user and its roles.
 pub async fn who_am_i(context: &Context) -> Done {
     let me = context.client.access().who_am_i().await?;
     let until = context.login.token().filter(|token| token.user == me.principal).map(|token| token.until_wall_ms);
@@ -336,7 +336,7 @@ fn who_line(me: &WhoAmI) -> String {
     format!("{name}{roles}{rules}")
 }
 
-/// Says whether somebody may do something.
+/// Checks whether a user has a permission.
 pub async fn can(context: &Context, args: CanArgs) -> Done {
     let keys = keys_of(args.key.as_deref().unwrap_or(OsStr::new("*")));
     let allowed = context.client.access().can(&args.who, rights_of(args.verb), keys).await?;
@@ -346,7 +346,7 @@ pub async fn can(context: &Context, args: CanArgs) -> Done {
     Ok(if allowed { exit::DONE } else { exit::NO })
 }
 
-/// The password from its file, from standard input, or as it is typed; a new one is typed twice.
+/// Reads the password from its file, standard input or a prompt. A new one is prompted for twice.
 pub fn read_password(args: &PasswordArgs, name: &str, new: bool) -> Result<String, Failure> {
     let file = args.password_file.as_deref();
     let password = read_secret(file, &format!("Password of {}", escape(name.as_bytes())))?;

@@ -1,9 +1,9 @@
-//! How the command of a `run` starts: `ringfence` starts itself again, under [`VERB`], and that
-//! becomes the command.
+//! Starts the command of a `run`: `ringfence` starts itself again with [`VERB`], and that process
+//! execs the command.
 //!
-//! The step between is there to ask the kernel to kill the command should `ringfence` be killed:
-//! then nobody would be left to stop it when the lock is lost. Only the process itself can ask for
-//! that, and the wish outlives `exec`.
+//! The extra step asks the kernel to kill the command if `ringfence` is killed. Otherwise nothing
+//! would stop the command when the lock is lost. Only the process itself can request this, and the
+//! setting survives `exec`.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::PermissionsExt;
@@ -14,13 +14,12 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::owner;
 
-/// The first argument of such a start; the second is the process that must still be the parent, the
-/// rest the command. It is no part of the command line that people see, help and completions
-/// included.
+/// The first argument of the extra step. The second is the expected parent's process id, and the
+/// rest is the command. It is hidden from help and completions.
 pub const VERB: &str = "__become";
 
-/// Becomes the command, if these arguments (without the program's name) ask for it. Comes back with
-/// a failure only if that can't be done.
+/// Execs the command if the arguments (without the program's name) ask for it. Returns `None` if
+/// they don't, and a failure if the command can't be executed.
 pub fn asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Failure> {
     if arguments.next()? != VERB {
         return None;
@@ -67,7 +66,7 @@ fn not_found(program: &OsStr) -> Failure {
         return failed(format!("the interpreter that `{name}` names in its first line was not found"))
             .next("fix that line; if the file has Windows line ends, save it with Unix line ends");
     }
-    // What follows the name may be secret, and this line goes into logs.
+    // Print only the name: the rest may be secret, and this message goes into logs.
     let end = text.find(|letter: char| letter == '=' || letter.is_whitespace()).unwrap_or(text.len());
     let (name, rest) = text.split_at(end);
     let (more, next) = match rest.chars().next() {

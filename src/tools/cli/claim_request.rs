@@ -47,7 +47,7 @@ pub struct Request<'a> {
     pub wait: Option<Duration>,
     pub priority: Option<u16>,
     pub yield_after: Option<Duration>,
-    /// Goes into the session's description.
+    /// The purpose that the session's description shows.
     pub purpose: String,
 }
 

@@ -39,8 +39,8 @@ pub async fn run(context: &Context, command: ClusterCommand) -> Done {
     Ok(exit::DONE)
 }
 
-/// A cluster that has grown may leave a founder able to found a second one. The change is done, so
-/// a status that can't be read is no failure.
+/// Warns if a founder of the grown cluster could found a second cluster. The membership change is
+/// already done, so a failure to read the status is ignored.
 async fn warn_of_unsafe_founders(context: &Context) {
     let Ok(status) = context.soon().cluster().status(false).await else { return };
     for member in &status.members {
@@ -150,7 +150,8 @@ fn is_quarantined(member: &MemberStatus) -> bool {
     member.alarms.iter().any(|alarm| alarm.kind == "quarantined")
 }
 
-/// A member that differs answers no fresh read, so it never reports that it has caught up.
+/// Whether the member's state differs from the others'. Such a member answers no fresh read, so it
+/// never reports that it has caught up.
 fn differs(member: &MemberStatus) -> bool {
     is_quarantined(member) || member.alarms.iter().any(|alarm| alarm.kind == "differs")
 }

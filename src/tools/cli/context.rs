@@ -1,4 +1,4 @@
-//! What every command works with: the client, and where results go.
+//! The client and the output that every command uses.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,29 +18,29 @@ use crate::tokens::Login;
 /// The result of a command: its exit code, or why it failed.
 pub type Done = Result<u8, Failure>;
 
-/// Longest look at a cluster that didn't answer, to say why. A member takes a second to ask the
-/// others.
+/// Timeout for the status request that explains why a cluster didn't answer. A member takes a
+/// second to ask the others.
 const LOOK_TIME_MAX: Duration = Duration::from_secs(2);
 const NO_LEADER_STEP: &str = "bring a majority of the members back: `ringfence cluster status` shows which are missing; \
                               reads with --stale are answered meanwhile";
 
 /// The client, and where results go.
 pub struct Context {
-    /// Not connected until the first request.
+    /// The client. It connects on the first request.
     pub client: Client,
     /// Where results go.
     pub output: Output,
-    /// As they were given, for commands that are started; with the scheme that is used.
+    /// The given endpoints with the scheme in use, to pass to child processes.
     pub endpoints: Endpoints,
-    /// As it was given, for the same.
+    /// The given TLS options, to pass to child processes.
     pub tls: TlsArgs,
-    /// As it was given, for the same.
+    /// The given credentials file, to pass to child processes.
     pub credentials: Option<PathBuf>,
-    /// As it was given.
+    /// The value of `--timeout`.
     pub timeout: Duration,
-    /// By which token the client says who this is.
+    /// The token that identifies the client.
     pub login: Login,
-    /// What the client was made of.
+    /// The builder of `client`, for creating more clients.
     builder: ClientBuilder,
     /// The cluster has answered before.
     answered: AtomicBool,
@@ -55,7 +55,7 @@ impl Context {
         let (endpoints, login) = (settings.urls(), Login { file: settings.token_file() });
         let mut builder =
             settings.builder()?.deadline(global.timeout).connect_timeout(global.timeout.min(Duration::from_secs(2)));
-        // As programs hand their trace on to those that they start.
+        // A parent process passes its trace context in this variable.
         if let Ok(trace) = std::env::var("TRACEPARENT") {
             builder = builder.traceparent(move || Some(trace.clone()));
         }
@@ -85,7 +85,7 @@ impl Context {
         self.answered.load(Ordering::Relaxed)
     }
 
-    /// The client of whoever has this token.
+    /// Builds a client that authenticates with this token.
     pub fn client_with(&self, token: &str) -> Result<Client, Failure> {
         Ok(self.builder.clone().credentials(Credentials::token(token)).build()?)
     }
@@ -95,12 +95,13 @@ impl Context {
         Ok(self.builder.clone().build()?)
     }
 
-    /// The client for a question that isn't worth a long wait.
+    /// Returns a client with a short deadline, for requests that aren't worth a long wait.
     pub fn soon(&self) -> Client {
         self.client.with_deadline(self.timeout.min(LOOK_TIME_MAX))
     }
 
-    /// The client for a read that is to be so fresh. Reads of keys say it in their own options.
+    /// Returns a client whose reads have the requested freshness. Key reads set it in their own
+    /// options.
     pub fn reading(&self, read: ReadArgs) -> Client {
         self.client.with_freshness(freshness(read))
     }
@@ -130,7 +131,7 @@ impl Context {
                 failure.message += &format!(" (node {} is cut off from the leader)", status.answered_by);
             }
             Ok(status) if status.leader.is_none() || !has_majority(&status) => {
-                // One that was cut off may still take itself for the leader.
+                // An isolated member may still believe that it is the leader.
                 let lacks = if has_majority(&status) { "leader" } else { "majority" };
                 failure.message += &format!(" (the cluster has no {lacks}, {})", reachable(&status));
                 if failure.code == exit::UNAVAILABLE {
@@ -166,7 +167,7 @@ pub fn freshness(read: ReadArgs) -> Freshness {
 }
 
 impl From<SettingsError> for Failure {
-    /// Names the flags, which the client's own messages don't know.
+    /// Rewords the error with the CLI's flags, which the client library doesn't know.
     fn from(error: SettingsError) -> Self {
         match error {
             SettingsError::HttpsWithoutCa => Self::usage(

@@ -17,7 +17,7 @@ use crate::owner::program;
 use crate::shapes;
 use crate::surroundings;
 
-/// Does one of the commands.
+/// Runs an `elect` subcommand.
 pub async fn run(context: &Context, command: ElectCommand) -> Done {
     match command {
         ElectCommand::Run(args) => run_as_leader(context, args).await,
@@ -83,7 +83,7 @@ async fn proclaim(context: &Context, args: ProclaimArgs) -> Done {
     Ok(exit::DONE)
 }
 
-/// Prints leaders until there were enough, or nobody reads them any more.
+/// Prints each leader until `count` is reached or standard output is closed.
 async fn observe(context: &Context, name: &str, count: Option<u64>) -> Done {
     tokio::select! {
         biased;

@@ -1,5 +1,5 @@
-//! Failures as people and scripts see them: one line that says what, one that says what to do next,
-//! an exit code.
+//! Failures as users and scripts see them: a one-line message, a suggested next step and an exit
+//! code.
 
 use crate::exit;
 
@@ -10,7 +10,7 @@ pub struct Failure {
     pub code: u8,
     /// A stable upper-case name, for `--json`.
     pub reason: String,
-    /// One line.
+    /// The message, on one line.
     pub message: String,
     /// The reader's next step.
     pub next: String,
@@ -38,13 +38,14 @@ impl Failure {
         Self::new(exit::IO, "IO", format!("{what}: {error}"))
     }
 
-    /// The same with a next step that fits better.
+    /// Replaces the suggested next step.
     pub fn next(mut self, next: impl Into<String>) -> Self {
         self.next = next.into();
         self
     }
 
-    /// Nobody reads standard output any more. No fault of this program: it ends without a word.
+    /// Whether the reader of standard output has gone. That isn't an error, so the program exits
+    /// silently.
     pub fn is_closed_output(&self) -> bool {
         self.reason == CLOSED_OUTPUT
     }

@@ -16,7 +16,8 @@ use crate::failure::Failure;
 use crate::output::{Object, Table, escape};
 use crate::signals::{Signals, exit_code};
 
-/// Well above the limit for a record, whose own check says more.
+/// Maximum size of a route file. It is well above a record's limit, whose check gives a better
+/// message.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const DRAIN_DEFAULT: Duration = Duration::from_secs(1);
 
@@ -91,7 +92,7 @@ fn options(args: &GatewayArgs) -> Result<GatewayOptions, Failure> {
     })
 }
 
-/// Also returns the bound address, which differs from the given one for port 0.
+/// Binds a listener. Also returns the bound address, which differs from the given one for port 0.
 async fn bind(option: &str, address: &str) -> Result<(TcpListener, String), Failure> {
     let failed = |error| {
         Failure::io(&format!("{option} {address:?}"), &error)

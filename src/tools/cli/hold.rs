@@ -47,8 +47,8 @@ impl End {
     }
 }
 
-/// Claims, and waits for the grant. A signal ends the wait and withdraws the claim. An outage
-/// doesn't: see [`waiting`].
+/// Makes a claim and waits for the grant. A signal ends the wait and withdraws the claim. The wait
+/// continues through an outage: see [`waiting`].
 pub async fn acquire(context: &Context, signals: &mut Signals, request: &Request<'_>) -> Result<Held, Failure> {
     let (session, guard) = waiting::granted(context, signals, request).await?;
     let (max_hold, yield_after) = (request.lease.max_hold, request.yield_after);
@@ -105,7 +105,7 @@ impl Held {
         pending().await
     }
 
-    /// Resolves shortly before the lease runs out that remains after `--max-hold`.
+    /// Resolves once `--max-hold` has passed and the remaining lease is about to run out.
     async fn lease_ending(&self) {
         let Some(limit) = self.max_hold else { return pending().await };
         sleep(limit.saturating_sub(self.granted.elapsed())).await;
@@ -142,7 +142,7 @@ impl Held {
     /// The claim was lost before.
     pub async fn give_up(self, output: Output) -> Result<(), Failure> {
         let Self { noun, words, session, guard, .. } = self;
-        // When its TTL has passed there is nothing left to give up.
+        // Wait at most one TTL. After that, the claim has expired anyway.
         let ttl = session.ttl();
         let given = tokio::time::timeout(ttl, release(guard, &session)).await;
         match given.unwrap_or_else(|_| Err(Error::Timeout { message: "release".to_owned() })) {
@@ -160,9 +160,9 @@ impl Held {
         }
     }
 
-    /// Leaves it to its TTL: nobody renews it, nobody gives it up.
+    /// Lets the claim expire with its TTL, without renewing or releasing it.
     pub fn leave(self) {
-        // Their destructors would give it up.
+        // The destructors would release the claim.
         std::mem::forget(self.guard);
         std::mem::forget(self.session);
     }
@@ -197,7 +197,8 @@ pub async fn run_command(context: &Context, request: &Request<'_>, args: &RunArg
     let mut lost = None;
     loop {
         let held = match (acquire(context, &mut signals, request).await, lost) {
-            // The loss says more than the end of the wait after it.
+            // Report the lost leadership, which is more useful than the failure of the wait after
+            // it.
             (Err(failure), Some(lost)) if [exit::NOT_GRANTED, exit::UNAVAILABLE].contains(&failure.code) => {
                 return Err(lost);
             }

@@ -10,9 +10,9 @@ use crate::kv::bytes_of;
 use crate::output::{Object, Table};
 use crate::shapes;
 
-/// Keys asked for at once; also the most that a member answers.
+/// Keys per request, which is also the most that a member returns.
 const PAGE: u32 = 10_000;
-/// Above every key, which is 4096 bytes at most, but one.
+/// Maximum length of a key. This many `0xff` bytes sort after every other key.
 const KEY_BYTES_MAX: usize = 4096;
 
 /// Lists keys.
@@ -35,8 +35,8 @@ pub async fn run(context: &Context, args: ListArgs) -> Done {
             print(context, &range, args.keys_only, first)?;
         }
         wanted = wanted.saturating_sub(range.kvs.len() as u64);
-        // Further pages are of the same revision: what changes meanwhile is neither doubled nor
-        // missing.
+        // Read further pages at the same revision, so that concurrent changes neither repeat nor
+        // skip keys.
         revision = if revision == 0 { range.revision } else { revision };
         first = false;
         match range.kvs.last() {
@@ -48,7 +48,7 @@ pub async fn run(context: &Context, args: ListArgs) -> Done {
     Ok(exit::DONE)
 }
 
-/// Pages follow each other in the order of keys alone.
+/// The failure for a sorted listing that exceeds one page. Paging works only in key order.
 fn no_more_sorted() -> Failure {
     let message = "there are more keys than one answer holds; these are the first by --sort";
     Failure::new(exit::REFUSED, "LIMIT_EXCEEDED", message)
@@ -87,7 +87,7 @@ fn print(context: &Context, range: &RangeResult, keys_only: bool, first: bool) -
     output.rows(&range.kvs, |kv: &KeyValue| shapes::key(kv), &Table { header, row }, "no such keys")
 }
 
-/// A key as a row, on which a claim is known as one.
+/// Formats a key as a table row, and marks claims.
 fn row(kv: &KeyValue) -> Vec<String> {
     let mut cells = shapes::key_row(kv);
     if let Some(value) = cells.last_mut().filter(|_| kv.claim) {
@@ -127,7 +127,7 @@ impl Selection {
         }
     }
 
-    /// What is left after a page that ended with this key.
+    /// Returns the selection that remains after a page that ended with this key.
     fn after(self, last: &[u8], reverse: bool) -> Result<Self, Failure> {
         let (start, end) = match self {
             Self::Children(_) => {

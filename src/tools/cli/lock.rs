@@ -19,10 +19,10 @@ use crate::shapes;
 use crate::signals::Signals;
 use crate::surroundings;
 
-/// Names asked for at once; also the most that a member answers.
+/// Names per request, which is also the most that a member returns.
 const PAGE: u32 = 1000;
 
-/// Does one of the commands.
+/// Runs a `lock` subcommand.
 pub async fn run(context: &Context, command: LockCommand) -> Done {
     match command {
         LockCommand::Run(args) => run_under(context, args).await,
@@ -113,14 +113,14 @@ fn announce(context: &Context, request: &Request<'_>, held: &Held, keep: KeepArg
     Ok(())
 }
 
-/// Ready at the end of standard input, if that is wanted.
+/// Resolves at the end of standard input if `wanted`, and otherwise never.
 async fn stdin_ended(wanted: bool) {
     if !wanted {
         return std::future::pending().await;
     }
     let (sender, receiver) = tokio::sync::oneshot::channel::<()>();
-    // A thread of its own: one that reads can't be stopped, and the runtime would wait for one of
-    // its own at the end.
+    // Use a dedicated thread: a blocking read can't be cancelled, and the runtime would wait for
+    // its own threads at shutdown.
     std::thread::spawn(move || {
         let _ = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
         drop(sender);
@@ -247,7 +247,7 @@ async fn validate(context: &Context, name: &str, token: u64, read: ReadArgs) -> 
     Ok(if answer.owner { exit::DONE } else { exit::NO })
 }
 
-/// Gives claims up; of locks and of elections.
+/// Releases claims of locks or elections.
 pub async fn release(context: &Context, args: ReleaseArgs) -> Done {
     let locks = context.client.locks();
     let (name, reason) = (args.claim.name, args.reason.unwrap_or_default());

@@ -1,21 +1,22 @@
 //! `ringfence`: coordination from the shell.
 //!
-//! The way of a command: `args` reads the command line into a tree of types, one file for each
-//! noun; `main` makes a client (`context`) and hands both to the noun's module (`kv`, `kv_list`,
-//! `watch`, `lock`, `once`, `elect`, `session`, `cluster`, `access`, `backup`, `import`, `bench`).
-//! That makes calls of the client and prints through `output`, in the shapes of `shapes`. What
-//! fails is a `failure`: one line, a next step (of errors of the cluster in `next_step`), and one
+//! `args` parses the command line into a tree of types, with one file per top-level command. `main`
+//! creates a client (`context`) and passes both to the command's module (`kv`, `kv_list`, `watch`,
+//! `lock`, `once`, `elect`, `session`, `cluster`, `access`, `backup`, `import`, `bench`). That
+//! module calls the client and prints through `output`, using the JSON objects in `shapes`. An
+//! error is a `failure`: one line, a next step (from `next_step` for the cluster's errors), and one
 //! of the codes in `exit`.
 //!
-//! Commands that hold something go through `hold`, which has it from `waiting`, under the name of
-//! an `owner`, and those that run a program under it through `run`, which starts it by way of
-//! `become_command`, passes `signals` on, lends it the `terminal`, collects its `orphans`, and ends
-//! all of it when the claim is lost. The program finds the claim in its `surroundings`.
+//! Commands that hold a claim use `hold`, which acquires it through `waiting`, under the name of an
+//! `owner`. Commands that run a program under the claim also use `run`. It starts the program
+//! through `become_command`, forwards `signals`, lends it the `terminal`, reaps its `orphans`, and
+//! stops all its processes when the claim is lost. The program finds the claim in its environment
+//! (`surroundings`).
 //!
-//! `tokens` keeps what `login` gets, for the commands after it.
+//! `tokens` stores the token from `login` for later commands.
 //!
-//! `values` reads what people type: durations, numbers, sessions' ids. Transactions are read by
-//! `txn_syntax` from arguments and by `txn_json` from JSON.
+//! `values` parses user input: durations, numbers and session ids. `txn_syntax` parses transactions
+//! from arguments, and `txn_json` from JSON.
 
 mod access;
 mod args;
@@ -108,7 +109,7 @@ fn run(cli: Cli) -> Done {
         .build()
         .map_err(|error| Failure::io("the runtime can't be started", &error))?;
     let done = runtime.block_on(dispatch(cli));
-    // What still runs in the background has no one left to report to.
+    // Don't wait for background tasks: nothing needs their results any more.
     runtime.shutdown_background();
     done
 }
@@ -199,7 +200,7 @@ fn usage(error: &clap::Error) -> u8 {
         let failure = Failure::usage(one_line(&error.to_string()));
         Output::new(true).failure(&failure.next("`ringfence help` explains the commands"));
     } else {
-        // Nobody to tell if that fails.
+        // If printing fails, there is nowhere to report it.
         let _ = error.print();
     }
     u8::try_from(error.exit_code()).unwrap_or(exit::USAGE)

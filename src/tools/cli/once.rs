@@ -1,4 +1,4 @@
-//! Once in a fleet: a command that runs to success once, whichever machine comes first.
+//! `ringfence once`: runs a command until it has succeeded once, on any machine of a fleet.
 
 use std::time::Duration;
 
@@ -18,8 +18,7 @@ use crate::run::Ended;
 use crate::signals::{Signals, exit_code};
 use crate::surroundings;
 
-/// How long a program that is asked to end still tries to tell the cluster that the command has
-/// succeeded.
+/// How long this program keeps trying to record the command's success after a termination signal.
 const LAST_TRY: Duration = Duration::from_secs(2);
 
 /// Runs the command, unless it has succeeded before.
@@ -28,7 +27,8 @@ pub async fn run(context: &Context, args: OnceArgs) -> Done {
     let request = Request::new(Noun::Run, &args.name, args.hold, program(&args.run.command));
     let Some((held, run)) = begin(context, &mut signals, &request, &args).await? else { return Ok(exit::DONE) };
     let ended = held.run(context, &args.run, surroundings::LOCK, &mut signals).await;
-    // A service manager signals the command too, which may end before this program has looked.
+    // Drain pending signals. A service manager signals the command too, which may exit before this
+    // program has seen its own signal.
     while signals.next().now_or_never().is_some() {}
     let code = match ended {
         Ok(Ended::Exited(exit::DONE)) if signals.asked_to_end() => Err(cut_short(&args)),
@@ -44,19 +44,20 @@ pub async fn run(context: &Context, args: OnceArgs) -> Done {
         }
         Err(failure) => Err(failure),
     };
-    // At once, so that the next caller doesn't wait.
+    // Release right away, so that the next caller doesn't have to wait.
     let (_, given) = tokio::join!(run.give_up(), held.give_up(context.output));
     code.and_then(|code| given.map(|()| code))
 }
 
-/// Many programs exit with 0 when they are asked to end, although their work isn't done.
+/// The failure for a command that exited with 0 after a termination signal. Many programs do that
+/// although their work isn't done.
 fn cut_short(args: &OnceArgs) -> Failure {
     let name = escape(args.name.as_bytes());
     let message = format!("the command of `{name}` was asked to end, so its exit code 0 doesn't count as a success");
     Failure::new(exit_code(Signal::SIGTERM as i32), "INTERRUPTED", message).next("the next caller runs it again")
 }
 
-/// Waits for the turn of this caller. `None`: the run has succeeded before, which is told.
+/// Waits for this caller's turn. If the run has already succeeded, reports that and returns `None`.
 async fn begin(
     context: &Context,
     signals: &mut Signals,
@@ -64,7 +65,8 @@ async fn begin(
     args: &OnceArgs,
 ) -> Result<Option<(Held, OnceRun)>, Failure> {
     let once = context.client.once(&args.name).keep(args.keep);
-    // Callers that come later need no lock for this. In an outage they wait as the others do.
+    // Check first whether the run has finished, which needs no lock. In an outage, go on to wait
+    // for the lock.
     let soon = context.soon().once(&args.name);
     let looked = tokio::select! {
         biased;
@@ -110,7 +112,7 @@ async fn finish(context: &Context, signals: &mut Signals, args: &OnceArgs, held:
     let name = escape(args.name.as_bytes());
     let failure = match finished {
         Ok(()) => {
-            // The run has succeeded, whatever becomes of the lock now.
+            // The success is recorded, so a failed release doesn't matter.
             let _ = held.give_up(context.output).await;
             return Ok(exit::DONE);
         }

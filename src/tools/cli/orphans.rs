@@ -1,8 +1,7 @@
-//! Dead processes that nobody else collects, and that would stay zombies for as long as this
-//! program runs.
+//! Reaps orphaned processes, which would otherwise stay zombies for as long as this program runs.
 //!
-//! Orphans of a `run`'s command fall to this program, since it asks for them; as the first process
-//! of a container it gets everybody's.
+//! This program is the subreaper for a `run`'s command, so it inherits the command's orphans. As
+//! PID 1 of a container, it inherits all orphans.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -16,17 +15,15 @@ fn commands() -> MutexGuard<'static, Vec<Pid>> {
     COMMANDS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Asks that processes whose parents have died fall to this program. Otherwise they fall to the
-/// first process of the system, and in many containers that collects nobody: then the command's
-/// group would never look empty.
+/// Makes this program the subreaper of its descendants. Otherwise orphans go to PID 1, which in
+/// many containers doesn't reap them, so the command's group would never look empty.
 pub fn adopt() {
-    // Where that can't be had, the wait for the group is bounded all the same.
+    // If this fails or isn't supported, the wait for the group is still bounded.
     #[cfg(target_os = "linux")]
     let _ = nix::sys::prctl::set_child_subreaper(true);
 }
 
-/// From now on this child's exit status is left to who waits for it. To be called before anything
-/// else can run.
+/// Stops the reaper from taking this child's exit status. Call it before any other task can run.
 pub fn leave_to_its_parent(command: Pid) {
     commands().push(command);
 }
@@ -36,19 +33,19 @@ pub fn forget(command: Pid) {
     commands().retain(|known| *known != command);
 }
 
-/// Collects those that are dead now.
+/// Reaps the orphans that have exited.
 pub fn collect() {
     let look = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
     while let Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, ..)) = waitid(Id::All, look) {
-        // The command hides those that died after it only until its own status is taken, which is
-        // at once.
+        // An exited command hides later zombies only until `run` takes its status, which it does at
+        // once.
         if commands().contains(&pid) || waitpid(pid, Some(WaitPidFlag::WNOHANG)).is_err() {
             return;
         }
     }
 }
 
-/// Collects them whenever one dies.
+/// Reaps orphans whenever a child exits.
 pub async fn collect_always() {
     let Ok(mut deaths) = signal(SignalKind::child()) else {
         return;

@@ -1,4 +1,4 @@
-//! What is printed: aligned tables for people, one JSON object a line for programs.
+//! Prints results: aligned tables for people, or one JSON object per line for programs.
 
 use std::io::{IsTerminal, Write};
 use std::os::fd::AsFd;
@@ -45,13 +45,13 @@ impl Output {
         out.write_all(bytes).and_then(|()| out.flush()).map_err(|error| Failure::output(&error))
     }
 
-    /// The object for programs, the line for people.
+    /// Prints the object with `--json`, and otherwise the line.
     pub fn either(self, object: impl FnOnce() -> Object, line: impl FnOnce() -> String) -> Result<(), Failure> {
         if self.json { self.object(object()) } else { self.line(&line()) }
     }
 
-    /// Rows as objects for programs, as an aligned table for people. Without rows people get the
-    /// sentence `empty` on standard error, so that a pipe gets nothing.
+    /// Prints rows as objects with `--json`, and otherwise as an aligned table. An empty table
+    /// prints `empty` on standard error instead, so that a pipe gets nothing.
     pub fn rows<T>(
         self,
         rows: &[T],
@@ -81,45 +81,45 @@ impl Output {
         } else {
             format!("ringfence: {}\n  next: {}", failure.message, failure.next)
         };
-        // Standard error is the last place to complain to.
+        // If standard error fails, there is nowhere left to report it.
         let _ = writeln!(std::io::stderr().lock(), "{text}");
     }
 
-    /// Tells people on standard error what goes on. Programs (`--json`) and log files get nothing.
+    /// Prints a progress message on standard error, unless `--json` is set or it isn't a terminal.
     pub fn progress(self, message: &str) {
         if !self.json && std::io::stderr().is_terminal() {
             note(message);
         }
     }
 
-    /// Tells people on standard error, and in log files, what somebody should know. Programs
-    /// (`--json`) get nothing.
+    /// Prints a warning on standard error, even if it isn't a terminal. Prints nothing with
+    /// `--json`.
     pub fn warn(self, message: &str) {
         if !self.json {
             note(&format!("ringfence: {message}"));
         }
     }
 
-    /// As [`Output::progress`], on one line that is written over each time; empty: nothing is left
-    /// of it.
+    /// Like [`Output::progress`], but overwrites the same line each time. An empty message clears
+    /// it.
     pub fn progress_line(self, message: &str) {
         if !self.json && std::io::stderr().is_terminal() {
             let mut err = std::io::stderr().lock();
-            // To the beginning of the line, and clear it.
+            // Return to the start of the line, and clear it.
             let _ = write!(err, "\r\x1b[K{message}").and_then(|()| err.flush());
         }
     }
 }
 
-/// Waits until nobody reads standard output any more: `ringfence watch | head -1` shall end when
-/// `head` has, and not with the next event only. Never ready where standard output is a file.
+/// Waits until standard output has no reader, so that `ringfence watch | head -1` ends when `head`
+/// does, not at the next event. Never resolves if standard output is a file.
 pub async fn reader_gone() {
     let (sender, receiver) = tokio::sync::oneshot::channel::<()>();
-    // A thread of its own: one that polls can't be stopped, and the runtime would wait for one of
-    // its own at the end.
+    // Use a dedicated thread: a blocking poll can't be cancelled, and the runtime would wait for
+    // its own threads at shutdown.
     std::thread::spawn(move || {
         let stdout = std::io::stdout();
-        // An error and a hang-up are told without being asked for.
+        // `poll` reports errors and hang-ups even without flags.
         let mut watched = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
         while poll(&mut watched, PollTimeout::NONE) == Err(Errno::EINTR) {}
         drop(sender);
@@ -187,7 +187,7 @@ impl Object {
         self.field(name, items.map(Value::from).collect::<Vec<_>>())
     }
 
-    /// All on one line.
+    /// Serializes the object on one line.
     pub fn to_line(&self) -> String {
         // Maps with string keys always serialize.
         serde_json::to_string(&self.0).unwrap_or_default()
@@ -223,7 +223,7 @@ pub fn wall_time(ms: u64) -> String {
     }
     let time = std::time::UNIX_EPOCH.checked_add(std::time::Duration::from_millis(ms));
     match time {
-        // Later than the year 9999 the formatter gives up, and so do people.
+        // The formatter can't handle years after 9999.
         Some(time) if ms < 253_402_300_800_000 => humantime::format_rfc3339_seconds(time).to_string(),
         _ => format!("{ms}ms"),
     }

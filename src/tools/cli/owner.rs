@@ -1,16 +1,15 @@
-//! Describes an owner for `session list` and `lock show`, which any client can read. So they say
-//! which host, process and program it is, and nothing else of what was typed, which may hold
-//! passwords.
+//! Describes an owner for `session list` and `lock show`. Any client can read the description, so
+//! it names only the host, process and program. The rest of the command line may hold passwords.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
 use crate::output::escape;
 
-/// Bytes that the cluster takes.
+/// The cluster's limit for an owner's description, in bytes.
 const OWNER_BYTES_MAX: usize = 256;
 
-/// This process, and what it is for.
+/// Describes this process and its purpose.
 pub fn owner(purpose: &str) -> String {
     let host = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok()).unwrap_or_default();
     let text = escape(format!("{host} ringfence[{}]: {purpose}", std::process::id()).as_bytes());
@@ -18,15 +17,15 @@ pub fn owner(purpose: &str) -> String {
     text.get(..end).unwrap_or_default().to_owned()
 }
 
-/// The name of the program that a command starts. A first word that isn't the file of a program may
-/// be a whole command line in quotes, or a variable's assignment: nothing of it is told.
+/// Returns the name of the program that a command starts. A first word that isn't a program's file
+/// isn't revealed, since it may be a quoted command line or a variable assignment.
 pub fn program(command: &[OsString]) -> String {
     let file = command.first().and_then(|word| file(word));
     let name = file.as_deref().and_then(Path::file_name);
     name.map_or_else(|| "a command".to_owned(), |name| name.to_string_lossy().into_owned())
 }
 
-/// The file that a command's first word means.
+/// Resolves a command's first word to a file, searching `PATH` if it has no slash.
 pub fn file(word: &OsStr) -> Option<PathBuf> {
     let folders = if word.as_encoded_bytes().contains(&b'/') { None } else { std::env::var_os("PATH") };
     let folders = folders.unwrap_or_default();

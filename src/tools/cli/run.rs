@@ -1,4 +1,4 @@
-//! The command of `lock run`, `elect run` and `shards run`: started, watched, and ended as a whole.
+//! Starts, supervises and stops the process group of `lock run`, `elect run` and `shards run`.
 
 use std::ffi::OsStr;
 use std::future::pending;
@@ -23,27 +23,25 @@ use crate::orphans;
 use crate::signals::{self, Signals, exit_code};
 use crate::terminal::{Stop, Terminal};
 
-/// How often it is looked whether the last process of a group has ended. The system doesn't say
-/// when.
+/// Interval for polling whether a process group is empty. The system sends no notification.
 const GROUP_POLL: Duration = Duration::from_millis(20);
-/// How often it is looked whether a shell has given this program the terminal. It doesn't say so
-/// either.
+/// Interval for polling whether a shell has given this program the terminal. The system sends no
+/// notification.
 const TERMINAL_POLL: Duration = Duration::from_millis(200);
-/// After this program was stopped, the command is resumed so much later: a loss or a signal that
-/// came meanwhile is seen before.
+/// Delay before resuming the command after this program was suspended, so that a loss or a signal
+/// from that time is seen first.
 const RESUME_DELAY: Duration = Duration::from_millis(10);
 
 /// How a command ended.
 pub enum Ended<L> {
-    /// By itself, with this exit code.
+    /// The command exited by itself, with this code.
     Exited(u8),
-    /// It was stopped, because what it needed was lost.
+    /// This program stopped the command because its claim was lost.
     Lost(L),
 }
 
-/// Runs a command in a process group of its own until it ends or `lost` is ready, and then sees to
-/// it that nothing of the group is left: TERM, and after the grace KILL. Signals that reach this
-/// program are passed on to the group.
+/// Runs a command in its own process group until it exits or `lost` resolves. Then stops the rest
+/// of the group with TERM, and with KILL after the grace period. Forwards signals to the group.
 pub async fn run<L>(
     args: &RunArgs,
     environment: &[(&str, String)],
@@ -86,7 +84,8 @@ pub async fn run_with_deadline<L>(
                 resumed = false;
             }
             _ = children.recv() => match terminal.as_mut().map_or(Stop::None, |terminal| terminal.follow_stop(group.0)) {
-                // It went on to read instead of ending, and nobody may ever give it the terminal.
+                // The command tried to read the terminal instead of exiting, and may never get it.
+                // Stop waiting.
                 Stop::WaitsForTerminal if asked_to_end => break None,
                 Stop::Resumed => resumed = true,
                 _ => {}
@@ -164,13 +163,12 @@ fn spawn(args: &RunArgs, environment: &[(&str, String)], input: Stdio) -> Result
     }
 }
 
-/// This program's file, on Linux also after it was replaced on disk.
+/// Returns the path of this program. On Linux, it works even after the file was replaced on disk.
 fn this_program() -> std::io::Result<std::path::PathBuf> {
     if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() }
 }
 
-/// The exit code of a command that has ended. One that couldn't be ended was killed for all that is
-/// known.
+/// Returns a command's exit code. A command that still hasn't exited is reported as killed.
 fn code(status: std::io::Result<Option<ExitStatus>>) -> Result<u8, Failure> {
     let Some(status) = status.map_err(|error| Failure::io("waiting for the command", &error))? else {
         return Ok(exit_code(Signal::SIGKILL as i32));
@@ -197,14 +195,15 @@ impl Group {
         let _ = killpg(self.0, signal);
     }
 
-    /// A stopped process obeys nothing but KILL before it is resumed.
+    /// Sends a signal and then CONT, since a stopped process reacts only to KILL until it is
+    /// resumed.
     fn send_even_if_stopped(&self, signal: Signal) {
         self.send(signal);
         self.send(Signal::SIGCONT);
     }
 
     fn is_empty(&self) -> bool {
-        // The dead count as members until they are collected.
+        // Zombies count as members of the group until they are reaped.
         orphans::collect();
         killpg(self.0, None) == Err(Errno::ESRCH)
     }
@@ -222,14 +221,14 @@ impl Group {
         };
         if !has_ended {
             self.send(Signal::SIGKILL);
-            // Bounded: what the kernel can't end now, a process on a dead disk, must not keep the
+            // Limit the wait: an unkillable process, such as one on a dead disk, must not keep the
             // lock.
             let _ = tokio::time::timeout(Duration::from_secs(1), self.emptied(child)).await;
         }
     }
 
     async fn emptied(&self, child: &mut Child) {
-        // The error says that it was collected before.
+        // An error means that the child was already reaped.
         let _ = child.wait().await;
         while !self.is_empty() {
             tokio::time::sleep(GROUP_POLL).await;

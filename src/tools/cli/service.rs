@@ -21,7 +21,7 @@ const STARTING_INTERVAL: Duration = Duration::from_millis(100);
 /// A command that isn't ready by then gets a warning.
 const STARTING_TIME: Duration = Duration::from_secs(5);
 
-/// Runs one verb.
+/// Runs a `service` subcommand.
 pub async fn run(context: &Context, command: ServiceCommand) -> Done {
     match command {
         ServiceCommand::Run(args) => run_registered(context, args).await,

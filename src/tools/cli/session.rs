@@ -10,10 +10,10 @@ use crate::context::{Context, Done};
 use crate::exit;
 use crate::output::{Object, Table, duration, escape, session_hex, wall_time};
 
-/// Sessions asked for at once; also the most that a member answers.
+/// Sessions per request, which is also the most that a member returns.
 const PAGE: u32 = 1000;
 
-/// Does one of the commands.
+/// Runs a `session` subcommand.
 pub async fn run(context: &Context, command: SessionCommand) -> Done {
     match command {
         SessionCommand::List { read } => list(context, read).await,

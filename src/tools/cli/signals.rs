@@ -14,8 +14,8 @@ use crate::failure::Failure;
 const CAUGHT: [Signal; 6] =
     [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT, Signal::SIGUSR1, Signal::SIGUSR2];
 
-/// Lets all signals through: whoever started this program may have left some blocked, and then
-/// nobody could end it.
+/// Unblocks all signals. The parent may have left some blocked, so that they couldn't end this
+/// program.
 pub fn unblock() {
     let _ = SigSet::all().thread_unblock();
 }
@@ -35,9 +35,9 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Starts catching. A hang-up stays ignored where it was (`nohup`). The others don't: shells
-    /// without job control start each background job with SIGINT ignored, and what holds a lock
-    /// must be easy to end.
+    /// Starts catching signals. SIGHUP stays ignored if it was (`nohup`). The others are always
+    /// caught: shells without job control start background jobs with SIGINT ignored, and a lock's
+    /// holder must be easy to stop.
     pub fn new() -> Result<Self, Failure> {
         let ignored = ignored();
         let mut streams = Vec::with_capacity(CAUGHT.len());
@@ -58,7 +58,7 @@ impl Signals {
         self
     }
 
-    /// The next one that arrives. Cancel safe.
+    /// Returns the next signal. Cancel safe.
     pub async fn next(&mut self) -> Signal {
         loop {
             if let Some((delayed, until)) = self.delayed {
@@ -84,17 +84,17 @@ impl Signals {
             Poll::Pending
         })
         .await;
-        // A hang-up tells many programs to read their settings again.
+        // SIGHUP doesn't count, because many programs reload their settings on it.
         self.asked_to_end |= asks_to_end(signal) && signal != Signal::SIGHUP;
         signal
     }
 
-    /// Whether one has arrived that asks this program to end.
+    /// Whether a signal has asked this program to end.
     pub fn asked_to_end(&self) -> bool {
         self.asked_to_end
     }
 
-    /// The next one that asks this program itself to end. Cancel safe.
+    /// Returns the next signal that asks this program to end. Cancel safe.
     pub async fn next_end(&mut self) -> Signal {
         loop {
             let signal = self.next().await;
@@ -105,8 +105,8 @@ impl Signals {
     }
 }
 
-/// Ready with an exit code when the first process of a container is asked to end. Signals without a
-/// handler end any other process, and don't reach that one.
+/// Resolves with an exit code if this program is PID 1 of a container and gets a termination
+/// signal. Signals without a handler end any other process, but never reach PID 1.
 pub async fn end_first_process() -> u8 {
     if std::process::id() == 1
         && let Ok(mut signals) = Signals::new()

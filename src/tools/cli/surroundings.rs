@@ -1,9 +1,9 @@
-//! What a `run` tells its command about the claim that it holds, and what a `ringfence` within that
-//! command takes from there.
+//! The environment variables through which `run` describes its claim to its command, and from which
+//! a nested `ringfence` reads it.
 //!
-//! The variables belong together: token and session count for the name that they were set for, and
-//! for no other. In a `run` within a `run` they tell of the inner one; the outer ones are kept in
-//! [`CLAIMS`], so that a command finds whichever claim it names.
+//! The token and the session apply only to the name that they were set with. In nested `run`s they
+//! describe the innermost claim. [`CLAIMS`] keeps the outer ones, so that a command finds any claim
+//! that it names.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output::session_hex;
 use crate::values::{any_number, bare, session_id};
 
-/// The name, of a lock and of an election.
+/// The variables for the name of a lock and of an election.
 pub const LOCK: &str = "RINGFENCE_LOCK";
 pub const ELECTION: &str = "RINGFENCE_ELECTION";
 const TOKEN: &str = "RINGFENCE_TOKEN";
@@ -51,7 +51,7 @@ pub fn set_variables(variable: &'static str, session: u64, set: &[(String, u64)]
     ]
 }
 
-/// Either may be unknown.
+/// A session id and a token. Either may be unknown.
 type SessionAndToken = (Option<u64>, Option<u64>);
 
 type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -60,8 +60,8 @@ fn outer(environment: Environment<'_>) -> Vec<Surrounding> {
     environment(CLAIMS).and_then(|claims| serde_json::from_str(&claims).ok()).unwrap_or_default()
 }
 
-/// Which session and which token a command means that names a claim, and may name one of the two,
-/// or both. What isn't given is taken from the surroundings, where that belongs to the same claim.
+/// Completes the session and the token of the claim to `name`. A missing one is taken from the
+/// environment, if that describes the same claim.
 pub fn complete(name: &str, session: Option<u64>, token: Option<u64>) -> Result<SessionAndToken, Failure> {
     complete_from(&|name| std::env::var(name).ok(), name, session, token)
 }
@@ -96,7 +96,7 @@ fn around(environment: Environment<'_>, name: &str) -> Result<Vec<SessionAndToke
     let told = |claim: &Surrounding| (session_id(&claim.session).ok(), Some(claim.token));
     let mut around: Vec<_> = claims.iter().filter(|claim| claim.name == name).map(told).collect();
     let names: Vec<_> = [LOCK, ELECTION].into_iter().filter_map(variable).collect();
-    // Set by hand they may tell of any claim, or of this one.
+    // Variables that were set by hand apply if they name no claim, or this one.
     if names.is_empty() || names.iter().any(|known| known == name) {
         let innermost = (read(SESSION, session_id)?, read(TOKEN, any_number)?);
         if claims.last().is_none_or(|last| told(last) != innermost) {

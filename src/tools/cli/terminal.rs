@@ -20,14 +20,15 @@ pub struct Terminal {
     lent: bool,
 }
 
-/// What became of a command that was stopped.
+/// The outcome of checking whether the command was stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stop {
-    /// It isn't stopped, or somebody meant it to be.
+    /// The command isn't stopped, or was stopped on purpose.
     None,
-    /// It waits for the terminal, which others have.
+    /// The command waits for the terminal, which another process group has.
     WaitsForTerminal,
-    /// This program was stopped with it, and has been resumed. The command hasn't.
+    /// This program was stopped with the command and has been resumed. The command is still
+    /// stopped.
     Resumed,
 }
 
@@ -35,18 +36,19 @@ impl Terminal {
     /// The terminal, if there is one.
     pub fn controlling() -> Option<Self> {
         let terminal = File::open("/dev/tty").ok()?;
-        // Only for the controlling terminal this question has an answer.
+        // `tcgetpgrp` succeeds only if standard input is the controlling terminal.
         let wanted = tcgetpgrp(std::io::stdin()).is_ok();
         Some(Self { terminal, own: getpgrp(), wanted, lent: false })
     }
 
-    /// The command wants it, and may get it later.
+    /// Whether the command wants the terminal and doesn't have it yet.
     pub fn is_awaited(&self) -> bool {
         self.wanted && !self.lent
     }
 
-    /// Lends it to the command's group if that wants it and this program has it: from the start, or
-    /// since a shell's `fg`. The group is woken, should it have asked for the terminal before.
+    /// Lends the terminal to the command's group, if the command wants it and this program has it
+    /// (from the start, or since a shell's `fg`). Also resumes the group, in case it stopped to
+    /// wait for it.
     pub fn offer(&mut self, command: Pid) {
         if self.wanted && tcgetpgrp(&self.terminal) == Ok(self.own) {
             // Without a terminal the command still runs, it only can't read from it.
@@ -55,7 +57,7 @@ impl Terminal {
         }
     }
 
-    /// Takes it back, if it is lent.
+    /// Takes the terminal back if it is lent.
     pub fn take_back(&mut self) {
         if !std::mem::take(&mut self.lent) {
             return;
@@ -69,10 +71,10 @@ impl Terminal {
         }
     }
 
-    /// If the command was stopped while it had the terminal (Ctrl-Z), stops this program as well,
-    /// so that the shell can go on, and comes back when the shell resumes it. Meanwhile nobody
-    /// renews: after the TTL the lock is lost, which the caller has to look at before it resumes
-    /// the command.
+    /// If the command was stopped while it had the terminal (Ctrl-Z), stops this program too, so
+    /// that the shell regains control. Returns when the shell resumes it. The session isn't renewed
+    /// meanwhile, so the lock is lost after the TTL. The caller must check for that before it
+    /// resumes the command.
     pub fn follow_stop(&mut self, command: Pid) -> Stop {
         let stopped = waitid(Id::Pid(command), WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG);
         let Ok(WaitStatus::Stopped(_, signal)) = stopped else {
@@ -80,7 +82,7 @@ impl Terminal {
         };
         if self.lent {
             self.take_back();
-            // Comes back when continued.
+            // This call returns once this program is resumed.
             let _ = killpg(self.own, Signal::SIGTSTP);
             return Stop::Resumed;
         }

@@ -1,5 +1,5 @@
-//! The tokens that `ringfence login` got: one file for each member that was named, so that no other
-//! cluster is shown them.
+//! Stores the tokens from `ringfence login`. Each named member has its own file, so that no token
+//! is sent to another cluster.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
@@ -16,18 +16,18 @@ use serde_json::Value;
 use crate::failure::Failure;
 use crate::output::{duration, escape, wall_time};
 
-/// The end of a token is told so long before, or in the last quarter of its life if that is
-/// shorter.
+/// Commands warn this long before a token expires, or in the last quarter of its lifetime if that
+/// is shorter.
 const WARNING_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
 const LOG_IN: &str = "`ringfence login NAME` keeps a token there; a program names a file that has one, with --credentials FILE or \
                       RINGFENCE_CREDENTIALS";
 
-/// What a token says of itself. Only the cluster can tell whether it is good.
+/// A token's unverified contents. Only the cluster can tell whether it is valid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Token {
-    /// Whom it names.
+    /// The user that the token identifies.
     pub user: String,
-    /// Its end, in milliseconds since 1970.
+    /// The expiry, in milliseconds since 1970.
     pub until_wall_ms: u64,
 }
 
@@ -48,27 +48,27 @@ impl Token {
         Some(Self { user, until_wall_ms: until_s.saturating_mul(1000) })
     }
 
-    /// What is left of its life.
+    /// Returns the time until the token expires.
     pub fn left(&self) -> Duration {
         let until = UNIX_EPOCH.checked_add(Duration::from_millis(self.until_wall_ms));
         until.and_then(|until| until.duration_since(SystemTime::now()).ok()).unwrap_or_default()
     }
 }
 
-/// By which token this program says who it is.
+/// The token with which this program authenticates.
 #[derive(Debug, Clone)]
 pub struct Login {
-    /// Where that is; `None` if nobody is logged in.
+    /// The token's file, or `None` if no user is logged in.
     pub file: Option<PathBuf>,
 }
 
 impl Login {
-    /// What the token says of itself.
+    /// Reads the token's unverified contents.
     pub fn token(&self) -> Option<Token> {
         Token::read(&fs::read_to_string(self.file.as_ref()?).ok()?)
     }
 
-    /// What to tell people before the token ends.
+    /// Returns a warning if the token expires soon.
     pub fn warning(&self) -> Option<String> {
         let (file, token) = (self.file.as_ref()?, self.token()?);
         let given = fs::metadata(file).ok()?.modified().ok()?;
@@ -81,8 +81,8 @@ impl Login {
         })
     }
 
-    /// Says why the cluster doesn't know who this is, if that is why it refused something. A
-    /// certificate says it, too.
+    /// Explains a refusal that is due to a missing, unreadable or expired token. A client with a
+    /// certificate needs no token.
     pub fn explain(&self, failure: Failure, endpoints: &[String], has_certificate: bool) -> Failure {
         let Some(file) = &self.file else {
             if failure.reason != "FORBIDDEN" || has_certificate {
@@ -117,7 +117,7 @@ impl Login {
     }
 }
 
-/// Where a token was looked for in vain.
+/// Describes where the search for a token failed.
 fn looked_in() -> String {
     let Some(directory) = directory() else {
         return "there is no HOME to look for a token in".to_owned();

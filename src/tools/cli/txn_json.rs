@@ -32,12 +32,12 @@ pub enum JsonError {
     /// Not JSON, or not of this form.
     #[error("the transaction is not acceptable JSON: {error}{hint}")]
     Form {
-        /// What, and where.
+        /// The parser's error, with its position.
         error: serde_json::Error,
-        /// What the line shows, if it shows anything.
+        /// A hint about the faulty line. It may be empty.
         hint: String,
     },
-    /// Nothing there, as a failed export leaves it.
+    /// The input is empty, as after a failed export.
     #[error("the transaction is empty; {{}} is one that does nothing")]
     Empty,
     /// A field is missing, given twice in two forms, or doesn't fit the others: in which list and
@@ -56,7 +56,7 @@ pub fn txn(text: &str) -> Result<Txn, JsonError> {
     json.read().map_err(JsonError::Field)
 }
 
-/// What is wrong with the line of an error, where that can be seen.
+/// Returns a hint if the faulty line has a recognizable mistake.
 fn hint(text: &str, error: &serde_json::Error) -> String {
     let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default();
     let comment = ["//", "#", "/*"].iter().any(|begin| line.trim_start().starts_with(begin));
@@ -131,7 +131,7 @@ impl<'de> Deserialize<'de> for Number {
             }
 
             fn visit_f64<E: Error>(self, number: f64) -> Result<u64, E> {
-                // 12.0 is 12; above 2^53 it would be some number nearby.
+                // Accept 12.0 as 12. Above 2^53, a float may already have been rounded.
                 let exact = number.fract() == 0.0 && (0.0..9_007_199_254_740_992.0).contains(&number);
                 if exact { Ok(number as u64) } else { Err(E::custom(format!("`{number}` is not a whole number"))) }
             }
@@ -144,7 +144,7 @@ impl<'de> Deserialize<'de> for Number {
     }
 }
 
-/// A session's id: as text as it is printed, as a number as gRPC has it; 0 is none.
+/// A session id, either as printed text or as gRPC's number. 0 means no session.
 #[derive(Clone, Copy)]
 struct Session(u64);
 

@@ -19,7 +19,7 @@ use crate::values;
 /// Why a comparison or an operation can't be read. Columns count characters from 1.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SyntaxError {
-    /// Nothing there.
+    /// The argument is empty.
     #[error("is empty")]
     Empty,
     /// A quote that is never closed.
@@ -31,7 +31,7 @@ pub enum SyntaxError {
     /// Text right after a closing quote.
     #[error("a blank or the end is expected after the quote, at column {0}")]
     AfterQuote(usize),
-    /// No function that compares.
+    /// The comparison's function is unknown.
     #[error("`{0}` compares nothing; value, version, create, mod, session, holds, exists and absent do")]
     Function(String),
     /// Brackets are missing or wrong.
@@ -54,7 +54,7 @@ pub enum SyntaxError {
     /// The operand is no number.
     #[error("`{0}` is not a number from 0 to 18446744073709551615")]
     Number(String),
-    /// The order of a list is none.
+    /// A list's sort order is unknown.
     #[error("{0}")]
     Order(String),
     /// The operand is no session's id.
@@ -83,7 +83,7 @@ pub enum SyntaxError {
         operation: &'static str,
         /// The word.
         word: String,
-        /// What it does know.
+        /// The words that the operation accepts.
         takes: &'static str,
     },
 }
@@ -304,7 +304,7 @@ fn parse_session(bytes: &[u8]) -> Result<u64, SyntaxError> {
     values::session_id_or_none(&id).map_err(|why| SyntaxError::Session { id, why })
 }
 
-/// The id of a session that there must be.
+/// Parses a session id where "no session" isn't allowed.
 fn session_id(bytes: &[u8]) -> Result<u64, SyntaxError> {
     let id = lossy(bytes);
     values::session_id(&id).map_err(|why| SyntaxError::Session { id, why })
@@ -332,7 +332,7 @@ pub fn words(text: &str) -> Result<Vec<Vec<u8>>, SyntaxError> {
     }
 }
 
-/// What is left of a text, and the whole of it for telling columns.
+/// The unread rest of a text, and the whole text for computing columns.
 struct Reader<'a> {
     whole: &'a str,
     rest: &'a str,

@@ -1,4 +1,4 @@
-//! Values as people type them: those of every door, and names.
+//! Parsers for typed values: those that all interfaces share, and names.
 
 use std::{ffi::OsString, ops::RangeInclusive};
 
@@ -7,7 +7,7 @@ use ringfence_client::SortBy;
 
 pub use ringfence_input::values::*;
 
-/// Reads the order of a listing, by the words that comparisons have for the same.
+/// Parses a listing's sort order. It uses the same words as comparisons.
 pub fn sort(text: &str) -> Result<SortBy, String> {
     Ok(match text.trim().to_ascii_lowercase().as_str() {
         "key" => SortBy::Key,

@@ -1,8 +1,8 @@
-//! Waiting for a claim to be granted, over outages too.
+//! Waits for a claim to be granted, even through outages.
 //!
-//! While the cluster can't be reached, or has no leader, the session of a claim that waits may run
-//! out. Then the claim is made anew, with another session, as soon as somebody answers. The bound
-//! of the wait counts all of that.
+//! While the cluster is unreachable or has no leader, a waiting claim's session may expire. The CLI
+//! then claims again with a new session as soon as a member answers. The wait's time limit covers
+//! all attempts.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::failure::Failure;
 use crate::output::escape;
 use crate::signals::Signals;
 
-/// After so long a wait people are told whom they wait for.
+/// After this long, the CLI tells the user what it is waiting for.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// How long a program that ends tries to take its claim back.
@@ -26,7 +26,7 @@ const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
 /// Why one attempt has ended without a grant.
 enum Miss {
     Signal(Signal),
-    /// Nobody who could open a session has answered.
+    /// No member that could open a session has answered.
     Unreachable(Error),
     /// The claim is gone: its session wasn't renewed in time, or the cluster was restored.
     Lapsed(Error),
@@ -64,7 +64,7 @@ pub async fn granted(
 }
 
 impl Wait<'_> {
-    /// What is left of the bound; `None` where there is none.
+    /// Returns the remaining wait time, or `None` if there is no limit.
     fn left(&self) -> Option<Duration> {
         self.request.wait.map(|wait| wait.saturating_sub(self.began.elapsed()))
     }
@@ -73,8 +73,8 @@ impl Wait<'_> {
         self.request.wait == Some(Duration::ZERO)
     }
 
-    /// Whether to make another attempt. A wait without a bound goes on for ever, once anybody has
-    /// answered: where nobody ever does, the endpoints may be wrong.
+    /// Whether to make another attempt. An unlimited wait continues only once a member has
+    /// answered, since otherwise the endpoints may be wrong.
     async fn goes_on(&self) -> bool {
         match self.left() {
             Some(left) => !left.is_zero(),
@@ -100,8 +100,8 @@ impl Wait<'_> {
             Err(miss) => miss,
         };
         if !matches!(miss, Miss::Lapsed(_)) {
-            // The claim goes with its session, at latest when that expires: nobody has to wait for
-            // that through an outage.
+            // Closing the session removes the claim. Don't wait through an outage for that: the
+            // session expires anyway.
             let _ = tokio::time::timeout(CLOSE_TIME_MAX, session.close()).await;
         }
         Err(miss)
@@ -110,7 +110,7 @@ impl Wait<'_> {
     /// Opens a session together with its claim, in one log entry.
     async fn open(&self, signals: &mut Signals) -> Result<PendingLock, Miss> {
         let lock = self.request.lock(&self.context.client);
-        // Without a wait, the one request has its usual time.
+        // With a wait of zero, the single request keeps its normal deadline.
         let lock = match self.left().filter(|_| !self.only_tries()) {
             Some(left) => lock.wait(left),
             None => lock,
@@ -161,8 +161,8 @@ impl Wait<'_> {
             Err(error) => error,
         };
         let is_gone = matches!(error, Error::SessionLost { .. } | Error::NotHeld { .. });
-        // An operator who removes a waiting claim means to end the wait. A candidate stands again
-        // all the same.
+        // An operator who removes a waiting claim means to end the wait. A candidate campaigns
+        // again anyway.
         let is_restored = self.context.client.cluster_changes() != changes;
         if is_gone && (is_candidate || is_restored || (!session.is_valid() && session.lost().await == Loss::Lapsed)) {
             return Err(Miss::Lapsed(error));

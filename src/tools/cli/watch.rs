@@ -1,4 +1,4 @@
-//! Following changes.
+//! `ringfence watch`: prints changes as they happen.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::shapes;
 /// Time between lines that say that nothing happened.
 const PROGRESS: Duration = Duration::from_secs(10);
 
-/// Prints events until there were enough, or nobody reads them any more.
+/// Prints events until `--count` is reached or standard output is closed.
 pub async fn run(context: &Context, args: WatchArgs) -> Done {
     tokio::select! {
         biased;
@@ -103,7 +103,7 @@ fn snapshot_lines(output: Output, first: bool, complete: bool, revision: u64, kv
     Ok(())
 }
 
-/// A line that isn't about a key. People learn only where a snapshot ends.
+/// Prints a snapshot boundary or a progress line. Text output omits the start of a snapshot.
 fn marker(output: Output, event: &str, revision: u64) -> Result<(), Failure> {
     if output.is_json() {
         return output.object(Object::new().field("event", event).field("revision", revision));

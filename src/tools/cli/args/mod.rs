@@ -1,5 +1,5 @@
-//! The command line as a tree of types: every noun has its own file, which holds its help texts
-//! too.
+//! The command line as a tree of types. Each top-level command has its own file, which also holds
+//! its help texts.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -66,8 +66,9 @@ impl Cli {
         let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
         let mut command = allowing(Self::command(), clap::Arg::allow_negative_numbers);
         if words.iter().any(is_unusual_negative) {
-            // Clap takes these only where it takes any word with a hyphen. So it first checks the
-            // line with a plain number in their place, and a misspelled option stays an error.
+            // Clap accepts these numbers only if it accepts every word with a hyphen as a value. So
+            // first parse the line with `-1` in their place, which keeps a misspelled option an
+            // error.
             let plain = words.iter().map(|word| if is_unusual_negative(word) { "-1".into() } else { word.clone() });
             if command.try_get_matches_from_mut(plain).is_ok() {
                 command = allowing(Self::command(), clap::Arg::allow_hyphen_values);
@@ -233,7 +234,7 @@ Examples:
 }
 
 impl Command {
-    /// Whether it catches signals itself, to give up what it holds.
+    /// Whether the command handles signals itself, so that it can release its claims.
     pub fn catches_signals(&self) -> bool {
         use elect::ElectCommand;
         use lock::LockCommand;

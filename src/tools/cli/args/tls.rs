@@ -1,4 +1,4 @@
-//! TLS towards the members.
+//! TLS options for connections to the members.
 
 use std::path::PathBuf;
 
@@ -27,7 +27,8 @@ pub struct TlsArgs {
 }
 
 impl TlsArgs {
-    /// The same files for a command that is started, which may run in another directory.
+    /// Returns environment variables that pass these files to a child process. The paths are
+    /// absolute, because the child may run in another directory.
     pub fn environment(&self) -> Vec<(&'static str, String)> {
         let given = [
             ("RINGFENCE_CACERT", &self.cacert),

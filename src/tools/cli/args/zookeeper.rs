@@ -44,7 +44,8 @@ fn path(text: &str) -> Result<String, String> {
     Ok(Some(text.trim_end_matches('/')).filter(|path| !path.is_empty()).unwrap_or("/").to_owned())
 }
 
-/// zkCli separates entries by commas, which a certificate's subject has too.
+/// Parses a list of ACL entries. zkCli separates entries with commas, but a certificate's subject
+/// can contain commas too.
 fn entries(text: &str) -> Result<Entries, String> {
     let (mut entries, mut start) = (Vec::new(), 0);
     for (comma, _) in text.match_indices(',') {

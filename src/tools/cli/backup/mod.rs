@@ -1,4 +1,4 @@
-//! Backups: write one, look at one.
+//! Commands that write and inspect backups.
 
 mod target;
 
@@ -17,12 +17,13 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::output::{Object, escape, size, wall_time};
 
-/// Between two looks of people at how far it is.
+/// Minimum interval between updates of the progress line.
 const PROGRESS_PERIOD: Duration = Duration::from_millis(200);
-/// Parts that wait for whoever takes them. More would be asked for while a slow pipe holds them up.
+/// Number of parts queued for the writer. A longer queue would fetch more parts while a slow pipe
+/// blocks the writer.
 const PARTS_WAITING: usize = 2;
 
-/// Does one of the commands.
+/// Runs a `backup` command.
 pub async fn run(context: &Context, args: BackupArgs) -> Done {
     match (args.command, args.file) {
         (Some(BackupCommand::Inspect { file }), None) => {
@@ -35,15 +36,14 @@ pub async fn run(context: &Context, args: BackupArgs) -> Done {
     Ok(exit::DONE)
 }
 
-/// Writes a backup, and says what is in it.
+/// Writes a backup and prints its summary.
 async fn write(context: &Context, name: &Path, force: bool, stale: bool) -> Result<(), Failure> {
     let summary = match Target::of(name, force)? {
         Target::File(file) => write_file(context, &file, force, stale).await?,
         Target::Stream(out) => pass(context, begin(context, stale).await?, out, name).await?,
         Target::Output(out) => {
             let summary = pass(context, begin(context, stale).await?, out, name).await?;
-            // Standard output has the backup itself. People who look are told beside it, programs
-            // that asked are, too.
+            // Standard output carries the backup itself, so the summary goes to standard error.
             if context.output.is_json() {
                 let _ = writeln!(io::stderr(), "{}", object(name, &summary).to_line());
             } else {
@@ -61,7 +61,8 @@ async fn begin(context: &Context, stale: bool) -> Result<Backup, Failure> {
     Ok(if stale { cluster.stale_backup().await? } else { cluster.backup().await? })
 }
 
-/// Nothing has the file's name before all of it is there, checked and synced.
+/// Writes a backup to a file, which gets its final name only once it is complete, verified and
+/// synced.
 async fn write_file(context: &Context, file: &Path, force: bool, stale: bool) -> Result<BackupSummary, Failure> {
     may_replace(file, force)?;
     let backup = begin(context, stale).await?;
@@ -79,17 +80,16 @@ async fn write_file(context: &Context, file: &Path, force: bool, stale: bool) ->
     Ok(summary)
 }
 
-/// Writes all parts as they come, and checks them on the way: what went into a pipe can't be read
-/// again.
+/// Writes the parts as they arrive and verifies them on the way, because a pipe can't be read back.
 async fn pass(context: &Context, mut backup: Backup, out: File, name: &Path) -> Result<BackupSummary, Failure> {
     let (parts, taken) = channel(PARTS_WAITING);
-    // A pipe that nobody empties must not keep the connection from being served.
+    // Write on another thread, so that a full pipe doesn't block the connection.
     let written = tokio::task::spawn_blocking(move || inspect_backup(Passing { taken, part: Vec::new(), at: 0, out }));
     let (mut bytes, mut shown) = (0_u64, Instant::now());
     while let Some(part) = backup.next().await? {
         bytes += part.len() as u64;
         if parts.send(part.to_vec()).await.is_err() {
-            // It says itself why it takes no more.
+            // The writer has stopped. Its result, awaited below, has the reason.
             break;
         }
         if shown.elapsed() >= PROGRESS_PERIOD {
@@ -104,7 +104,7 @@ async fn pass(context: &Context, mut backup: Backup, out: File, name: &Path) -> 
     summary.map_err(|error| unreadable(name, &error))
 }
 
-/// Gives what it has written to whoever reads from it.
+/// A reader that yields the backup's parts, and writes each one to `out` first.
 struct Passing {
     taken: Receiver<Vec<u8>>,
     part: Vec<u8>,
@@ -125,7 +125,7 @@ impl Read for Passing {
     }
 }
 
-/// Looks into a file, a pipe, or standard input (`-`).
+/// Verifies and summarizes the backup in a file, a pipe or standard input (`-`).
 fn inspect(file: &Path) -> Result<BackupSummary, Failure> {
     let input: Box<dyn Read> = if file == Path::new("-") {
         Box::new(io::stdin().lock())

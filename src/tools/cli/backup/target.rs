@@ -1,5 +1,5 @@
-//! Where a backup goes: into a file, which has its name once it is whole, or into what takes bytes
-//! as they come: standard output, a pipe, a device.
+//! The destination of a backup: a file, which gets its final name once it is complete, or a stream
+//! such as standard output, a pipe or a device.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -11,24 +11,24 @@ use std::path::{Path, PathBuf};
 use crate::exit;
 use crate::failure::Failure;
 
-/// Links that lead to links, at most, as for the system.
+/// Maximum number of symbolic links to follow, the same as the kernel's.
 const LINKS_MAX: usize = 40;
-/// What to do where no file can be made beside the one that is wanted.
+/// The advice if the partial file can't be created or renamed beside the target.
 const BESIDE: &str = "a backup is written beside its file, and gets its name once it is whole: name another directory, or write it yourself with \
                       `ringfence backup - > FILE`";
 
-/// Where it goes.
+/// The destination of a backup.
 pub enum Target {
-    /// A file behind all links, which may be there already.
+    /// A file, with symbolic links resolved. It may already exist.
     File(PathBuf),
-    /// What takes bytes in their order, and can't give them back.
+    /// A pipe or device, which can't be read back.
     Stream(File),
-    /// The same, of this process's own output: nothing else may go there.
+    /// This process's standard output. Nothing else may be printed there.
     Output(File),
 }
 
 impl Target {
-    /// What is meant by a name. Nothing is written yet.
+    /// Resolves a name to a destination, without writing anything.
     pub fn of(name: &Path, force: bool) -> Result<Self, Failure> {
         let failed = |error: &io::Error| Failure::io(&name.display().to_string(), error);
         if name == Path::new("-") {
@@ -41,7 +41,7 @@ impl Target {
                 found => found.map_err(|error| failed(&error))?.file_type(),
             };
             if let Some(descriptor) = descriptor(&path) {
-                // What a shell has opened already: `>(gzip >x)`, /dev/stdout.
+                // The shell has already opened this descriptor, as for `>(gzip >x)` or /dev/stdout.
                 return if descriptor == "1" { output() } else { stream(&path) };
             } else if kind.is_symlink() {
                 let next = fs::read_link(&path).map_err(|error| failed(&error))?;
@@ -59,7 +59,7 @@ impl Target {
     }
 }
 
-/// The number of a descriptor of this process, where a path names one.
+/// Returns the descriptor number if the path names one of this process's file descriptors.
 fn descriptor(path: &Path) -> Option<&str> {
     let number =
         path.file_name().and_then(OsStr::to_str).filter(|name| name.bytes().all(|byte| byte.is_ascii_digit()))?;
@@ -73,7 +73,7 @@ fn output() -> Result<Target, Failure> {
     output.map(|output| Target::Output(output.into())).map_err(|error| Failure::output(&error))
 }
 
-/// Waits until somebody reads, if it is a pipe with a name.
+/// Opens a pipe or device. For a named pipe, this blocks until it has a reader.
 fn stream(path: &Path) -> Result<Target, Failure> {
     let opened = File::options().append(true).open(path);
     let opened = opened.map_err(|error| Failure::io(&path.display().to_string(), &error))?;
@@ -89,7 +89,7 @@ fn refuse_terminal(out: &impl IsTerminal) -> Result<(), Failure> {
     Err(Failure::usage("a backup is binary, and would go to a terminal").next(next))
 }
 
-/// Refuses to write over a file that is there, unless that was asked for.
+/// Refuses to overwrite an existing file unless `force` is set.
 pub fn may_replace(file: &Path, force: bool) -> Result<(), Failure> {
     match fs::symlink_metadata(file) {
         Ok(_) if force => Ok(()),
@@ -100,7 +100,7 @@ pub fn may_replace(file: &Path, force: bool) -> Result<(), Failure> {
     }
 }
 
-/// A file that isn't whole yet. Dropped before its end, it is removed.
+/// An incomplete backup file. It is removed if dropped before it is finished.
 pub struct Partial {
     pub path: PathBuf,
     pub file: File,
@@ -113,7 +113,7 @@ impl Partial {
         path.push(".partial");
         let path = PathBuf::from(path);
         let failed = |error: &io::Error| Failure::io(&path.display().to_string(), error).next(BESIDE);
-        // One of an earlier backup that was ended is written over, but not one that is being
+        // Overwrite the leftover of an interrupted backup, but not a file that is still being
         // written.
         let file = File::options().create(true).truncate(false).write(true).open(&path);
         let file = file.map_err(|error| failed(&error))?;
@@ -125,7 +125,8 @@ impl Partial {
         Ok(Self { path, file, finished: false })
     }
 
-    /// Gives it its name, durably. The new file keeps the permissions of the file that it replaces.
+    /// Renames the file to its final name, durably. The new file keeps the permissions of the file
+    /// that it replaces.
     pub fn finish(mut self, whole: &Path) -> Result<(), Failure> {
         let failed = |error: io::Error| Failure::io(&whole.display().to_string(), &error);
         if let Ok(replaced) = fs::metadata(whole) {
@@ -141,13 +142,13 @@ impl Partial {
     }
 }
 
-/// Has a power cut spare the names of all directories above a file, too: one of them may be as new
-/// as the file.
+/// Syncs all directories above a file, so that its path survives a power cut. Any of them may be as
+/// new as the file.
 fn sync_names(file: &Path) -> io::Result<()> {
     let names = [std::path::absolute(file)?, fs::canonicalize(file)?];
     for directory in names.iter().flat_map(|name| name.ancestors().skip(1)) {
         match File::open(directory).and_then(|directory| directory.sync_all()) {
-            // It is somebody else's, or has nothing to sync.
+            // The directory belongs to another user, or has nothing to sync.
             Err(error)
                 if matches!(
                     error.kind(),

@@ -9,16 +9,16 @@ use super::{Field, Meter, Workload};
 /// How locks are taken.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Locking {
-    /// Each client its own.
+    /// Each client takes its own lock.
     Own,
-    /// All the same.
+    /// All clients take the same lock.
     One,
-    /// All the same, with half as many permits as clients.
+    /// All clients share one semaphore, with half as many permits as clients.
     Permits,
 }
 
 impl Locking {
-    /// What the workload asks for.
+    /// Returns the kind of locking that a workload uses.
     pub fn of(workload: Workload) -> Self {
         match workload {
             Workload::Handoff => Self::One,
@@ -28,7 +28,8 @@ impl Locking {
     }
 }
 
-/// Takes a lock and releases it. Of an own lock both count, of one that others want the wait alone.
+/// Acquires and releases a lock in a loop. The latency includes the release for a client's own
+/// lock, but only the wait for a contended one.
 pub async fn lock(client: Client, field: Field, meter: Meter, number: usize, locking: Locking) {
     let name = match locking {
         Locking::Own => field.name(&format!("locks/{number}")),
@@ -41,7 +42,7 @@ pub async fn lock(client: Client, field: Field, meter: Meter, number: usize, loc
     while let Some(begun) = meter.next().await {
         let done = once(&client, &name, mode, &mut session, locking != Locking::Own, begun, &meter).await;
         if let Err(error) = done {
-            // A session that is over is opened anew.
+            // The session may have ended, so the next round opens a new one.
             session = None;
             meter.ended(begun, Err(error));
         }
@@ -74,13 +75,13 @@ async fn once(
     Ok(())
 }
 
-/// Stands until it leads, and resigns.
+/// Campaigns until it leads, then resigns, in a loop.
 pub async fn elect(client: Client, field: Field, meter: Meter) {
     while let Some(begun) = meter.next().await {
         let latch = client.latch(field.name("election")).ttl(TTL).start();
         let won = latch.wait_for_leadership().await;
         meter.ended(begun, won.map(drop));
-        // What it can't give back expires.
+        // If closing fails, the claim expires with its session.
         let _ = latch.close().await;
     }
 }

@@ -12,12 +12,12 @@ pub struct Field {
 }
 
 impl Field {
-    /// One of the keys.
+    /// Returns the key with this number.
     pub fn key(&self, number: u64) -> String {
         workload::key(&self.prefix, number, self.keys)
     }
 
-    /// A lock's name. Each workload has its own, since one name has one mode.
+    /// Returns a lock's name. Each workload has its own, because a lock has only one mode.
     pub fn name(&self, what: &str) -> String {
         format!("{}{what}", self.prefix)
     }

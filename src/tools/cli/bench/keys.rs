@@ -6,10 +6,10 @@ use ringfence_client::{Client, DeleteOptions, Error, GetOptions};
 
 use super::{Context, Failure, Field, Meter, Workload};
 
-/// Each is of a thousand keys.
+/// Concurrent delete requests. Each deletes a thousand keys.
 const DELETES_AT_ONCE: usize = 4;
 
-/// Makes sure that there is something to be read.
+/// Writes the keys that the workload reads, or a single key if it reads none.
 pub async fn prepare(context: &Context, field: &Field, workload: Workload) -> Result<(), Failure> {
     let kv = context.client.kv();
     let count = if workload.reads() { field.keys } else { 1 };
@@ -23,7 +23,7 @@ pub async fn prepare(context: &Context, field: &Field, workload: Workload) -> Re
     Ok(())
 }
 
-/// Deletes all that was written. Keys are deleted by the thousand, since one call has a limit.
+/// Deletes the benchmark's keys, a thousand per request, because one request has a limit.
 pub async fn clear(context: &Context, field: &Field) -> Result<(), Error> {
     let kv = context.client.kv();
     let deletes =
@@ -31,7 +31,7 @@ pub async fn clear(context: &Context, field: &Field) -> Result<(), Error> {
     deletes.buffer_unordered(DELETES_AT_ONCE).try_for_each(async |_| Ok(())).await
 }
 
-/// Writes.
+/// Writes keys in a loop.
 pub async fn put(client: Client, field: Field, meter: Meter, number: usize) {
     for (_, key) in walk(number) {
         let Some(begun) = meter.next().await else { return };
@@ -39,7 +39,7 @@ pub async fn put(client: Client, field: Field, meter: Meter, number: usize) {
     }
 }
 
-/// Reads.
+/// Reads keys in a loop.
 pub async fn get(client: Client, field: Field, meter: Meter, number: usize, stale: bool) {
     for (_, key) in walk(number) {
         let Some(begun) = meter.next().await else { return };
@@ -49,7 +49,7 @@ pub async fn get(client: Client, field: Field, meter: Meter, number: usize, stal
     }
 }
 
-/// Reads, and writes now and then.
+/// Reads keys in a loop, with occasional writes.
 pub async fn mixed(client: Client, field: Field, meter: Meter, number: usize) {
     for (writes, key) in walk(number) {
         let Some(begun) = meter.next().await else { return };

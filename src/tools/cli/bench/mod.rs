@@ -1,4 +1,4 @@
-//! Puts clients to work, and says how long what they do takes.
+//! Runs a workload against a cluster, and reports its throughput and latency.
 
 mod claims;
 mod field;
@@ -17,7 +17,7 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::output::Object;
 
-/// Does one of the workloads.
+/// Runs one workload.
 pub async fn run(context: &Context, args: BenchArgs) -> Done {
     let field = Field {
         prefix: args.prefix.clone(),
@@ -31,7 +31,7 @@ pub async fn run(context: &Context, args: BenchArgs) -> Done {
     let plan = Plan { clients: args.clients as usize, lasts, warmup: args.warmup, rate: args.rate };
     let client = |number: usize| clients.get(number % clients.len()).unwrap_or(&context.client).clone();
     let show = |progress: &Progress| tell(context, args.workload, &plan, progress);
-    // The first call says in good order what is wrong with the cluster.
+    // If the cluster has a problem, this first call reports it before the workload starts.
     keys::prepare(context, &field, args.workload).await?;
     let report = match args.workload {
         Workload::Put => {
@@ -62,7 +62,7 @@ pub async fn run(context: &Context, args: BenchArgs) -> Done {
     Ok(exit::DONE)
 }
 
-/// Tells how far it is: people on one line, programs with an object.
+/// Reports progress as a status line, or as an object with `--json`.
 fn tell(context: &Context, workload: Workload, plan: &Plan, progress: &Progress) {
     if context.output.is_json() {
         let object = Object::new()

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::{Failure, Meter, Plan, Progress, Report, Workload, drive};
 
-/// Between two looks at a session that renews itself.
+/// Interval between checks of a session that renews itself.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Opens a session for each client, has them renewed, and closes them.
@@ -36,7 +36,7 @@ pub async fn run(
     // Sampling doesn't slow the workload down.
     let rate = plan.rate.filter(|_| workload == Workload::Renew);
     let report = drive(&Plan { rate, ..plan.clone() }, worker, show).await;
-    // One that can't be closed, or was lost, is told by the report, or expires.
+    // Ignore errors: a lost session is already in the report, and an unclosed one expires.
     stream::iter(&sessions).for_each_concurrent(CALLS_AT_ONCE, async |session| drop(session.close().await)).await;
     Ok(report)
 }
@@ -52,10 +52,10 @@ async fn renew(session: &Session, meter: &Meter) {
     }
 }
 
-/// Looks now and then, whatever the rate: one timer for each client, so that 100 000 of them leave
-/// the processor to the cluster.
+/// Samples a session at a fixed interval, regardless of the rate. Each client needs only one timer,
+/// so that 100 000 clients leave the CPU to the cluster.
 async fn hold(session: &Session, number: usize, meter: &Meter) {
-    // Not all look at the same time.
+    // Stagger the clients' checks.
     let mut look = Instant::now() + LOOK.mul_f64((number % 1000) as f64 / 1000.0);
     loop {
         tokio::time::sleep_until(look).await;
@@ -69,8 +69,8 @@ async fn hold(session: &Session, number: usize, meter: &Meter) {
     }
 }
 
-/// How long ago the last renewal was sent that was acknowledged: what is gone of the lease, which
-/// is the TTL less 1 %.
+/// Returns the time since the last acknowledged renewal was sent. This is the used part of the
+/// lease, which is the TTL less 1 %.
 fn age(session: &Session) -> Duration {
     session.ttl().mul_f64(0.99).saturating_sub(session.remaining())
 }

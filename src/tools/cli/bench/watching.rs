@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{Failure, Field, Meter, Plan, Progress, Report};
 
-/// All clients watch, and so many more write, each on one of the same connections.
+/// Runs the watch workload: all clients watch, and `writers` more write over the same connections.
 pub async fn run(
     plan: &Plan,
     writers: usize,
@@ -45,7 +45,7 @@ async fn watch(mut watcher: Watcher, begun: Begun, meter: Meter) {
     }
 }
 
-/// Only writes that fail are counted: what counts is what arrives.
+/// Writes keys, and records only failures. The watchers measure successful writes as they arrive.
 async fn write(client: Client, field: Field, numbers: Numbers, begun: Begun, meter: Meter) {
     let mut value = field.value.clone();
     for number in numbers {

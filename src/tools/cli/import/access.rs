@@ -1,4 +1,4 @@
-//! etcd's users and roles, as far as anybody can read them: nobody can read a password.
+//! Copies etcd's users and roles. Passwords can't be read, so they aren't copied.
 
 use ringfence_etcd_proto::authpb::UserAddOptions;
 use ringfence_etcd_proto::etcdserverpb::{
@@ -50,7 +50,7 @@ pub async fn copy(etcd: &Member, cluster: &Member, report: &Report) -> Result<()
     Ok(report.access(&users, roles.len())?)
 }
 
-/// A user or role that exists already is no failure.
+/// Treats the error that a user or role already exists as success.
 fn new<T>(added: Result<Response<T>, Status>) -> Result<(), Status> {
     match added {
         Err(status) if !status.message().contains("already exists") => Err(status),

@@ -15,8 +15,8 @@ use super::server::Member;
 use super::trouble::Trouble;
 use super::writer::{Put, Writer, name_of_claim};
 
-/// Size of a page: about so many bytes, and at most so many keys. etcd counts all keys behind each
-/// page, so small pages cost it much.
+/// Page size: about `PAGE_BYTES`, and at most `PAGE_KEYS_MAX` keys. For each page, etcd counts all
+/// remaining keys, so small pages are expensive.
 const PAGE_BYTES: usize = 4 << 20;
 const PAGE_KEYS_MAX: i64 = 10_000;
 const FIRST_PAGE_KEYS: i64 = 16;
@@ -29,7 +29,7 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// All that begin so.
+    /// Returns the range of all keys with this prefix.
     pub fn of(prefix: &[u8]) -> Self {
         let all = || Bytes::from_static(b"\0");
         if prefix.is_empty() {
@@ -44,7 +44,7 @@ impl Scope {
         RangeRequest { key: self.key.clone(), range_end: self.end.clone(), ..RangeRequest::default() }
     }
 
-    /// How many keys there are, and the revision at which that is so.
+    /// Returns the number of keys, and the revision at which they were counted.
     pub async fn count(&self, member: &Member) -> Result<(i64, i64), Trouble> {
         let range = RangeRequest { count_only: true, ..self.range() };
         let answer = member.ask(async || member.kv().range(range.clone()).await).await?;
@@ -52,10 +52,10 @@ impl Scope {
     }
 }
 
-/// Keys of one side, page by page, each as it is when it is read.
+/// Reads one side's keys page by page. Each page is read at the newest revision.
 struct Keys<'a> {
     member: &'a Member,
-    /// The keys behind the last page.
+    /// The range that remains after the last page.
     rest: Option<Scope>,
     read: VecDeque<KeyValue>,
     page: i64,
@@ -90,7 +90,7 @@ pub async fn compare(etcd: &Member, scope: &Scope, writer: &mut Writer<'_>) -> R
     let refused_before = writer.report.refusals();
     let mut done = Compared { revision, ..Compared::default() };
     let mut claims = Claims::default();
-    // Until all are here the copy is of no revision anyway.
+    // Order doesn't matter yet: an incomplete copy matches no revision of etcd anyway.
     writer.keeps_order = false;
     let mut here = Keys::new(writer.cluster, scope.clone());
     let mut there = Keys::new(etcd, scope.clone());
@@ -147,7 +147,8 @@ impl Claims {
         self.0.entry(name).or_default().push((original, copy));
     }
 
-    /// Writes them in their order. From the first on that isn't in its place, all are made anew.
+    /// Writes each lock's claims in queue order. The first claim that is out of place, and all
+    /// after it, are recreated.
     async fn write(self, writer: &mut Writer<'_>) -> Result<u64, Trouble> {
         let mut written = 0;
         for mut queue in self.0.into_values() {

@@ -17,21 +17,22 @@ use super::writer::Writer;
 use crate::exit;
 use crate::failure::Failure;
 
-/// Between two questions how far the watch is, and whether somebody has taken over.
+/// Interval between checks of the watch's progress, and of whether another import has taken over.
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
 /// Answers of etcd that the import takes before it waits for their changes to be written.
 const ANSWERS_MAX: usize = 1000;
-/// How long etcd's keys stay as they are before an import ends.
+/// How long etcd's keys must stay unchanged before an import ends.
 const QUIET: Duration = Duration::from_secs(2);
-/// How long an import waits for that. Leases of clients that were stopped end meanwhile.
+/// How long an import waits for the keys to stop changing. The leases of stopped clients expire
+/// meanwhile.
 const UNREST_MAX: Duration = Duration::from_secs(10);
 
 /// When to stop following.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Until {
-    /// When something is in the way.
+    /// Only when an error stops the import.
     Stopped,
-    /// When all is copied, and nothing changes any more.
+    /// When everything is copied and etcd's keys no longer change.
     Quiet,
 }
 
@@ -39,16 +40,16 @@ pub enum Until {
 struct Progress {
     /// All changes up to this revision are written.
     told: i64,
-    /// etcd's newest revision at the last look, and at the one before.
+    /// etcd's newest revision at the last check, and at the one before.
     newest: i64,
     newest_before: i64,
     changed: Instant,
-    /// When all was copied for the first time.
+    /// When the copy first caught up.
     caught_up: Option<Instant>,
 }
 
 impl Progress {
-    /// Whether the import may end, at each look.
+    /// Whether the import may end. Called at each check.
     fn is_quiet(&mut self) -> Result<bool, Trouble> {
         if self.told < self.newest_before {
             return Ok(false);
@@ -75,7 +76,7 @@ pub async fn follow(
 ) -> Result<(), Trouble> {
     let (asking, asked) = mpsc::unbounded();
     let ask = |what| {
-        // A stream that has ended tells so by its next answer.
+        // Ignore a send error: if the stream has ended, the next receive reports it.
         let _ = asking.unbounded_send(WatchRequest { request_union: Some(what) });
     };
     ask(RequestUnion::CreateRequest(WatchCreateRequest {
@@ -86,8 +87,7 @@ pub async fn follow(
         ..WatchCreateRequest::default()
     }));
     let failed = |status| Trouble::of("etcd", &status);
-    // etcd answers a watch whose token has ended with a canceled one. This call gets a new token
-    // before that.
+    // etcd cancels a watch whose token has expired. This call renews the token first.
     let (_, newest) = scope.count(etcd).await?;
     let mut answers = etcd.watch().watch(asked).await.map_err(failed)?.into_inner();
     let mut looks = interval(LOOK_PERIOD);
@@ -132,7 +132,7 @@ pub async fn follow(
 
 /// The changes in some answers of a watch.
 struct Copied {
-    /// All changes up to this revision were told.
+    /// The watch has delivered all changes up to this revision.
     told: i64,
     /// The revision of the last change.
     last: i64,
@@ -152,8 +152,8 @@ async fn copy(answer: WatchResponse, writer: &mut Writer<'_>) -> Result<Copied, 
     if answer.canceled {
         return Err(Trouble::Passing(format!("etcd has ended the watch: {}", answer.cancel_reason)));
     }
-    // Beside changes, and when the watch begins, the header has a revision to which others may
-    // still lead up.
+    // Only a progress notification proves that all changes up to the header's revision have
+    // arrived. After events, or the watch's creation, earlier changes may still follow.
     let is_progress = answer.events.is_empty() && !answer.created;
     let told = answer.header.filter(|_| is_progress).map_or(0, |header| header.revision);
     let mut copied = Copied { told, last: 0, changes: answer.events.len() as u64 };

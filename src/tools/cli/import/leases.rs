@@ -1,4 +1,4 @@
-//! etcd's leases in the cluster: under the same ids, and alive as long as etcd's.
+//! Copies etcd's leases to the cluster with the same ids, and renews them while etcd's are alive.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,9 +15,9 @@ use tonic::Code;
 use super::server::Member;
 use super::trouble::Trouble;
 
-/// Between two looks at which leases etcd has. The shortest lives for two seconds.
+/// Interval between listings of etcd's leases. The shortest lease lasts two seconds.
 const LOOK_PERIOD: Duration = Duration::from_millis(600);
-/// Leases that are asked about at a time.
+/// Number of leases that are looked up concurrently.
 const ASKED_AT_ONCE: usize = 64;
 
 /// The leases that both sides have. The import never revokes one: without renewals a lease ends by
@@ -39,9 +39,9 @@ pub enum Binding {
 
 #[derive(Clone)]
 enum Known {
-    /// It is in the cluster, too, and is to be renewed then.
+    /// The lease exists in the cluster too. Its next renewal is at `due`.
     Copied { ttl: Duration, due: Instant },
-    /// The cluster can't have it.
+    /// The cluster refused the lease, for this reason.
     Refused(String),
 }
 
@@ -55,7 +55,7 @@ impl<'a> Leases<'a> {
         self.known.borrow().values().filter(|known| matches!(known, Known::Copied { .. })).count()
     }
 
-    /// Sees to it that a key can be bound to this lease; 0 is none.
+    /// Copies the lease if necessary, so that a key can be bound to it. Id 0 means no lease.
     pub async fn have(&self, id: i64) -> Result<Binding, Trouble> {
         if id == 0 {
             return Ok(Binding::Possible);
@@ -103,14 +103,14 @@ impl<'a> Leases<'a> {
         }
     }
 
-    /// Once: afterwards all that etcd has are here.
+    /// Copies all of etcd's current leases, and renews those that are due.
     pub async fn look(&self) -> Result<(), Trouble> {
         let living = self.etcd.ask(async || self.etcd.lease().lease_leases(LeaseLeasesRequest {}).await).await?.leases;
         let living: BTreeSet<i64> = living.into_iter().map(|lease| lease.id).collect();
         self.known.borrow_mut().retain(|id, _| living.contains(id));
         let mut copied = stream::iter(living).map(|id| self.have(id)).buffer_unordered(ASKED_AT_ONCE);
         while let Some(done) = copied.next().await {
-            // One that can't be copied is told with the keys that are bound to it.
+            // A refused lease is reported later, with the keys that are bound to it.
             done?;
         }
         self.renew(false).await

@@ -1,4 +1,5 @@
-//! The key by which a cluster knows that an import is under way, and whose.
+//! The marker key, which records that an import is running and which import owns the cluster's
+//! keys.
 
 use bytes::Bytes;
 use ringfence_etcd_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -11,7 +12,7 @@ use ringfence_etcd_proto::mvccpb::KeyValue;
 use super::server::Member;
 use super::trouble::Trouble;
 
-/// It goes when the import ends, and is never taken for one of etcd's.
+/// The marker key. It is deleted when the import ends, and never treated as one of etcd's keys.
 pub const KEY: &[u8] = b"ringfence-import";
 
 /// The mark as this import has written it. Another import that writes it anew takes over: from then
@@ -25,7 +26,8 @@ impl Mark {
         Ok(cluster.ask(async || cluster.kv().range(range.clone()).await).await?.kvs.pop())
     }
 
-    /// Takes over. `source` says what is imported.
+    /// Writes the mark, which takes over from any other import. `source` describes what is
+    /// imported.
     pub async fn write(cluster: &Member, source: &str) -> Result<Self, Trouble> {
         let put = PutRequest {
             key: Bytes::from_static(KEY),
@@ -36,16 +38,16 @@ impl Mark {
         Ok(Self(answer.header.map_or(0, |header| header.revision)))
     }
 
-    /// Nobody has taken over.
+    /// Fails if another import has taken over.
     pub async fn check(self, cluster: &Member) -> Result<(), Trouble> {
         let found = Self::find(cluster).await?;
         if found.is_some_and(|mark| mark.mod_revision == self.0) { Ok(()) } else { Err(Trouble::Replaced) }
     }
 
-    /// Does all of this in one revision, unless somebody has taken over.
+    /// Applies the operations in one revision. Returns false if another import has taken over.
     ///
     /// # Errors
-    /// The cluster's own status.
+    /// Returns the cluster's status unchanged.
     pub async fn guard(self, cluster: &Member, ops: Vec<Op>) -> Result<bool, tonic::Status> {
         let compare = Compare {
             result: CompareResult::Equal.into(),

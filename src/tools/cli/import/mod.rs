@@ -1,4 +1,4 @@
-//! Moving in from another system while it runs.
+//! Imports data from a running etcd or ZooKeeper.
 //!
 //! `zookeeper` imports an ensemble's nodes. The rest of this file imports etcd.
 //!
@@ -80,7 +80,7 @@ async fn run_etcd(context: &Context, args: EtcdArgs) -> Done {
 struct Import {
     etcd: Server,
     cluster: Server,
-    /// The cluster by its own API, for what etcd's doesn't have.
+    /// A native client of the cluster, for calls that etcd's API lacks.
     client: Client,
     scope: Scope,
     report: Report,
@@ -107,7 +107,7 @@ impl Import {
             self.report.copied(&compared, leases.count())?;
             let until = if self.args.switch { Until::Quiet } else { Until::Stopped };
             follow(&etcd, &self.scope, compared.revision + 1, &mut writer, until).await?;
-            // Clients have the whole TTL of their leases to come over.
+            // Renew all leases, so that clients have a full TTL to move to the cluster.
             leases.renew(true).await?;
             mark.remove(&cluster).await
         };
@@ -155,7 +155,7 @@ impl Import {
     }
 }
 
-/// The source.
+/// Returns the connection settings for the source.
 fn etcd(args: &EtcdArgs) -> Result<Server, Failure> {
     let tls = connector(args.from_cacert.as_ref(), args.from_cert.as_ref().zip(args.from_cert_key.as_ref()))?;
     if tls.is_none() && args.from.0.iter().any(|endpoint| endpoint.starts_with("https:")) {
@@ -173,7 +173,7 @@ fn etcd(args: &EtcdArgs) -> Result<Server, Failure> {
     Ok(server("etcd", &args.from, tls, who))
 }
 
-/// The destination.
+/// Returns the connection settings for the destination.
 fn cluster(context: &Context) -> Result<Server, Failure> {
     let files = &context.tls;
     let tls = connector(files.cacert.as_ref(), files.cert.as_ref().zip(files.cert_key.as_ref()))?;

@@ -1,4 +1,4 @@
-//! Tells how far an import is, and which keys the cluster refuses.
+//! Reports an import's progress, and the keys that the cluster refuses.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,9 +25,9 @@ pub struct Compared {
 /// Time between two updates of the progress line, and between two lines that stay.
 const PROGRESS_PERIOD: Duration = Duration::from_millis(200);
 const LINE_PERIOD: Duration = Duration::from_secs(10);
-/// Refused keys that the report remembers, so that it tells each of them once.
+/// Refused keys that the report remembers, so that it prints each of them only once.
 const REFUSED_MAX: usize = 10_000;
-/// Bytes of a refused key that people see.
+/// Maximum bytes of a refused key to show in text output.
 const SHOWN_MAX: usize = 200;
 
 pub struct Report {
@@ -68,7 +68,7 @@ impl Report {
         self.output.either(object, || format!("copying from {endpoint} (etcd {})", escape(version.as_bytes())))
     }
 
-    /// Something that isn't copied at all. Told once.
+    /// Reports, once, something that the import doesn't copy at all.
     pub fn left_out(&self, what: &str) -> Result<(), Failure> {
         if !self.state.borrow_mut().left_out.insert(what.to_owned()) {
             return Ok(());
@@ -77,7 +77,7 @@ impl Report {
         self.output.either(object, || format!("not copied: {what}"))
     }
 
-    /// etcd's users are here, with so many roles.
+    /// Reports the copied users and the number of roles.
     pub fn access(&self, users: &[String], roles: usize) -> Result<(), Failure> {
         let object = || Object::new().field("event", "users").field("users", users).field("roles", roles);
         let step = "`ringfence user password NAME` sets one";
@@ -86,7 +86,7 @@ impl Report {
         })
     }
 
-    /// So many keys are compared.
+    /// Shows how many keys have been compared.
     pub fn compared(&self, keys: u64, of: i64) {
         let mut state = self.state.borrow_mut();
         if state.shown.elapsed() >= PROGRESS_PERIOD {
@@ -99,7 +99,7 @@ impl Report {
         self.output.progress_line("");
     }
 
-    /// All keys are here as they were at this revision.
+    /// Reports that all keys are copied as of the comparison's revision.
     pub fn copied(&self, compared: &Compared, leases: usize) -> Result<(), Failure> {
         self.clear_progress();
         let Compared { revision, keys, written, deleted, refused } = *compared;
@@ -120,8 +120,8 @@ impl Report {
         self.state.borrow().refusals
     }
 
-    /// So many changes are here, the last one of this revision. `newest` is etcd's, as it was
-    /// lately.
+    /// Reports copied changes, the last of them at `revision`. `newest` is etcd's last known
+    /// revision.
     pub fn followed(&self, revision: i64, newest: i64, changes: u64) -> Result<(), Trouble> {
         let mut state = self.state.borrow_mut();
         state.changes += changes;
@@ -141,7 +141,7 @@ impl Report {
         Ok(())
     }
 
-    /// The cluster doesn't take this key. Told once.
+    /// Reports, once, that the cluster refuses this key.
     pub fn refused(&self, key: &[u8], why: &str) -> Result<(), Trouble> {
         let state = &mut *self.state.borrow_mut();
         state.refusals += 1;

@@ -1,8 +1,8 @@
 //! Keeps the cluster's revisions above those of etcd.
 //!
-//! Programs remember revisions of etcd and go on from there: they watch for later changes, and
-//! compare fencing tokens. So whatever the cluster writes must have greater ones. History below is
-//! compacted, and a program that watches from there is told so, and reads the present state.
+//! Programs remember etcd's revisions: they resume watches from them, and compare fencing tokens.
+//! So the cluster's writes must have higher revisions. Earlier history is compacted, so a program
+//! that watches from there gets a compaction error and reads the current state.
 
 use ringfence_client::{Client, Error};
 
@@ -10,10 +10,10 @@ use super::report::Report;
 use super::server::Member;
 use super::trouble::Trouble;
 
-/// How far the cluster is ahead when an import begins. At a thousand changes a second etcd needs
-/// ten days for that.
+/// The cluster's lead in revisions when an import begins. At a thousand changes a second, etcd
+/// needs ten days to catch up.
 const AHEAD: i64 = 1_000_000_000;
-/// How far it is ahead at least when a later one begins, which then leaves it where it is.
+/// A later import doesn't advance the cluster again if it still has this lead.
 const AHEAD_MIN: i64 = AHEAD / 2;
 
 /// Advances the cluster, unless it is far enough ahead.

@@ -1,4 +1,4 @@
-//! One side of the copy: a cluster that is spoken to in etcd's API, as both are.
+//! One side of the copy. The import uses etcd's API for both the source and the destination.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -22,14 +22,14 @@ use super::trouble::{Trouble, cause};
 use crate::exit;
 use crate::failure::Failure;
 
-/// A dead connection is noticed within these two.
+/// Keepalive settings. A dead connection is detected within the period plus the timeout.
 const PING_PERIOD: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A connection whose calls say who asks.
+/// A connection that adds the caller's token to each call.
 pub type Channel = InterceptedService<transport::Channel, Signature>;
 
-/// Where the members are, and how they are spoken to.
+/// The endpoints of one side, and the settings for connecting to them.
 pub struct Server {
     /// Its name in messages.
     pub name: &'static str,
@@ -39,7 +39,7 @@ pub struct Server {
     pub connect_timeout: Duration,
 }
 
-/// How a side learns who asks.
+/// How the import authenticates to one side.
 pub enum Who {
     /// By a certificate, or not at all.
     Unsaid,
@@ -91,8 +91,8 @@ impl Interceptor for Signature {
 }
 
 impl Member {
-    /// Makes a call. If the token isn't taken any more, gets a new one and makes the call again:
-    /// etcd's tokens end after minutes, and when users or roles change.
+    /// Makes a call. If the token is rejected, gets a new one and makes the call again: etcd's
+    /// tokens end after minutes, and when users or roles change.
     pub async fn ask<T>(&self, call: impl AsyncFn() -> Result<Response<T>, Status>) -> Result<T, Trouble> {
         let token = self.token.token();
         let mut answer = call().await;
@@ -102,7 +102,7 @@ impl Member {
         answer.map(Response::into_inner).map_err(|status| Trouble::of(self.side, &status))
     }
 
-    /// Whether there is another token than the one that was used.
+    /// Gets a new token unless another call already has. Returns whether it differs from `used`.
     async fn renew_token(&self, used: &Token) -> Result<bool, Trouble> {
         let _login = self.login.lock().await;
         if self.token.token() == *used {
@@ -123,7 +123,7 @@ impl Member {
         WatchClient::new(self.channel.clone()).max_decoding_message_size(usize::MAX)
     }
 
-    /// The newest.
+    /// Returns the member's newest revision.
     pub async fn revision(&self) -> Result<i64, Trouble> {
         let status = self.ask(async || MaintenanceClient::new(self.channel.clone()).status(StatusRequest {}).await);
         Ok(status.await?.header.map_or(0, |header| header.revision))
@@ -139,7 +139,8 @@ fn is_about_token(status: &Status) -> bool {
 }
 
 impl Server {
-    /// The first member that answers and knows a leader. If there is none, what each of them said.
+    /// Connects to the first member that answers and knows a leader. If there is none, the error
+    /// lists each member's failure.
     pub async fn connect(&self) -> Result<Member, Trouble> {
         let mut said = Vec::new();
         for endpoint in &self.endpoints {

@@ -1,4 +1,4 @@
-//! Why a copy stops: for a while, or for good.
+//! Temporary and permanent failures of an import.
 
 use std::error::Error;
 
@@ -7,13 +7,12 @@ use tonic::{Code, Status};
 use crate::exit;
 use crate::failure::Failure;
 
-/// An obstacle to a copy.
+/// The reason why an import stopped.
 #[derive(Debug)]
 pub enum Trouble {
-    /// It may be gone when the import begins again: members change, history is compacted, a lease
-    /// ends.
+    /// A retry may succeed, for example after a member change, a compaction or a lease's expiry.
     Passing(String),
-    /// The operator has to remove it.
+    /// The operator must fix the cause.
     Final(Failure),
     /// Another import has taken over, and perhaps ended.
     Replaced,
@@ -38,7 +37,7 @@ impl From<ringfence_client::Error> for Trouble {
 }
 
 impl Trouble {
-    /// The obstacle behind a refusal or a failure of one side.
+    /// Classifies an error status from one side.
     pub fn of(side: &str, status: &Status) -> Self {
         let text = status.message();
         let said = || format!("{side} says: {}", cause(status));
@@ -61,7 +60,8 @@ impl Trouble {
                         .next("log in as a user that may do that; in etcd, users with the role root may do everything"),
                 )
             }
-            // A lease that ended before a key could be bound to it. etcd's own tokens end, too.
+            // Both are temporary: a lease expired before a key was bound to it, or etcd's token
+            // expired.
             Code::NotFound | Code::Unauthenticated => Self::Passing(said()),
             Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled | Code::Internal => {
                 Self::Passing(said())
@@ -72,7 +72,7 @@ impl Trouble {
     }
 }
 
-/// The innermost cause of an error, which knows best what happened.
+/// Returns the message of an error's innermost cause, which is the most specific.
 pub fn cause(mut error: &(dyn Error + 'static)) -> String {
     // A server's own answer has no further cause.
     if let Some(status) = error.downcast_ref::<Status>().filter(|status| status.source().is_none()) {

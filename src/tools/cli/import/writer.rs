@@ -33,7 +33,7 @@ pub struct Writer<'a> {
     pub mark: Mark,
     pub leases: &'a Leases<'a>,
     pub report: &'a Report,
-    /// Changes of different keys are written in their order, too.
+    /// Whether changes of different keys must also be written in order.
     pub keeps_order: bool,
     pending: Pending,
     underway: FuturesOrdered<LocalBoxFuture<'a, Result<(), Trouble>>>,
@@ -43,7 +43,7 @@ pub struct Writer<'a> {
 
 /// The outcome of a put.
 pub enum Put {
-    /// It will be written, or refused, when the changes before it are.
+    /// The put is accepted. It is written, or reported as refused, in order with earlier changes.
     Given,
     /// Its lease has just ended in etcd, so that there is nothing to write.
     Gone,
@@ -122,7 +122,7 @@ impl<'a> Writer<'a> {
         }
         self.underway.push_back(write(self.cluster, self.mark, self.report, ops).boxed_local());
         self.keys_underway.push_back(keys);
-        // It is sent when it is first asked for.
+        // Futures are lazy, so poll once to send the transaction.
         match self.underway.next().now_or_never().flatten() {
             Some(written) => {
                 self.keys_underway.pop_front();
@@ -159,7 +159,8 @@ async fn write(cluster: &Member, mark: Mark, report: &Report, ops: Vec<Op>) -> R
         }
         Err(_) => {}
     }
-    // One of them is refused, which mustn't keep out the others.
+    // The cluster refuses at least one operation. Write them one by one, so that the others
+    // succeed.
     for op in ops {
         let key = key(&op);
         match mark.guard(cluster, vec![op]).await {
@@ -172,7 +173,7 @@ async fn write(cluster: &Member, mark: Mark, report: &Report, ops: Vec<Op>) -> R
     Ok(())
 }
 
-/// The cluster refuses the key itself, and will always do so.
+/// Whether the cluster refuses the key itself, so that a retry can't succeed.
 fn is_about_keys(status: &Status) -> bool {
     matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange)
 }
@@ -186,18 +187,18 @@ fn key(op: &Op) -> Bytes {
     }
 }
 
-/// The key by which etcd's clients hold or await a lock: `NAME/LEASE`, bound to this lease.
+/// Whether etcd's clients hold or await a lock with this key: `NAME/LEASE`, bound to that lease.
 pub fn is_claim(kv: &KeyValue) -> bool {
     name_of_claim(kv).is_some()
 }
 
-/// The name of the lock.
+/// Returns the lock's name if the key is a claim.
 pub fn name_of_claim(kv: &KeyValue) -> Option<Bytes> {
     let slash = kv.key.iter().rposition(|&byte| byte == b'/').filter(|_| kv.lease > 0)?;
     (kv.key[slash + 1..] == *format!("{:x}", kv.lease).as_bytes()).then(|| kv.key.slice(..slash))
 }
 
-/// Puts a claim as etcd's clients do: where there is none, it joins the queue.
+/// Puts a claim as etcd's clients do, so that a new claim joins the lock's queue.
 fn joining(put: PutRequest) -> Op {
     let absent = Compare {
         result: CompareResult::Equal.into(),

@@ -20,10 +20,11 @@ use crate::kv_list;
 use crate::output::{Object, Output, Table, escape, wall_time};
 use crate::{shapes, txn_json, txn_syntax};
 
-/// Bytes that are read for a value or a transaction. The cluster takes far less, and says how much.
+/// Maximum bytes to read for a value or a transaction. The cluster's limit is far lower, and its
+/// error names it.
 const INPUT_BYTES_MAX: u64 = 64 << 20;
 
-/// Does one of the commands.
+/// Runs a `kv` subcommand.
 pub async fn run(context: &Context, command: KvCommand) -> Done {
     match command {
         KvCommand::Put(args) => put(context, args).await,
@@ -77,7 +78,7 @@ async fn put(context: &Context, args: PutArgs) -> Done {
     Ok(exit::DONE)
 }
 
-/// A sequential key alone on its line, so that a shell can take it; else the revision.
+/// Formats a put's result: the revision, or a sequential key alone on its line for shell scripts.
 fn put_line(result: &PutResult, sequential: bool) -> String {
     let mut line = if sequential { escape(&result.key) } else { format!("revision {}", result.revision) };
     if let Some(prev) = &result.prev {
@@ -160,7 +161,7 @@ async fn fenced(context: &Context, holds: &(String, u64), op: Op) -> Result<OpRe
     }
     let revision = result.revision;
     match result.results.into_iter().next() {
-        // An operation's own answer doesn't always repeat the revision of the whole.
+        // An operation's result doesn't always carry the transaction's revision.
         Some(OpResult::Put(mut put)) => {
             put.revision = revision;
             Ok(OpResult::Put(put))
@@ -239,7 +240,7 @@ fn result_lines(result: &TxnResult, lines: &mut Vec<String>) {
     }
 }
 
-/// A file to its end; `-` is standard input.
+/// Reads a whole file; `-` is standard input.
 fn read(output: Output, path: &Path) -> Result<Vec<u8>, Failure> {
     if path == Path::new("-") && std::io::stdin().is_terminal() {
         output.progress("reading standard input, to its end (Ctrl-D)");

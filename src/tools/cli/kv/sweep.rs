@@ -17,7 +17,7 @@ const NODES_MAX: u32 = 5000;
 /// How often to read again because claims or nodes were added between a read and its deletion.
 const TRIES_MAX: u32 = 50;
 
-/// Keys from the first on and below the second.
+/// A range of keys: start inclusive, end exclusive.
 type Span = (Vec<u8>, Vec<u8>);
 
 /// Whether a sweep can delete a span that the cluster refused in this way.
@@ -77,7 +77,7 @@ pub async fn sweep(
     }
 }
 
-/// A failure after earlier transactions of the same command were done.
+/// Adds to a failure how many keys the command's earlier transactions deleted.
 fn after_some(mut failure: Failure, deleted: u64) -> Failure {
     if deleted > 0 {
         failure.message += &format!(" ({deleted} keys were deleted before that)");

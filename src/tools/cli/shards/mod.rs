@@ -35,7 +35,7 @@ const REST_MAX: Duration = Duration::from_secs(600);
 /// Such a machine looks for other processes this often.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs one of the verbs.
+/// Runs a `shards` subcommand.
 pub async fn run(context: &Context, command: ShardsCommand) -> Done {
     match command {
         ShardsCommand::Run(args) => work(context, args).await,

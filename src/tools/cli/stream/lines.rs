@@ -4,7 +4,7 @@ use ringfence_patterns::RecordedEvent;
 
 use crate::output::{Object, escape};
 
-/// Returns an event's data on one line. In JSON, these letters occur only between values.
+/// Returns an event's data on one line. In JSON, line breaks and tabs occur only between values.
 fn data(event: &RecordedEvent) -> String {
     event.json().replace(['\n', '\r', '\t'], " ")
 }

@@ -21,7 +21,7 @@ use crate::output::{Object, Table, escape, reader_gone};
 const FILE_BYTES_MAX: u64 = 4 << 20;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs one of the verbs.
+/// Runs a `stream` subcommand.
 pub async fn run(context: &Context, command: StreamCommand) -> Done {
     match command {
         StreamCommand::Append(args) => append(context, args).await?,
@@ -84,7 +84,8 @@ async fn read(context: &Context, args: ReadArgs) -> Result<(), Failure> {
     let mut next = args.from.unwrap_or(1).max(1);
     while next <= last {
         let events = streams.read(&args.stream, next).await?;
-        // A state that was computed from a part of the events would be wrong without notice.
+        // Fail if events are missing: a state computed from only some of them would be silently
+        // wrong.
         let found = events.first().map(RecordedEvent::version);
         if found != Some(next) {
             let message = format!("version {next} of the stream {:?} was deleted", args.stream);

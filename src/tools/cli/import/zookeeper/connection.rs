@@ -17,7 +17,7 @@ use crate::import::trouble::Trouble;
 const SESSION_TIMEOUT_MS: i32 = 40_000;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(20);
-/// A list of children comes in one reply, however long it is.
+/// Maximum size of a reply. It is large because a list of children always comes in one reply.
 const REPLY_BYTES_MAX: usize = 256 << 20;
 /// Changed paths to remember. Beyond that, walking the tree is no more expensive.
 const CHANGED_MAX: usize = 1_000_000;

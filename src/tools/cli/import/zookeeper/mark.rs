@@ -20,7 +20,7 @@ use crate::output::escape;
 
 /// While the import writes nodes, it rewrites the mark this often.
 const REFRESH: Duration = Duration::from_secs(5);
-/// So an interrupted import wrote no node later than this after its mark.
+/// An interrupted import wrote no node more than this long after its last mark.
 const WRITING_MS_MAX: u64 = 30_000;
 
 #[derive(Serialize, Deserialize)]
@@ -97,7 +97,8 @@ impl Stake {
             let why = format!("ZooKeeper is at zxid {zxid:#x}, but the copy here is from {:#x}", record.zxid);
             return Err(refusal("SOURCE_BEHIND", why, "check whether it has lost data; --replace copies it anyway"));
         }
-        // Founds the tree. A missing right or feature level shows here, before there is a mark.
+        // Creates the tree's root. A missing permission or feature level fails here, before the
+        // mark is written.
         session.import_nodes(Vec::new()).await?;
         let record = Record { zxid, ..record };
         let mut mark = Mark { session, record, revision: own.unwrap_or(0), written: Instant::now() };

@@ -1,10 +1,10 @@
-//! Moves in from a running ZooKeeper ensemble.
+//! Imports the nodes of a running ZooKeeper ensemble.
 //!
 //! An attempt connects to the `source`, writes the `mark` that reserves the cluster's nodes for it,
-//! and advances the cluster's revision. Then `copy` walks the tree and writes the differences.
-//! A recursive watch names the nodes that change later. The walk is repeated from time to time,
-//! since ACLs change without an event and old servers lack such watches. After a failure on either
-//! side, the next attempt starts with a new walk.
+//! and advances the cluster's revision. Then `copy` walks the tree and writes the differences. A
+//! recursive watch names the nodes that change later. The walk is repeated from time to time, since
+//! ACLs change without an event and old servers lack such watches. After a failure on either side,
+//! the next attempt starts with a new walk.
 
 mod connection;
 mod copy;
@@ -40,7 +40,7 @@ const WALK_PAUSE_WATCHED: Duration = Duration::from_secs(30);
 const WALK_PAUSE_UNWATCHED: Duration = Duration::from_secs(2);
 /// A pause also lasts this many times as long as the last walk, to spare the source.
 const WALK_PAUSE_FACTOR: u32 = 9;
-/// A switch needs the nodes unchanged for this long, and gives up after the second time.
+/// A switch needs the nodes unchanged for `QUIET`, and gives up after `UNREST_MAX`.
 const QUIET: Duration = Duration::from_secs(2);
 const UNREST_MAX: Duration = Duration::from_secs(10);
 /// The cluster's lead over the source's zxid, whose upper 32 bits count elections.
@@ -97,7 +97,8 @@ impl Import<'_> {
         let session = self.client.open_session(SessionOptions::new().owner(owner("import zookeeper"))).await?;
         let ZookeeperArgs { from, rate, switch, replace, .. } = &self.args;
         let done = async {
-            // Before the source is asked, so that the source can't be older than the mark.
+            // Check the mark before reading the source, so that the source can't be older than the
+            // mark.
             let stake = Stake::check(&session, from, *importer, *replace).await?;
             let mut source = Source::open(&self.dialer, &from.path, !switch, *rate).await?;
             let done = self.copy(&mut source, stake, importer).await;

@@ -77,7 +77,8 @@ impl Source {
         self.nodes_per_second.min(BATCH_MAX) as usize
     }
 
-    /// Reads ACLs and counters. Every visit of a node starts here, so this call keeps the rate.
+    /// Reads ACLs and counters. Every visit of a node starts here, so this call enforces the rate
+    /// limit.
     pub async fn acls(&mut self, paths: &[String]) -> Reads<(Vec<Acl>, Stat)> {
         sleep_until(self.next_batch).await;
         self.next_batch = Instant::now() + Duration::from_secs(paths.len() as u64) / self.nodes_per_second;
