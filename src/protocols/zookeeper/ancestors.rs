@@ -42,7 +42,8 @@ impl<'a, T> Ancestors<'a, T> {
     }
 }
 
-/// Visits the entries whose paths have more than `bytes_above` bytes, nearest first.
+/// Visits the entries at or above `path` whose paths have more than `bytes_above` bytes, nearest
+/// first.
 fn upwards<'a, T>(map: &'a PathMap<T>, path: &[u8], bytes_above: usize) -> impl Iterator<Item = (usize, &'a T)> {
     let mut end = path.len();
     from_fn(move || {

@@ -53,7 +53,7 @@ pub struct Mailbox {
 
 /// A connected client.
 pub struct Client {
-    /// The connection's random number, by which the state knows it.
+    /// The random id that identifies this connection in the replicated state.
     pub connection: u64,
     pub session: SessionId,
     pub timeout: Duration,

@@ -22,7 +22,7 @@ pub struct Settings {
     pub linearizable_reads: bool,
     /// The shortest session timeout that a client gets.
     pub timeout_ms_min: u64,
-    /// The longest one.
+    /// The longest session timeout that a client gets.
     pub timeout_ms_max: u64,
     /// The longest request, as ZooKeeper's `jute.maxbuffer`.
     pub request_bytes_max: u64,

@@ -41,7 +41,7 @@ enum Denied {
     Expired,
     /// The connection closes without an answer, and the client tries another member.
     Unavailable,
-    /// The same, for a reason that the operator needs to know.
+    /// Like `Unavailable`, with a reason to log for the operator.
     Because(String),
 }
 
@@ -72,7 +72,8 @@ pub async fn greet(door: &Door, service: &Service, socket: &mut Socket, address:
     };
     let admitted = tokio::select! {
         biased;
-        // A late attach would take the session from the connection that the client has by then.
+        // Stop if the client has left. A late attach would take the session away from the client's
+        // next connection.
         () = client_left(socket) => return None,
         admitted = admit(door, service, &request, &password, address) => admitted,
     };
@@ -149,8 +150,8 @@ async fn admit(
         // A quarantined member's state is wrong, not merely old.
         service.taking_part().await?;
     } else {
-        // This member has caught up, so a session that it doesn't know is gone. Saying so comes
-        // before the zxid, or clients of a replaced cluster would try for ever.
+        // This member has caught up, so a session that it doesn't know is gone. Report the expiry
+        // before checking the zxid, or clients of a replaced cluster would retry forever.
         if request.session != 0 && door.replica.state().1.session_ref(client.session).is_none() {
             return Err(Denied::Expired);
         }

@@ -11,14 +11,15 @@ pub const READ_ONLY_AFTER: Duration = Duration::from_secs(2);
 
 /// The default of `zookeeper_request_bytes_max`, which is that of ZooKeeper's `jute.maxbuffer`.
 pub const REQUEST_BYTES_DEFAULT: u64 = 0xf_ffff;
-/// Its greatest value. A request is one log entry, which must pass well within an election timeout.
+/// The maximum of `zookeeper_request_bytes_max`. A request is one log entry, which must replicate
+/// well within an election timeout.
 pub const REQUEST_BYTES_MAX: u64 = 4 << 20;
 /// A request may be this much longer than the setting, for the path and the ACL beside its data.
 pub const REQUEST_BYTES_EXTRA: usize = 1024;
 
 /// Unanswered requests of a connection. Beyond it the server stops reading from the socket.
 pub const QUEUE_REQUESTS_MAX: usize = 512;
-/// The same in bytes: a group in flight, and the next one.
+/// Maximum bytes of a connection's unanswered requests: one group in flight, and the next one.
 pub const QUEUE_BYTES_MAX: usize = 2 * GROUP_BYTES_MAX;
 /// Writes in a group: the state remembers this many answers for a retry.
 pub const GROUP_REQUESTS_MAX: usize = ringfence_core::limits::RETRY_REPLIES_MAX;
@@ -33,11 +34,12 @@ pub const BUFFER_BYTES_FREE: usize = 32 << 10;
 /// All connections together may buffer this many more. Beyond it, one that grows is closed.
 pub const BUFFER_BYTES_SHARED: usize = 256 << 20;
 
-/// About the memory of a watch, without its path.
+/// Approximate memory of a watch, without its path.
 pub const WATCH_BYTES: usize = 256;
-/// The watches of a connection, about 400 000. A request for more fails with -1.
+/// Maximum memory of a connection's watches, enough for about 400 000. A request for more fails
+/// with -1.
 pub const WATCH_BYTES_EACH: usize = 128 << 20;
-/// The watches of all connections.
+/// Maximum memory of the watches of all connections.
 pub const WATCH_BYTES_SHARED: usize = 4 * WATCH_BYTES_EACH;
 
 /// Data and names in the reply to a `multiRead`. Further parts fail with -1. Without a limit, a

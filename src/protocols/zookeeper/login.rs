@@ -28,7 +28,8 @@ pub struct Logins {
     pub x509_superuser: Option<String>,
     /// The users that can log in with SASL.
     pub sasl_users: Option<SaslUsers>,
-    /// The names that `ensemble` credentials may have. Without any, all pass.
+    /// The names that `ensemble` credentials may have. If the list is empty, every name is
+    /// accepted.
     pub ensemble_names: Vec<String>,
 }
 
@@ -50,7 +51,7 @@ impl Logins {
 pub struct Certificate {
     /// The whole subject, as ZooKeeper writes it. It may be empty.
     pub subject: String,
-    /// The name that roles know it by. It may be empty.
+    /// The name that identifies the client to roles. It may be empty.
     pub name: String,
 }
 
@@ -115,7 +116,7 @@ impl Login {
     }
 }
 
-/// Leaves out the short form of a certificate, which other certificates may share.
+/// Returns the identities without a certificate's short form, which other certificates may share.
 pub fn proven(ids: &[Identity]) -> impl Iterator<Item = &Identity> {
     let mut has_subject = false;
     ids.iter().filter(move |id| {

@@ -22,7 +22,8 @@ pub type Answer = Result<Response, i32>;
 pub struct Read<'a>(pub &'a Request);
 
 impl Guarded for Read<'_> {
-    /// Has no wildcard, so that a new operation doesn't compile without a rule.
+    /// Returns the required permissions. The match has no wildcard, so that a new operation doesn't
+    /// compile without a rule.
     fn needs(&self) -> Vec<Need> {
         let node = |path: &str| Node(path.as_bytes()).needs();
         let children = |path: &str| Children(path.as_bytes()).needs();
@@ -40,7 +41,7 @@ impl Guarded for Read<'_> {
                 let below = set.child.iter().flat_map(|path| children(path));
                 nodes.flat_map(|path| node(path)).chain(below).chain([Need::Role]).collect()
             }
-            // These tell only about the cluster's revision, and the caller's own watches and nodes.
+            // These reveal only the cluster's revision, and the caller's own watches and nodes.
             Request::Sync { .. }
             | Request::CheckWatches { .. }
             | Request::RemoveWatches { .. }
@@ -61,7 +62,7 @@ impl Guarded for Read<'_> {
     }
 }
 
-/// Returns the longest path that a read names.
+/// Returns the length in bytes of the longest path in a read.
 pub fn path_bytes(request: &Request) -> usize {
     match request {
         Request::Exists { path, .. }
@@ -135,7 +136,7 @@ impl View<'_> {
             }
             let response = self.answer(part)?;
             bytes += match (&response, part) {
-                // Its data is short, but computing it visits a whole subtree.
+                // A quota's stats node has little data, but computing it visits a whole subtree.
                 (_, Request::GetData { path, .. }) if quotas::measured_by(path).is_some() => MULTI_READ_BYTES_MAX / 64,
                 (Response::Data(Some(data), _), _) => data.len(),
                 (Response::Children(names), _) => names.iter().map(|name| size_of::<String>() + name.len()).sum(),

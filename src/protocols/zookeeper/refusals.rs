@@ -1,4 +1,5 @@
-//! The limits that a request can pass, with the code for the client and the words for the operator.
+//! The limits that a request can exceed, with the client's error code and the operator's log
+//! message.
 
 use std::fmt;
 
@@ -13,7 +14,7 @@ use crate::limits::{MULTI_READ_BYTES_MAX, USER_BYTES_MAX, WATCH_BYTES_EACH, WATC
 
 const FIXED: &str = "no setting changes this limit";
 
-/// A limit that a request has passed. A number is the limit's value.
+/// A limit that a request has exceeded. A number is the limit's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Limit {
     RequestBytes(u64),
@@ -78,9 +79,9 @@ impl fmt::Display for Limit {
 /// Why the protocol refuses a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// The code says it all.
+    /// An error code that needs no further explanation.
     Code(i32),
-    /// The operator must hear of it.
+    /// The request exceeds a limit, which is logged for the operator.
     Over(Limit),
 }
 

@@ -14,7 +14,7 @@ pub struct Traffic {
     pub received: u64,
     pub sent: u64,
     pub queued: usize,
-    /// Only a single connection has one.
+    /// The last reply of a single connection. Sums don't use it.
     pub last: LastReply,
     answered: u64,
     latency_sum: Duration,

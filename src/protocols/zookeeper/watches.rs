@@ -139,7 +139,8 @@ impl Table {
     fn fire_all(&mut self, outcome: &Outcome) {
         let nodes: BTreeMap<_, _> = outcome.nodes.iter().map(|node| ((node.revision, &node.key[..]), node)).collect();
         let open = NodeChange::default();
-        // Firing changes the table, but no recursive watch.
+        // Firing changes the table but never a recursive watch, so those can be moved out
+        // meanwhile.
         let recursive = std::mem::take(&mut self.paths[Kind::Recursive as usize]);
         let mut above = Ancestors::new(&recursive);
         for change in &outcome.changes {
@@ -255,7 +256,8 @@ impl Observer for Watches {
         if table.watchers.is_empty() {
             return;
         }
-        // Only its own connection can close a session, so that needs no notice.
+        // Close the connections of expired sessions. A closed session needs no notice, because only
+        // its own connection can close it.
         for client in outcome.expired.iter().filter_map(|id| table.sessions.get(id)) {
             client.close(Closed::SessionGone);
         }

@@ -15,7 +15,7 @@ use crate::{client::Client, door::Door, limits::READ_ONLY_AFTER, traffic::LastRe
 /// The release whose behaviour clients can expect. Some clients need the date to parse the line.
 const VERSION: &str = "3.8.4-ringfence, built on 01/01/1970 00:00 UTC";
 
-/// Probes take a member for ready unless it says this.
+/// Probes consider a member ready unless it returns this text.
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// Returns the answer to a word in lower case.
@@ -56,7 +56,8 @@ fn mode(door: &Door) -> &'static str {
     }
 }
 
-/// Counts the nodes that a client would find: its connection founds the tree, with four of them.
+/// Counts the nodes that a client would find. That is at least four, since the first connection
+/// creates the tree with four nodes.
 fn node_count(door: &Door) -> u64 {
     door.replica.read(&NodeCount).unwrap_or_default().max(4)
 }
@@ -135,7 +136,7 @@ async fn monitor(door: &Door, service: &Service) -> String {
     lines.iter().map(|(name, value)| format!("zk_{name}\t{value}\n")).collect()
 }
 
-/// Returns the figures that visit every session or every open file.
+/// Computes the figures that need a pass over every session or every open file.
 fn slow_figures(state: &State) -> Vec<(&'static str, String)> {
     let attached = state.session_refs().filter(|session| session.kind() == SessionKind::Attached);
     let (sessions, ephemerals) =

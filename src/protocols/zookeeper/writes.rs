@@ -74,7 +74,7 @@ pub struct Writer<'a> {
     ids: &'a [Identity],
     limits: LevelLimits,
     container: Lifetime,
-    /// The limits that writes have passed, for the log.
+    /// The limits that writes have exceeded, for the log.
     pub exceeded: Vec<Limit>,
 }
 
@@ -86,7 +86,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Translates a write to nodes, or refuses it with a code. `over_quota` has the index of an
-    /// operation that would pass a hard quota.
+    /// operation that would exceed a hard quota.
     pub fn translate(&mut self, write: Request, over_quota: Option<(usize, Limit)>) -> Result<(Tree, Form), i32> {
         let (kinds, parts) = match write {
             Request::Multi(parts) => (Ops::Multi(parts.iter().map(Request::op).collect()), parts),
@@ -156,7 +156,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Returns how a new node ends, and whether it is sequential.
+/// Returns a new node's lifetime, and whether it is sequential.
 pub fn mode(create: &Create) -> Result<(Lifetime, bool), i32> {
     let lifetime = match create.flags {
         flags::TTL | flags::TTL_SEQUENTIAL if (1..=TTL_MS_MAX).contains(&create.ttl_ms) => {

@@ -30,7 +30,7 @@ use crate::{
 pub enum Waited {
     /// This member has caught up, for all requests up to this number.
     Synced(u64),
-    /// The caller's rate allows another request.
+    /// The rate limit allows the caller another request.
     Rested,
     /// A long read has its answer.
     Read(Revision, Answer),
@@ -104,7 +104,8 @@ impl Connection<'_> {
         if matches!(request, Request::Auth { .. } | Request::Sasl { .. }) {
             return self.log_in(&request.clone());
         }
-        // A missing permission may be too new for this member, so it catches up before it refuses.
+        // The caller may have a new permission that this member hasn't applied yet. So the member
+        // catches up before it refuses.
         let needs_sync =
             *op == op::SYNC || self.door.settings.linearizable_reads || !service.is_allowed(&Read(request));
         if needs_sync && *number > self.synced && !self.client.read_only {
@@ -113,7 +114,8 @@ impl Connection<'_> {
             return Ok(());
         }
         let admitted = service.admit_read(&Read(request));
-        // A client ignores the reply to this request, so it keeps the watches that it may have.
+        // Clients ignore the reply to `setWatches`. So even if it is refused, the server restores
+        // the watches that the client's roles allow.
         let restores = matches!((request, &admitted), (Request::SetWatches(_), Err(ServiceError::Forbidden { .. })));
         let (changed, state, revision) = self.door.replica.between_entries(|state, revision| {
             let changed =
@@ -127,7 +129,7 @@ impl Connection<'_> {
         }
         let view = self.view(&state);
         let answer = match (admitted, changed.map_err(|refused: Refused| log.refused(address, &refused))) {
-            // The client would wait for events that never come.
+            // Close the connection, or the client would wait for events that never come.
             (_, Err(_)) if matches!(request, Request::SetWatches(_)) => return Err(Closed::Overflow),
             (_, Err(code)) => Err(code),
             (Ok(()), _) if is_allowed && view.cost(request) < NODES_MANY => view.answer(request),
@@ -155,7 +157,7 @@ impl Connection<'_> {
     fn log_in(&mut self, request: &Request) -> Result<(), Closed> {
         let (settings, log, address) = (&self.door.settings.logins, &self.door.log, self.client.address);
         let answer = match request {
-            // Without an answer, the client tries its other hosts.
+            // Close without a reply, so that the client tries its other hosts.
             Request::Auth { scheme, credentials } if scheme == "ensemble" && !settings.is_ensemble(credentials) => {
                 log.closing(address, "it expects an ensemble that isn't in zookeeper_ensemble_names");
                 return Err(Closed::ByClient);

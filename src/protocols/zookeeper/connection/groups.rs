@@ -35,7 +35,8 @@ impl Connection<'_> {
         let first = RequestId { session, sequence: self.sequence };
         let written = service.write_in_order(commands, first, self.client.connection);
         self.group = Some(if closes {
-            // The reply has no revision to wait for, and must follow the deletions' events.
+            // The reply to a close carries no revision to wait for, but must follow the events of
+            // the deleted nodes. So the member catches up first.
             Box::pin(async move {
                 let done = written.await?;
                 service.catch_up().await?;

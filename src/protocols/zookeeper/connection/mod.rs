@@ -111,7 +111,7 @@ struct Connection<'a> {
     /// No more requests are read. The connection closes once the queue is answered.
     input_ended: bool,
     closes_session: bool,
-    /// Its part of `Door::buffered`.
+    /// This connection's share of `Door::buffered`.
     buffered: usize,
     traffic: Traffic,
 }

@@ -28,7 +28,7 @@ pub struct Slot {
 pub enum Stage {
     /// Any request but a write. It runs when it reaches the head of the queue.
     Read(Request),
-    /// A long read that has its state, and runs on another thread.
+    /// A long read that has taken its copy of the state and runs on another thread.
     Reading,
     /// A write that waits for its group.
     Write(Request),
@@ -46,7 +46,7 @@ pub struct Queue {
     pub newest: u64,
     /// The number of the newest write.
     newest_write: u64,
-    /// The number of the newest write that has left.
+    /// The number of the newest write that was sent to the log.
     newest_sent: u64,
 }
 
@@ -157,7 +157,8 @@ impl Queue {
         commands
     }
 
-    /// Counts the waiting writes up to the first that an earlier request must not see.
+    /// Counts the queued writes that can be sent now. Stops at the first write whose effect an
+    /// earlier request must not see.
     pub fn count_ready(&self) -> usize {
         if self.newest_write == self.newest_sent {
             return 0;
@@ -216,7 +217,7 @@ fn changes_any(write: &Request, read: &BTreeSet<&str>) -> bool {
     }
     let has_parent = |path: &str| path.rfind('/').is_some_and(|slash| read.contains(&path[..slash.max(1)]));
     match write {
-        // The path of a sequential node is only the beginning of its name.
+        // A sequential create gives only a prefix of the new node's path.
         Request::Create(create) if matches!(writes::mode(create), Ok((_, true))) => {
             let prefix = create.path.as_str();
             has_parent(prefix) || read.range(prefix..).next().is_some_and(|path| path.starts_with(prefix))

@@ -22,7 +22,7 @@ impl Connection<'_> {
     pub(super) fn change_watches(&self, request: &Request, state: &State, revision: Revision) -> Result<(), Refused> {
         let error = |path: &str| self.view(state).readable(path).err();
         match request {
-            // Of all reads, ZooKeeper checks only this one's path.
+            // `exists` is the only read whose path ZooKeeper validates.
             Request::Exists { path, .. } if path.contains('\0') => Err(code::BAD_ARGUMENTS.into()),
             Request::Exists { path, watch: true } if matches!(error(path), None | Some(code::NO_NODE)) => {
                 self.watch(Kind::Data, path)
@@ -63,7 +63,8 @@ impl Connection<'_> {
     /// those that the roles forbid.
     fn restore(&self, watches: &SetWatches, state: &State, revision: Revision) -> Result<(), Refused> {
         let has_role = |path: &&String| self.service.is_allowed(&Node(path.as_bytes()));
-        // The watch on a node that the ACL hides is only set again, or it would reveal the zxids.
+        // If the ACL hides a node, its watch is restored without firing. Firing would reveal the
+        // node's zxids.
         let stat = |path: &str| self.view(state).readable(path).map(|node| node.stat);
         let is_missed = |revision: Revision| revision.cast_signed() > watches.zxid;
         #[cfg(madsim)]

@@ -11,9 +11,9 @@ use crate::{ancestors::nearest, door::Door, refusals::Limit, writes};
 /// The result of checking a write against the quotas.
 pub enum Verdict {
     Fits,
-    /// The operation with this index would pass a hard quota.
+    /// The operation with this index would exceed a hard quota.
     Exceeds(usize, Limit),
-    /// It must wait for the next group, which knows more.
+    /// The write must wait for the next group, when its quota and the usage are better known.
     Later,
 }
 
@@ -23,7 +23,7 @@ type Growth = BTreeMap<Arc<[u8]>, Usage>;
 /// The check of one group.
 pub struct Check<'a> {
     door: &'a Door,
-    /// `None` without quotas.
+    /// The applied state, or `None` if there are no quotas.
     state: Option<State>,
     /// The most that the earlier writes of the group add. Any of them may fail.
     earlier: Growth,
@@ -36,7 +36,8 @@ pub struct Check<'a> {
 
 impl<'a> Check<'a> {
     pub fn new(door: &'a Door) -> Self {
-        // Between two entries, the quotas know every write that the connection has had answered.
+        // Read between two entries, so that the quotas include every write answered on this
+        // connection.
         let state = door.replica.between_entries(|state, _| (!door.quotas.0.lock().is_empty()).then_some(state));
         Self { door, state, earlier: Growth::new(), is_first: true, follows_change: false, uncounted: None }
     }
@@ -58,7 +59,7 @@ impl<'a> Check<'a> {
         let (mut growth, mut sizes) = (Growth::new(), BTreeMap::new());
         for (index, op) in ops.iter().enumerate() {
             let Some(path) = path(op) else { continue };
-            // The lock is held for one operation, since entries wait for it.
+            // Hold the lock for only one operation, because it blocks entries from being applied.
             let quotas = self.door.quotas.0.lock();
             let Some(quota) = nearest(&quotas, path.as_bytes()) else { continue };
             let (soft, hard, counter) = (quota.soft, quota.hard, quota.counter.clone());
@@ -91,7 +92,7 @@ impl<'a> Check<'a> {
 /// Returns the path of the node that an operation creates, sets or deletes.
 fn path(op: &Request) -> Option<Cow<'_, str>> {
     match op {
-        // Any digit stands for the number, which only the state knows.
+        // Only the state machine knows the sequence number, so `0` stands in for it.
         Request::Create(create) if matches!(writes::mode(create), Ok((_, true))) => {
             Some(format!("{}0", create.path).into())
         }
@@ -102,7 +103,8 @@ fn path(op: &Request) -> Option<Cow<'_, str>> {
     }
 }
 
-/// `sizes` has the data's length of the nodes that earlier operations of the same multi changed.
+/// Returns the usage that an operation adds. `sizes` holds the data lengths of the nodes that
+/// earlier operations of the same multi changed.
 fn added_by<'a>(op: &Request, path: Cow<'a, str>, state: &State, sizes: &mut BTreeMap<Cow<'a, str>, i64>) -> Usage {
     let (count, data) = match op {
         Request::Create(Create { data, .. }) => (1, data.as_ref()),
@@ -118,7 +120,8 @@ fn added_by<'a>(op: &Request, path: Cow<'a, str>, state: &State, sizes: &mut BTr
     Usage { count, bytes: after - if count == 1 { 0 } else { before } }
 }
 
-/// Names the limit that the usage is over. As in ZooKeeper, only a number that changes counts.
+/// Names the limit that the usage exceeds. As in ZooKeeper, a limit applies only if the operation
+/// changes the number that it limits.
 fn passed(limits: Limits, usage: Usage, added: Usage) -> Option<String> {
     let both = [("nodes", limits.count, usage.count, added.count), ("bytes", limits.bytes, usage.bytes, added.bytes)];
     both.into_iter().find_map(|(unit, limit, used, added)| {

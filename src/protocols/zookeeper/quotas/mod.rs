@@ -5,7 +5,7 @@
 //!
 //! Each member follows the limits, and adds every change to the quotas above it. It counts a
 //! subtree once, when the first write needs the number. As in ZooKeeper, a write is checked against
-//! the nearest quota before it enters the log, so concurrent writes can pass a quota together.
+//! the nearest quota before it enters the log, so concurrent writes can exceed a quota together.
 
 mod check;
 
@@ -73,7 +73,7 @@ impl fmt::Display for Usage {
     }
 }
 
-/// The most nodes and bytes.
+/// Maximum numbers of nodes and bytes.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct Limits {
     count: Option<i64>,
@@ -88,7 +88,8 @@ struct Quota {
 
 /// Parses `count=5,bytes=-1=;byteHardLimit=-1;countHardLimit=9` into soft and hard limits.
 fn parse(data: &[u8]) -> (Limits, Limits) {
-    /// Far more than the four limits need. It bounds the time that an entry waits.
+    /// Maximum bytes to parse, far more than the four limits need. It bounds how long parsing
+    /// delays an entry.
     const BYTES_MAX: usize = 1024;
     let (mut soft, mut hard) = (Limits::default(), Limits::default());
     let text = String::from_utf8_lossy(&data[..data.len().min(BYTES_MAX)]);
@@ -116,7 +117,7 @@ struct Tally {
     /// The usage when the counter was made. `None` until the subtree is counted.
     first: Option<Usage>,
     since: Usage,
-    /// The log has said that the subtree is over its quota.
+    /// A warning that the subtree is over its quota has been logged.
     is_reported: bool,
 }
 

@@ -9,7 +9,7 @@ const EXAMPLE: &str = r#"Server { DigestLoginModule required user_alice="passwor
 /// The users that can log in with SASL. Their passwords stay in this member's memory.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SaslUsers {
-    /// The file that they come from.
+    /// The file that the users were read from.
     pub file: String,
     passwords: BTreeMap<String, String>,
 }
@@ -30,7 +30,7 @@ impl SaslUsers {
     /// Takes the options `user_NAME="PASSWORD"` of the section `Server`.
     ///
     /// # Errors
-    /// What is wrong, as the rest of a sentence about the file. It quotes no password.
+    /// Returns the problem as a phrase to follow the file's name. It never quotes a password.
     pub fn from_jaas(file: &str, text: &str) -> Result<Self, String> {
         let tokens = tokens(text).ok_or("has a quote or a comment that doesn't end")?;
         let start = [Token::Word("Server".to_owned()), Token::Sign('{')];
@@ -43,7 +43,8 @@ impl SaslUsers {
                 continue;
             };
             match rest {
-                // Java would put a system property there. The text itself is no secret.
+                // Java would substitute a system property here. The placeholder isn't secret, so it
+                // can't serve as a password.
                 [Token::Word(password), ..] if password.contains("${") => {
                     return Err(format!("has a ${{…}} in the password of {user:?}; write the password itself"));
                 }

@@ -64,7 +64,8 @@ pub struct Exchange {
 impl Exchange {
     pub fn step(&mut self, token: &[u8], users: Option<&SaslUsers>) -> Result<Step, Failure> {
         match (self.nonce.take(), users) {
-            // Only in DIGEST-MD5 does the server speak first.
+            // A first token with data means another mechanism: only in DIGEST-MD5 does the server
+            // speak first.
             (None, _) if !token.is_empty() => Err(Failure::OtherMechanism),
             (_, None) => Err(Failure::NoUsers),
             (None, Some(_)) => {
@@ -89,7 +90,8 @@ fn verify(token: &[u8], nonce: &str, users: &SaslUsers) -> Result<Step, Failure>
     }
     let shown = || format!("{user:.100}");
     let password = users.password(user).ok_or_else(|| Failure::UnknownUser(shown()))?;
-    // As in ZooKeeper, the client acts as the user whose password it knows, whatever this says.
+    // As in ZooKeeper, the client acts as the user whose password it knows, regardless of
+    // `authzid`.
     let authzid = optional("authzid").map(|id| format!(":{id}")).unwrap_or_default();
     let hash = |secret: &[u8], method: &str| {
         let session = Md5::new_with_prefix(Md5::digest(secret)).chain_update(format!(":{nonce}:{cnonce}{authzid}"));
@@ -99,7 +101,7 @@ fn verify(token: &[u8], nonce: &str, users: &SaslUsers) -> Result<Step, Failure>
     // The RFC hashes each part in Latin-1 if it can. Some clients always hash UTF-8.
     let parts = [user, optional("realm").unwrap_or_default(), password];
     let secrets = [parts.map(latin_1_or_utf_8).join(&b':'), parts.join(":").into_bytes()];
-    // The time of the comparison tells nothing, since the nonce is never used again.
+    // The comparison's timing leaks nothing, since the nonce is never used again.
     let secret = secrets.iter().find(|secret| hash(secret, "AUTHENTICATE") == response);
     let secret = secret.ok_or_else(|| Failure::WrongPassword(shown()))?;
     Ok(Step { token: format!("rspauth={}", hash(secret, "")), user: Some(user.to_owned()) })
