@@ -20,7 +20,7 @@ use crate::{
 /// The default lifetime of a token.
 const TOKEN_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The service.
+/// The `Access` service.
 pub struct Access {
     service: Service,
 }
@@ -38,7 +38,8 @@ impl Access {
         self.changed(self.service.change_access(change).await)
     }
 
-    /// The caller proves the present password, which allows no other change.
+    /// Changes a password for a caller that gives the current one. The request may change nothing
+    /// else.
     async fn change_password(
         &self,
         request: v1::AccessPutUserRequest,

@@ -5,7 +5,7 @@ use tonic::{Code, Status};
 
 use super::errors::{Fault, no_leader, outcome_unknown, stopping};
 
-/// The status of a change of the members that wasn't done, or may not have been.
+/// Converts a failed membership change, or one with an unknown outcome, to its status.
 pub fn admin_error(error: AdminError) -> Status {
     let message = error.to_string();
     let fault = |code, reason| Fault::new(code, reason, message.clone());

@@ -14,7 +14,7 @@ use tonic::Response;
 /// a pipeline.
 const ANSWER_BYTES_MAX: usize = MESSAGE_BYTES_MAX - (128 << 10);
 
-/// The response with this message, which keeps its part of the budget until the client has it.
+/// Builds a response that holds its share of the memory budget until the client has received it.
 pub fn respond<T>(message: T, held: Option<AnswerPermit>) -> Response<T> {
     let mut response = Response::new(message);
     if let Some(held) = held {
@@ -43,7 +43,7 @@ impl Excess {
     }
 }
 
-/// Leaves out the last names, which come with the next page.
+/// Drops the last locks from an oversized response. They come with the next page.
 pub fn fit_locks(answer: &mut v1::LockListResponse) {
     let cut = Excess::of(answer).cut(&mut answer.locks);
     answer.more |= cut;

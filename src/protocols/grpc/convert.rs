@@ -7,13 +7,13 @@ use ringfence_core::{
 use ringfence_proto::v1;
 use ringfence_service::Header;
 
-/// A header.
+/// Converts a response header.
 pub fn response_header(header: Header) -> v1::ResponseHeader {
     let Header { cluster, instance, member, revision, term } = header;
     v1::ResponseHeader { cluster_id: cluster, instance_id: instance, node_id: member, revision, term }
 }
 
-/// A version of a key.
+/// Converts a version of a key.
 pub fn key_value(view: KeyVersion) -> v1::KeyValue {
     v1::KeyValue {
         key: view.key,
@@ -27,7 +27,7 @@ pub fn key_value(view: KeyVersion) -> v1::KeyValue {
     }
 }
 
-/// A claim.
+/// Converts a claim.
 pub fn claim(view: ClaimView) -> v1::Claim {
     let (mode, permits) = lock_mode(view.mode);
     v1::Claim {
@@ -47,7 +47,7 @@ pub fn claim(view: ClaimView) -> v1::Claim {
     }
 }
 
-/// A mode, with its permits: 0 except for a semaphore.
+/// Converts a lock mode. The number of permits is 0 except for a semaphore.
 pub fn lock_mode(mode: Mode) -> (v1::LockMode, u32) {
     match mode {
         Mode::Exclusive => (v1::LockMode::Exclusive, 0),
@@ -56,7 +56,7 @@ pub fn lock_mode(mode: Mode) -> (v1::LockMode, u32) {
     }
 }
 
-/// An event of a watch, with the version before or without.
+/// Converts a watch event, with the previous version if `with_prev` is set.
 pub fn event(event: &core::Event, with_prev: bool) -> v1::Event {
     let kind = match event.kind() {
         EventKind::Put => v1::event::Kind::Put,
@@ -66,7 +66,7 @@ pub fn event(event: &core::Event, with_prev: bool) -> v1::Event {
     v1::Event { kind: kind.into(), kv: Some(key_value(event.version())), prev_kv: prev.map(key_value) }
 }
 
-/// A session, without its keys: those are counted.
+/// Converts a session, with only the number of its keys.
 pub fn session_info(view: &SessionView) -> v1::SessionInfo {
     v1::SessionInfo {
         session_id: view.id.0,
@@ -88,7 +88,7 @@ pub fn range_response(answer: RangeAnswer, header: Option<v1::ResponseHeader>) -
     }
 }
 
-/// The answer of a transaction. One in another's has no header.
+/// Converts a transaction's reply. A nested transaction has no header.
 pub fn txn_response(reply: TxnReply, header: Option<v1::ResponseHeader>) -> v1::TxnResponse {
     v1::TxnResponse {
         header,

@@ -35,7 +35,7 @@ pub fn freshness(consistency: i32, min_revision: Revision) -> Result<Freshness, 
     }
 }
 
-/// The transport's mark for a write that may be done, if the request has one.
+/// Returns the transport's marker for a write that may have been applied, if the request has one.
 pub fn underway<T>(request: &Request<T>) -> Option<Underway> {
     request.extensions().get().cloned()
 }
@@ -117,7 +117,7 @@ pub fn page(limit: u32, most: usize) -> Result<usize, Status> {
     }
 }
 
-/// A bound on waiting: 0 is none.
+/// Converts a wait limit; 0 means no limit.
 ///
 /// # Errors
 /// LIMIT_EXCEEDED over [`WAIT_MS_MAX`].
@@ -267,7 +267,7 @@ pub fn delete(request: v1::DeleteRequest) -> Result<Delete, Status> {
 /// INVALID_ARGUMENT for an empty operation or comparison, or an operation with its own request id;
 /// and the errors of its parts.
 pub fn txn(request: v1::TxnRequest) -> Result<Txn, Status> {
-    // Counted before anything is converted, so that a huge list costs nothing.
+    // Check the lengths before converting anything, so that a huge list costs nothing.
     for (what, count) in [
         ("number of comparisons", request.compare.len()),
         ("number of operations in then", request.then.len()),

@@ -20,13 +20,13 @@ use crate::{
     errors::{invalid, status},
 };
 
-/// The service.
+/// The `Election` service.
 pub struct Election {
     service: Service,
 }
 
 impl Election {
-    /// Builds it from its parts.
+    /// Creates the gRPC service for one caller.
     pub fn new(service: Service) -> Self {
         Self { service }
     }

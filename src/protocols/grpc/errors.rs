@@ -59,7 +59,7 @@ impl Fault {
         }
     }
 
-    /// The status.
+    /// Builds the status.
     pub fn status(mut self) -> Status {
         ringfence_metrics::refused(self.reason);
         if self.message.len() > MESSAGE_BYTES_MAX {
@@ -208,7 +208,7 @@ pub fn is_too_large(status: &Status) -> bool {
     status.code() == Code::OutOfRange && status.details().is_empty()
 }
 
-/// This member stops; nothing was done. Ask another one.
+/// This member is stopping, and applied nothing. The client should try another one.
 pub fn stopping() -> Status {
     Fault::new(Code::Unavailable, "STOPPING", "this member is stopping; nothing was done. Ask another member").status()
 }
@@ -230,7 +230,7 @@ fn state_full(message: String, limit: u64, actual: u64) -> Status {
         .status()
 }
 
-/// The member could not answer within the time that it allows itself; a read, so nothing was done.
+/// A read timed out on this member. Nothing was changed.
 pub fn read_timeout(message: impl Into<String>) -> Status {
     Fault::new(Code::Unavailable, "READ_TIMEOUT", message).with("retry_after_ms", 100).status()
 }
@@ -295,13 +295,13 @@ pub fn backups_running(limit: usize) -> Status {
     Fault::new(Code::ResourceExhausted, "BACKUPS_RUNNING", message).with("limit", limit).status()
 }
 
-/// A backup was read too slowly, and is given up.
+/// The member aborted a backup because the client read it too slowly.
 pub fn backup_too_slow(patience: Duration) -> Status {
     let message = format!("no part of the backup was taken for {} s, so that it was given up", patience.as_secs());
     Fault::new(Code::Aborted, "BACKUP_TOO_SLOW", message).status()
 }
 
-/// A backup can't be written: memory, or a bug.
+/// A backup failed because of a lack of memory, or a bug.
 pub fn backup_failed(message: &str) -> Status {
     Fault::new(Code::Internal, "INTERNAL", format!("the backup can't be written: {message}")).status()
 }

@@ -20,7 +20,7 @@ use crate::{
     nodes,
 };
 
-/// The service.
+/// The `Kv` service.
 pub struct Kv {
     service: Service,
 }

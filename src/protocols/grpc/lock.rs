@@ -18,10 +18,10 @@ use crate::{
     errors::status,
 };
 
-/// Owners, waiters, or names, in one answer.
+/// Maximum number of owners, waiters or names in one response.
 const PAGE_MAX: usize = 1000;
 
-/// The service.
+/// The `Lock` service.
 pub struct Lock {
     service: Service,
 }
@@ -152,7 +152,7 @@ impl lock_server::Lock for Lock {
         let request = request.into_inner();
         let freshness: Freshness = freshness(request.consistency, request.min_revision)?;
         let limit = page(request.limit, PAGE_MAX)?;
-        // One more, to know whether there are more.
+        // Fetch one extra entry to detect another page.
         let query = Queues { prefix: request.prefix, after: request.after, limit: limit + 1 };
         let (mut queues, header) = self.service.read(&query, freshness).await.map_err(status)?;
         let more = queues.len() > limit;

@@ -24,7 +24,7 @@ use crate::{
 
 /// Clients must not write this node, since Curator takes its data for the list of servers.
 const CONFIG: &[u8] = b"/zookeeper/config";
-/// The ACLs that one log entry sets, so that it stays small and quick.
+/// Limits for the ACLs that one log entry sets, so that it stays small and quick.
 const BATCH_NODES_MAX: usize = 100;
 const BATCH_BYTES_MAX: usize = 512 << 10;
 

@@ -17,18 +17,19 @@ use crate::{
     errors::{refused, refused_subject, requests_ended, status, stopping},
 };
 
-/// Sessions in one answer, and keys of one session.
+/// Maximum number of sessions in one response, and of keys listed for one session.
 const PAGE_MAX: usize = 1000;
-/// Ids in one message of a renewal stream.
+/// Maximum number of ids in one message of a renewal stream.
 const IDS_PER_MESSAGE_MAX: usize = if RENEWALS_MAX < 1000 { RENEWALS_MAX } else { 1000 };
 /// Maximum number of a stream's unanswered messages; further ones stay unread. Each waits for a
 /// batching window, so a client can renew this many sessions in separate messages within one
 /// window.
 const RENEWALS_WAITING_MAX: usize = 256;
-/// Answers that wait for a client who doesn't read, before its stream stops taking messages.
+/// Number of responses buffered for a client that doesn't read. Beyond it, the stream stops reading
+/// requests.
 const RENEW_BUFFER: usize = 16;
 
-/// The service.
+/// The `Session` service.
 pub struct Session {
     service: Service,
 }
@@ -124,7 +125,7 @@ impl session_server::Session for Session {
         let request = request.into_inner();
         let freshness = freshness(request.consistency, request.min_revision)?;
         let limit = page(request.limit, PAGE_MAX)?;
-        // One more, to know whether there are more.
+        // Fetch one extra entry to detect another page.
         let query = Sessions { after: request.after, limit: limit + 1 };
         let (mut sessions, header) = self.service.read(&query, freshness).await.map_err(status)?;
         let more = sessions.len() > limit;
@@ -144,7 +145,7 @@ fn first_claim(claim: v1::SessionClaim) -> Result<Claim, Status> {
     Ok(Claim { name, session, suffix: bytes::Bytes::new(), mode, value, attempt: 1, only_if_free })
 }
 
-/// The status where the session named is the subject of the call.
+/// Converts an error of a call about the session itself, so that an unknown session is NOT_FOUND.
 fn subject_status(error: ServiceError) -> Status {
     match error {
         ServiceError::Refused(refusal) => refused_subject(refusal),

@@ -50,7 +50,7 @@ use crate::{
 
 /// Maximum number of open calls on a stream: the same as a connection's limit for unary calls.
 const CALLS_MAX: usize = STREAMS_PER_CONNECTION_MAX as usize;
-/// Calls in one message.
+/// Maximum number of calls in one message.
 const CALLS_PER_MESSAGE_MAX: usize = 1024;
 /// A message is sent once it has this many bytes or answers, even if more are ready.
 const MESSAGE_BYTES: usize = 64 << 10;

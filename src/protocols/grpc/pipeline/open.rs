@@ -19,7 +19,7 @@ pub struct OpenCall {
     pub begun: Instant,
     /// Cancels the call.
     pub abort: AbortHandle,
-    /// Boxed, because few calls are traced.
+    /// The call's trace span. It is boxed because few calls are traced.
     pub span: Option<Box<TraceSpan>>,
 }
 
@@ -33,7 +33,7 @@ impl OpenCall {
 }
 
 impl OpenCalls {
-    /// How many there are.
+    /// Returns the number of unanswered calls.
     pub fn len(&self) -> usize {
         self.0.len()
     }

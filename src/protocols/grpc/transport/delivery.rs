@@ -37,7 +37,7 @@ pub fn deliver(answer: Answer) -> Answer {
 
 /// The undelivered part.
 struct Parcel {
-    /// Follows `rest`.
+    /// The remaining body, which is sent after `rest`.
     body: Body,
     rest: Bytes,
     /// The number of pieces that the connection has taken.

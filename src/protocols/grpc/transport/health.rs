@@ -20,7 +20,7 @@ use tonic_health::pb::{
 };
 use tonic_reflection::pb as reflection;
 
-/// The whole server, and each of its services, by the names under which health can be asked for.
+/// The names that health checks accept: the empty name for the whole server, and each service's.
 const NAMES: [&str; 12] = [
     "",
     v1::access_server::SERVICE_NAME,
@@ -36,13 +36,13 @@ const NAMES: [&str; 12] = [
     reflection::v1alpha::server_reflection_server::SERVICE_NAME,
 ];
 
-/// Answers about the services.
+/// Answers health checks.
 pub struct Reports {
     /// The sender is dropped when the server stops, which ends the streams.
     status: watch::Receiver<ServingStatus>,
 }
 
-/// The service, whose status is kept until `stopping`. Call it within the runtime.
+/// Creates the health service, and updates its status until `stopping`. Call it within the runtime.
 pub fn service(readiness: Readiness, stopping: Stopping) -> HealthServer<Reports> {
     let (sender, status) = watch::channel(status(&readiness));
     tokio::spawn(report(sender, readiness, stopping));

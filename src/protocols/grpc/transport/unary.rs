@@ -8,7 +8,8 @@ use ringfence_service::Service;
 
 use crate::{election::Election, kv::Kv, lock::Lock, session::Session};
 
-/// The list must include every call that marks a write as [under way](ringfence_service::Underway).
+/// Returns the table of unary methods. It must include every call that marks a write as [under
+/// way](ringfence_service::Underway).
 pub fn methods() -> Unary<Service> {
     Unary::default()
         .with("/ringfence.v1.Kv/Range", |service, request| async { Kv::new(service).range(request).await })

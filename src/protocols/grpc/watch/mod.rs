@@ -35,8 +35,8 @@ use crate::{
     errors,
 };
 
-/// Watches of one stream: each may buffer a mebibyte, so one client costs a gigabyte at the very
-/// most.
+/// Maximum number of watches on one stream. Each may buffer a mebibyte, so one client costs at most
+/// a gigabyte.
 pub const WATCHES_MAX: usize = 1000;
 
 const PROGRESS_MS: u64 = 10_000;
@@ -87,14 +87,15 @@ impl Watch {
         let rules = ringfence_link::Rules {
             bytes_max: MESSAGE_BYTES_MAX,
             is_question: |request: &v1::WatchRequest| request.request.is_none(),
-            // A client that has stopped reading doesn't ping either.
+            // A client that has stopped reading also stops pinging, so silence must not close the
+            // link.
             silence_max: None,
         };
         let served = ringfence_link::answer(wire, rules, |requests| {
             #[cfg(madsim)]
             let requests = crate::transport::noted("/ringfence.v1.Watch/Watch", requests);
-            // A client on a link takes much larger messages than one on gRPC, and may be too old to
-            // ask for parts.
+            // Send whole revisions: a client on a link accepts much larger messages than one on
+            // gRPC, and may be too old to ask for fragments.
             let answers = self.respond(requests.boxed(), Delivery::Whole(usize::MAX));
             // On a link, an error just ends the stream.
             answers.scan((), |(), said| std::future::ready(said.ok()))
@@ -165,7 +166,7 @@ impl ResponseStream {
 /// The timer for a watch's progress messages.
 struct Progress {
     interval: Duration,
-    /// When it is due, unless something is sent before.
+    /// When the next progress message is due, unless another message is sent first.
     due: Instant,
 }
 
@@ -329,8 +330,8 @@ impl Session {
         Some(self.answer(id, answer))
     }
 
-    /// A progress that was asked for and can be given now. A watch that can't give one sends events
-    /// or a snapshot instead.
+    /// Returns a requested progress message that can be sent now. A watch that can't send one sends
+    /// events or a snapshot instead.
     fn owed_progress(&mut self) -> Option<v1::WatchResponse> {
         while let Some(id) = self.owed.pop() {
             if let Some(answer) = self.progress(id) {
@@ -340,7 +341,7 @@ impl Session {
         None
     }
 
-    /// The progress of the watch for which it is due.
+    /// Returns the progress message of a watch whose timer has expired.
     fn due_progress(&mut self) -> Option<v1::WatchResponse> {
         let now = Instant::now();
         let id = self.open.iter().find(|(_, open)| open.own.due <= now).map(|(id, _)| id)?;
