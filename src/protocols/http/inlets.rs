@@ -4,7 +4,7 @@ use axum::http::{Method, Uri};
 
 use crate::api;
 
-/// Requests, one a line: a method, a blank, and a path with its parameters.
+/// Parses one request per line: a method, a space, and a path with its parameters.
 pub fn http_requests(bytes: &[u8]) {
     for line in bytes.split(|byte| *byte == b'\n') {
         let Some(blank) = line.iter().position(|byte| *byte == b' ') else { continue };

@@ -20,7 +20,8 @@ fn is_plain(address: &str) -> bool {
     address.split_once(':').is_some_and(|(host, port)| !host.is_empty() && is_host(host) && port.parse::<u16>().is_ok())
 }
 
-/// Adds the members' pulses to the page's policy. Its grammar has no IPv6 addresses or underscores.
+/// Adds the members' pulses to the page's policy. The policy's grammar allows no IPv6 addresses or
+/// underscores, so it skips such members.
 pub fn widen(policy: &HeaderValue, members: &[Member]) -> Option<HeaderValue> {
     let (before, after) = policy.to_str().ok()?.split_once(OWN_CONNECTIONS)?;
     let addresses = members.iter().map(|member| member.client_address.as_str());

@@ -10,7 +10,7 @@ use ringfence_proto::v1;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// Bytes are a string where they are UTF-8; else the field beside it, `…_base64`, has them.
+/// Bytes as a string if they are UTF-8. Otherwise the matching `…_base64` field holds them.
 type Text = Option<String>;
 
 fn text(bytes: &[u8]) -> (Text, Text) {

@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderMap, header::ACCEPT};
 
-/// Whether the client takes this type. A client that names none takes all.
+/// Whether the client accepts this media type. A client that names none accepts all.
 pub fn accepts(headers: &HeaderMap, kind: &str) -> bool {
     let kind = kind.split(';').next().unwrap_or_default();
     let family = kind.split('/').next().unwrap_or_default();

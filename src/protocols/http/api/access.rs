@@ -18,7 +18,7 @@ use crate::{
     shapes::{KeyName, Prefix},
 };
 
-/// A sign-in lasts for a shift.
+/// The lifetime of a sign-in token: one work shift.
 const TOKEN_LIFE: Duration = Duration::from_secs(12 * 3600);
 /// The only route whose body is JSON.
 pub const LOGIN_PATH: &str = "/v1/login";
@@ -106,7 +106,7 @@ fn granted(keys: &KeySet) -> Vec<Granted> {
 
 async fn login(mut ask: Ask) -> Answer {
     let body = ask.value().await?;
-    // The parser's own message could quote the password.
+    // Discard the parser's message, which could quote the password.
     let login = ringfence_input::text(&body).ok().and_then(|text| serde_json::from_str(&text).ok());
     let Login { name, password } =
         login.ok_or_else(|| Problem::invalid(r#"the body must be JSON: {"name": "NAME", "password": "PASSWORD"}"#))?;

@@ -58,7 +58,7 @@ pub struct Ask {
     pub service: Service,
     /// The path and the parameters as they were written.
     pub uri: (String, String),
-    /// The name in the path; empty where there is no place for one.
+    /// The name in the path, or empty if the route has none.
     pub name: Bytes,
     /// The query parameters.
     pub params: Params,

@@ -1,5 +1,5 @@
-//! The routes of the operators' searches and of the recent past. They answer from this member's
-//! state, and leave out what the caller may not see.
+//! Routes for the operators' searches and recent history. They answer from this member's state, and
+//! omit what the caller may not see.
 
 use std::time::Duration;
 

@@ -60,7 +60,7 @@ struct Leader {
     revision: u64,
 }
 
-/// The leader is the oldest owner; waiters are only counted.
+/// Builds the response for an election. The leader is the oldest owner; waiters are only counted.
 fn shown(name: &[u8], (queue, Header { revision, .. }): (QueueAnswer, Header)) -> Leader {
     Leader { name: name.into(), leader: queue.owners.first().map(Claim::from), waiting: queue.waiting, revision }
 }

@@ -125,7 +125,7 @@ struct Shown {
 async fn list(ask: Ask) -> Answer {
     let limit = ask.limit();
     let [prefix, after] = [&PREFIX, &AFTER].map(|param| ask.params.text(param).unwrap_or_default());
-    // One more, to know whether there are more.
+    // Fetch one extra entry to detect another page.
     let query = Queues { prefix, after, limit: limit + 1 };
     let (mut queues, header) = ask.service.read(&query, ask.freshness()).await?;
     let more = queues.len() > limit;

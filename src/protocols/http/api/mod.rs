@@ -49,7 +49,8 @@ use crate::{Problem, overview::Overview, page};
 static DESCRIPTION: LazyLock<Value> = LazyLock::new(|| openapi::description(all()));
 
 impl Door {
-    /// Call it within the runtime. `temporary`: this member's data ends with its process.
+    /// Creates the HTTP API. Call it within the runtime. `temporary` means that this member's data
+    /// is lost when its process ends.
     pub fn new(service: Service, members: Members, temporary: bool) -> Self {
         let overview = Overview::begin(&service, &members, temporary);
         Self { service, members, overview, description: &DESCRIPTION }
@@ -93,7 +94,7 @@ async fn respond(State(door): State<Door>, request: Request) -> Response {
         Ok((route, name, params)) => {
             let ask = ask(door, name, params, request, body);
             let mut response = (route.handler)(ask).await.unwrap_or_else(IntoResponse::into_response);
-            // For the metrics.
+            // The metrics read the route from the response.
             response.extensions_mut().insert(route);
             response
         }

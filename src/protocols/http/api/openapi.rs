@@ -101,7 +101,7 @@ fn has_conditions(route: &Route) -> bool {
     route.params.iter().chain(route.headers).any(|param| matches!(param.kind, Kind::Holds | Kind::Tag))
 }
 
-/// Its answers have an `ETag`.
+/// Whether the route's responses have an `ETag`.
 fn has_tag(route: &Route) -> bool {
     route.method == Method::GET && !matches!(route.gives, Gives::Lines)
 }

@@ -35,7 +35,7 @@ impl Param {
         Self { is_needed: true, ..self }
     }
 
-    /// As JSON Schema.
+    /// Returns the parameter's JSON Schema.
     pub fn schema(&self) -> Value {
         match self.kind {
             Kind::Flag if self.is_needed => json!({"type": "boolean", "const": true}),
@@ -72,7 +72,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// As JSON Schema.
+    /// Returns the JSON Schema of these values.
     pub fn schema(self) -> Value {
         match self {
             Self::Flag => json!({"type": "boolean"}),

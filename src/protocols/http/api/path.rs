@@ -15,14 +15,14 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 /// The meaning of a `+`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plus {
-    /// Itself, as in paths.
+    /// A literal plus, as in paths.
     IsPlus,
-    /// A blank, as in parameters.
+    /// A space, as in query parameters.
     IsSpace,
 }
 
-/// The part of a path that a template has in braces: empty where the template has none, `None` if
-/// the path doesn't fit.
+/// Matches a path against a template, and returns the part in braces. That is empty if the template
+/// has no braces, and `None` if the path doesn't match.
 pub fn fit<'a>(template: &str, path: &'a str) -> Option<&'a str> {
     let Some((before, after)) = around(template) else {
         let bare = path.strip_suffix('/').unwrap_or(path);

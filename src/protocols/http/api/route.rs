@@ -9,9 +9,9 @@ use crate::Problem;
 
 /// One route of the API.
 pub struct Route {
-    /// GET answers HEAD as well.
+    /// The HTTP method. A GET route also answers HEAD.
     pub method: Method,
-    /// With the name in braces, if it has one.
+    /// The path template, with the name in braces if it has one.
     pub path: &'static str,
     /// The summary in the OpenAPI document.
     pub about: &'static str,
@@ -31,9 +31,9 @@ pub struct Route {
 pub enum Gives {
     /// An object of this schema.
     Json(fn(&mut SchemaGenerator) -> Schema),
-    /// A value as it is; an object of this schema if the client accepts JSON alone.
+    /// The raw value, or an object of this schema if the client accepts only JSON.
     Value(fn(&mut SchemaGenerator) -> Schema),
-    /// Lines, as long as the request lasts.
+    /// Lines of text, streamed until the request ends.
     Lines,
 }
 

@@ -14,7 +14,7 @@ use super::{
     search::{HostCount, Needle, Search, busiest},
 };
 
-/// A kind of locks.
+/// A filter for one kind of lock.
 #[derive(Clone, Copy, Debug)]
 pub enum Only {
     Queued,

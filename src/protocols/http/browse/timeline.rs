@@ -13,7 +13,7 @@ use serde::Serialize;
 
 /// The longest time that a timeline covers.
 const LAST_MAX: Duration = Duration::from_secs(24 * 3600);
-/// An older sample doesn't describe the present.
+/// Maximum age of a sample that counts as current.
 const NOW_MS: u64 = 60_000;
 
 /// The recent past, as the answering member saw it.

@@ -9,7 +9,7 @@ use super::troubles::{Kind, Severity, Trouble};
 /// For this long after a member's start, the others may not have noticed that it is back.
 const JUST_STARTED_MS: u64 = 5000;
 
-/// `leader` is the one that the answering member knows.
+/// Finds the problems between members. `leader` is the leader that the answering member knows.
 pub fn find(leader: Option<u64>, statuses: &[MemberStatus]) -> Vec<Trouble> {
     let alarms = statuses.iter().flat_map(|status| status.alarms.iter().map(|it| alarm(id_of(status), it)));
     leadership(leader, statuses).into_iter().chain(alarms).chain(links(statuses)).collect()

@@ -155,7 +155,7 @@ impl Overview {
             let statuses: Vec<_> = self.service.roster().members.into_values().map(|member| member.status).collect();
             self.onsets.lock().update(&troubles(leader, &statuses));
             let now = figures();
-            // Entries that a start replays from disk don't count.
+            // Don't count the entries that a starting member replays from disk.
             if before.2 {
                 let mut rates = self.rates.lock();
                 push(&mut rates.changes, now.0.saturating_sub(before.0));
@@ -167,7 +167,8 @@ impl Overview {
 
     /// The newest view, with the counts and waits that this caller may see.
     pub async fn view(&self, caller: &Service) -> View {
-        // The state of a member that takes no part is empty, or wrong.
+        // A member that takes no part in the cluster has an empty or wrong state, so show nothing
+        // from it.
         if !self.members.own_status().waits_for.is_empty() {
             let mut view = self.newest(&mut *self.last.lock().await).await;
             view.problems.sort_by_key(|problem| (problem.severity, problem.kind));

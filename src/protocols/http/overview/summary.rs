@@ -18,14 +18,14 @@ use super::{
 };
 use crate::browse::{lock::LockRow, locks::waiting_since_wall_ms};
 
-/// Queues in a summary, and findings about them.
+/// Maximum number of queues in a summary, and of findings about them.
 const QUEUES: usize = 10;
 /// The longest waits that are compared with their lock's history.
 const EXAMINED_MAX: usize = 100;
 /// A queue is stuck once its first waiter has waited this long, and this many usual holds.
 const STUCK_MS: u64 = 10 * 60 * 1000;
 const STUCK_HOLDS: u64 = 10;
-/// A summary serves for this multiple of the time that it took: 2 % of one processor.
+/// A summary is reused for this multiple of the time that it took to compute: 2 % of one processor.
 const REUSE_FACTOR: u32 = 50;
 const REUSE_MAX: Duration = Duration::from_secs(10);
 /// Callers with different rights whose summaries are cached.
@@ -56,7 +56,8 @@ pub struct Summary {
 pub struct Summaries(Mutex<Vec<(Permissions, Instant, Summary)>>);
 
 impl Summaries {
-    /// `None` if the caller's credentials are invalid, or this member is overloaded.
+    /// Returns the caller's summary, or `None` if its credentials are invalid or this member is
+    /// overloaded.
     pub async fn of(&self, caller: &Service) -> Option<Summary> {
         let mut cached = self.0.lock().await;
         cached.retain(|(_, until, _)| Instant::now() < *until);

@@ -16,9 +16,11 @@ use serde::Serialize;
 use super::cluster_troubles;
 use crate::browse::lock::LockRow;
 
-/// More entries than this behind, a member lags. A busy cluster commits as many in a second.
+/// A member lags if it is more than this many entries behind. A busy cluster commits as many in a
+/// second.
 const LAG_ENTRIES: u64 = 10_000;
-/// With less than this free, a disk is nearly full: a snapshot and the log's next part fit.
+/// A disk with less free space is nearly full. This much still holds a snapshot and the log's next
+/// part.
 const DISK_FREE_BYTES: u64 = 1 << 30;
 /// A certificate should be renewed two weeks before it expires.
 const CERTIFICATE_NEAR_MS: u64 = 14 * DAY_MS;
@@ -121,7 +123,7 @@ impl Onsets {
     }
 }
 
-/// Tells a clean stop from a failure.
+/// Explains why a member is absent, and distinguishes a clean stop from a failure.
 fn absence(finding: Finding, status: &MemberStatus, statuses: &[MemberStatus], roster: &Roster) -> Finding {
     let (id, member) = (id_of(status), status.member.clone().unwrap_or_default());
     let since_wall_ms = match roster.members.get(&id).and_then(|member| member.states.back().copied()) {
@@ -248,7 +250,7 @@ fn member_troubles(id: u64, status: &MemberStatus, add: &mut impl FnMut(Kind, Se
     }
 }
 
-/// A port without TLS has no certificate, and 0 as its end.
+/// Reports a certificate that has expired or soon will. `ends_wall_ms` is 0 for a port without TLS.
 fn certificate_trouble(id: u64, port: &str, ends_wall_ms: u64, add: &mut impl FnMut(Kind, Severity, String, &str)) {
     let left_ms = ends_wall_ms.saturating_sub(wall_ms());
     let advice =

@@ -31,7 +31,7 @@ const POLICY: HeaderValue = HeaderValue::from_static(
      base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
 );
 
-/// This format is already compressed.
+/// The font's media type. The format is already compressed.
 const FONT: &str = "font/woff2";
 
 /// The page at `/`, and its files.
@@ -67,7 +67,8 @@ async fn serve(uri: Uri, headers: HeaderMap) -> Response {
     response
 }
 
-/// Browsers name gzip without a weight. Every other client gets the plain file.
+/// Whether the client lists gzip without a weight, as browsers do. Other clients get the plain
+/// file.
 fn accepts_gzip(headers: &HeaderMap) -> bool {
     let codings = headers.get(ACCEPT_ENCODING).and_then(|value| value.to_str().ok()).unwrap_or_default();
     codings.split(',').any(|coding| coding.trim().eq_ignore_ascii_case("gzip"))
