@@ -103,7 +103,8 @@ impl cluster_server::Cluster for Cluster {
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
         let service = self.door.service(&request)?;
-        // An empty list would leave clients that discover members without endpoints.
+        // Refuse if this member takes no part in the cluster. An empty list would leave clients
+        // that discover members without endpoints.
         service.taking_part().await.map_err(status)?;
         if request.into_inner().linearizable {
             service.fresh(Freshness::Linearizable).await.map_err(status)?;

@@ -180,8 +180,8 @@ async fn renew_all(service: &Service, ids: Vec<SessionId>) -> Vec<Result<Option<
     }
     match service.renew(ids.clone()).await {
         Ok(renewed) => renewed.into_iter().map(Ok).collect(),
-        // The client may not renew one of the leases. Renew each separately, so that the others
-        // don't expire.
+        // The client lacks permission for at least one lease, or the state refused one. Renew each
+        // separately, so that the others don't expire.
         Err(ServiceError::Refused(_) | ServiceError::Forbidden { .. }) if ids.len() > 1 => {
             let one = async |id| service.renew(vec![id]).await.map(|mut renewed| renewed.pop().flatten());
             join_all(ids.into_iter().map(one)).await.into_iter().map(|renewed| renewed.map_err(status)).collect()

@@ -56,7 +56,7 @@ impl From<Status> for Refused {
     }
 }
 
-/// The watch id of a response that is for no watch, or for all.
+/// The watch id of a response that belongs to no single watch.
 const NO_WATCH: i64 = -1;
 
 /// The client's messages.
