@@ -1,4 +1,4 @@
-//! The side that listens.
+//! The server side of TLS.
 
 use std::{
     fmt,
@@ -26,8 +26,8 @@ use crate::{
 /// A connection after its handshake.
 pub type Accepted = tokio_rustls::server::TlsStream<TcpStream>;
 
-/// Failed handshakes are told as warnings no more often: whoever can reach the port could fill the
-/// disk with them.
+/// Minimum interval between warnings about failed handshakes. Otherwise any client that can reach
+/// the port could fill the disk with them.
 const WARNING_PAUSE: Duration = Duration::from_secs(1);
 
 /// The ports that are [kept](Acceptor::keep) in this process.
@@ -53,7 +53,7 @@ pub fn served() -> Vec<Served> {
     ports.filter_map(served).collect()
 }
 
-/// Takes connections with a group's certificates. A clone is the same.
+/// Accepts TLS connections with a group's certificates. Clones share their state.
 #[derive(Clone)]
 pub struct Acceptor {
     renewed: Arc<Renewed<ServerConfig>>,
@@ -68,24 +68,24 @@ impl fmt::Debug for Acceptor {
 }
 
 impl Acceptor {
-    /// Reads the group's files. With CAs, whoever connects must present a certificate that one of
-    /// them signed.
+    /// Reads the group's files. If the group has CAs, each client must present a certificate that
+    /// one of them signed.
     ///
     /// # Errors
-    /// What is wrong with the files; a group without a certificate of its own.
+    /// The files are unusable, or the group has no certificate of its own.
     pub fn new(group: Group) -> Result<Self, TlsError> {
         Ok(Self { renewed: Arc::new(Renewed::new(group, true, config)?), warned: Arc::default(), also: Vec::new() })
     }
 
-    /// The same, which also takes those that ask for this protocol (ALPN) instead of [`HTTP`].
+    /// Also accepts clients that ask for this protocol (ALPN) instead of [`HTTP`].
     #[must_use]
     pub fn also(mut self, protocol: &[u8]) -> Self {
         self.also.push(protocol.to_vec());
         self
     }
 
-    /// Looks at the files every few seconds, and warns before the certificate's end. [`served`]
-    /// knows the port meanwhile. Never ends; cancel safe.
+    /// Reloads the files every few seconds, and warns before the certificate expires. Meanwhile,
+    /// [`served`] lists the port. Never returns; cancel safe.
     pub async fn keep(self) {
         SERVED.lock().push(Arc::downgrade(&self.renewed));
         self.renewed.keep().await;
@@ -123,7 +123,7 @@ impl Acceptor {
             Why::Untrusted(why) if self.may_warn() => tracing::warn!(%peer, why, "a TLS handshake was refused"),
             Why::Untrusted(why) => tracing::debug!(%peer, why, "a TLS handshake was refused"),
             Why::Broken(why) => tracing::debug!(%peer, why, "a TLS handshake broke off"),
-            // Somebody looked whether the port is open.
+            // The client only probed whether the port is open.
             Why::Closed => tracing::debug!(%peer, "closed before its TLS handshake"),
         }
     }

@@ -1,4 +1,4 @@
-//! The side that dials.
+//! The client side of TLS.
 
 use std::{
     collections::HashMap,
@@ -34,17 +34,17 @@ use crate::{
 /// A connection that both sides accept.
 pub type Dialled = TokioIo<Greeted>;
 
-/// The same failure at the same address is told no more often.
+/// Minimum interval between warnings about the same failure at the same address.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 /// Why no connection was made: nothing was sent on it.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectFailure {
-    /// There is no connection below TLS.
+    /// The TCP connection failed.
     #[error("{0}")]
     Unreachable(#[from] io::Error),
-    /// One side doesn't trust the other's certificate, or speaks no TLS. It stays so until somebody
-    /// does something; the message says what.
+    /// One side doesn't trust the other's certificate, or speaks no TLS. Retrying won't help; the
+    /// message says what the operator must fix.
     #[error("{0}")]
     Untrusted(String),
     /// The connection broke off during the handshake.
@@ -52,8 +52,8 @@ pub enum ConnectFailure {
     Broken(String),
 }
 
-/// Makes connections with a group's certificates, for tonic's `connect_with_connector`. A clone is
-/// the same.
+/// Makes connections with a group's certificates, for tonic's `connect_with_connector`. Clones
+/// share their state.
 #[derive(Clone)]
 pub struct Connector {
     renewed: Arc<Renewed<ClientConfig>>,
@@ -61,7 +61,7 @@ pub struct Connector {
     told: Option<Told>,
 }
 
-/// What was warned of last, by address.
+/// The last warning for each address, and its time.
 type Told = Arc<Mutex<HashMap<String, (String, Instant)>>>;
 
 impl fmt::Debug for Connector {
@@ -75,7 +75,7 @@ impl Connector {
     /// and be for the host that is dialled, or for `name` if one is given.
     ///
     /// # Errors
-    /// What is wrong with the files; a group without CAs; a name that is none.
+    /// The files are unusable, the group has no CAs, or `name` is no host name or IP address.
     pub fn new(group: Group, name: Option<&str>) -> Result<Self, TlsError> {
         let of_name = |name: &str| {
             let why = "is no name of a host, and no IP address".to_owned();
@@ -85,20 +85,20 @@ impl Connector {
         Ok(Self { renewed: Arc::new(Renewed::new(group, false, config)?), name, told: None })
     }
 
-    /// The same, which warns in the log where certificates keep it from an address.
+    /// Makes the connector log a warning when a certificate problem prevents a connection.
     #[must_use]
     pub fn telling(mut self) -> Self {
         self.told = Some(Told::default());
         self
     }
 
-    /// Makes a connection to a host and port that asks for this protocol instead of [`HTTP`], where
-    /// the dialler speaks first: only the server's answer says that it accepts this side's
-    /// certificate. Failures aren't warned of in the log.
+    /// Connects to a host and port, and asks for this protocol instead of [`HTTP`]. Use it for
+    /// protocols in which the client speaks first: only the server's answer shows that it accepts
+    /// the client's certificate. Failures aren't logged as warnings.
     ///
     /// # Errors
-    /// See [`ConnectFailure`]; a server that doesn't know the protocol breaks the handshake off.
-    /// Cancel safe.
+    /// See [`ConnectFailure`]. A server that doesn't know the protocol aborts the handshake. Cancel
+    /// safe.
     pub async fn dial(&self, address: &str, protocol: &[u8]) -> Result<TlsStream<TcpStream>, ConnectFailure> {
         let uri = Uri::try_from(address).map_err(|error| ConnectFailure::Untrusted(format!("{address}: {error}")))?;
         let host = Host::of(self, &uri)?;
@@ -150,7 +150,7 @@ impl Connector {
     }
 }
 
-/// What is dialled, and the name that its certificate must have.
+/// The host to connect to, and the name that its certificate must have.
 struct Host<'a> {
     host: &'a str,
     port: u16,
@@ -170,7 +170,7 @@ impl<'a> Host<'a> {
     async fn reach(&self) -> Result<TcpStream, ConnectFailure> {
         let host = self.host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(self.host);
         let stream = TcpStream::connect((host, self.port)).await?;
-        // A request is one small write: it must not wait for more.
+        // A request is one small write, so disable Nagle's algorithm.
         stream.set_nodelay(true)?;
         Ok(stream)
     }
@@ -198,7 +198,8 @@ fn config(material: &Material) -> Result<ClientConfig, TlsError> {
         .ok_or_else(|| form("is missing; the server's certificate is held against it".to_owned()))?;
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let verifier = verifiers::of_servers(&roots).map_err(|error| form(error.to_string()))?;
-    // It refuses what the usual verifier does, which it asks.
+    // This is safe: the custom verifier delegates to the standard one, and refuses the same
+    // certificates.
     let builder = builder.map_err(|error| form(error.to_string()))?.dangerous();
     let builder = builder.with_custom_certificate_verifier(verifier);
     let mut config = match &material.identity {

@@ -1,26 +1,26 @@
-//! Why certificates can't be used, in words that say what would do.
+//! Errors for unusable certificates. Their messages say how to fix the problem.
 
 /// Why a group of files can't be used. Each names the file, what is wrong with it, and what would
 /// be right.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TlsError {
-    /// It isn't there, or may not be read.
+    /// The file is missing, or may not be read.
     #[error("{file} can't be read: {why}")]
     Unreadable {
-        /// Its name.
+        /// The file's name.
         file: String,
-        /// What the system says.
+        /// The operating system's error.
         why: String,
     },
-    /// It is no PEM of the kind that is wanted.
+    /// The file isn't PEM of the expected kind.
     #[error("{file} {why}")]
     Form {
-        /// Its name.
+        /// The file's name.
         file: String,
         /// What is wrong, and what would be right.
         why: String,
     },
-    /// Certificate and key are of different pairs.
+    /// The key doesn't match the certificate.
     #[error("the key in {key} does not belong to the first certificate in {cert}; take the one that was made with it")]
     Mismatch {
         /// The certificate's file.
@@ -28,23 +28,23 @@ pub enum TlsError {
         /// The key's file.
         key: String,
     },
-    /// The certificate's time is over.
+    /// The certificate has expired.
     #[error("the certificate in {file} expired at {at}; renew it")]
     Expired {
         /// Its file.
         file: String,
-        /// When, in UTC.
+        /// The expiry time, in UTC.
         at: String,
     },
-    /// The certificate's time hasn't begun.
+    /// The certificate isn't valid yet.
     #[error("the certificate in {file} is not valid before {at}; is this machine's clock right?")]
     TooEarly {
         /// Its file.
         file: String,
-        /// From when on, in UTC.
+        /// The start of its validity, in UTC.
         at: String,
     },
-    /// The others would refuse it, since they hold it against the same CAs.
+    /// The other members would refuse the certificate, since they verify it against the same CAs.
     #[error("the certificate in {file} {why}")]
     Refused {
         /// Its file.

@@ -1,4 +1,5 @@
-//! A dialled connection on which the server has spoken.
+//! A client connection that waits for the server's first bytes, which show that the server accepts
+//! it.
 
 use std::{
     io,
@@ -13,25 +14,25 @@ use tokio::{
 };
 use tokio_rustls::client::TlsStream;
 
-/// How long the server's first word is waited for. Ours say it at once, as HTTP/2 lets them; one
-/// that waits for the client's is taken as it is.
+/// How long to wait for the server's first bytes. Ringfence sends them at once, as HTTP/2 allows.
+/// If a server waits for the client instead, the connection is used unconfirmed.
 const GREETING_WAIT: Duration = Duration::from_millis(300);
 
-/// See the module.
+/// A TLS stream, with the first bytes that the server sent.
 #[derive(Debug)]
 pub struct Greeted {
     stream: TlsStream<TcpStream>,
-    /// What the server said first, from `taken` on not read yet.
+    /// The server's first bytes. Those from `taken` on are still unread.
     early: Vec<u8>,
     taken: usize,
 }
 
 impl Greeted {
-    /// Waits for the first word.
+    /// Waits for the server's first bytes.
     ///
     /// # Errors
-    /// What the server says instead: its alert, if it doesn't accept this side's certificate; the
-    /// end of the connection.
+    /// The server closed the connection, or sent an alert because it doesn't accept the client's
+    /// certificate.
     pub(crate) async fn by_server(mut stream: TlsStream<TcpStream>) -> io::Result<Self> {
         let mut early = vec![0; 256];
         let read = match tokio::time::timeout(GREETING_WAIT, stream.read(&mut early)).await {

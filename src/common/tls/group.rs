@@ -4,15 +4,15 @@ use std::{fmt, fs::File, io::Read, path::PathBuf};
 
 use crate::error::TlsError;
 
-/// Bytes of one file at most. A bundle of all public CAs has a quarter of it.
+/// Maximum size of one file. A bundle of all public CAs takes a quarter of it.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Where PEM comes from.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Source {
-    /// A file, which is looked at again.
+    /// A file, which is reloaded when it changes.
     File(PathBuf),
-    /// Bytes, which stay as they are.
+    /// Bytes in memory, which never change.
     Given {
         /// What they are called in messages, such as "the given CA".
         name: &'static str,
@@ -38,7 +38,7 @@ impl fmt::Debug for Source {
 }
 
 impl Source {
-    /// The PEM in it, however it was saved.
+    /// Reads the PEM text, however the file was saved.
     fn read(&self) -> Result<Vec<u8>, TlsError> {
         const WANTED: &str = "a PEM file is wanted, with lines such as -----BEGIN CERTIFICATE-----";
         let form = |why: String| TlsError::Form { file: self.to_string(), why };
@@ -46,7 +46,8 @@ impl Source {
         if bytes.iter().all(u8::is_ascii_whitespace) {
             return Err(form(format!("is empty; {WANTED}")));
         }
-        // How the sequence begins that both formats are, where it is longer than 127 bytes.
+        // DER and PKCS#12 both begin with these bytes, the header of an ASN.1 sequence of over 127
+        // bytes.
         if let [0x30, 0x81..=0x84, ..] = bytes.as_slice() {
             let why = "is DER or PKCS#12, and not PEM; `openssl x509 -inform der`, `openssl pkey -inform der` and `openssl pkcs12 -nodes` \
                        make PEM of them";
@@ -61,7 +62,8 @@ impl Source {
             Self::File(path) => path,
         };
         let unreadable = |why: String| TlsError::Unreadable { file: self.to_string(), why };
-        // A pipe would keep whoever opens it waiting, and is empty at the next look.
+        // Accept only regular files: opening a pipe would block, and it would be empty at the next
+        // reload.
         let kind = std::fs::metadata(path).map_err(|error| unreadable(error.to_string()))?;
         if kind.is_dir() {
             return Err(unreadable("it is a directory".to_owned()));
@@ -79,7 +81,7 @@ impl Source {
     }
 }
 
-/// What belongs together.
+/// The certificate, key and CAs that one side of a connection uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     /// This side's certificate, with the intermediate ones after it, and its key.
@@ -87,12 +89,13 @@ pub struct Group {
     /// The CAs that sign the other side's certificates. A server without them asks its clients for
     /// none.
     pub ca: Option<Source>,
-    /// Set for a member of a cluster: the host under which the others find it. Its certificate is
-    /// held against its own CAs then, for this name and in both directions, as the others will do.
+    /// For a cluster member, the host name under which the others reach it. Its certificate is then
+    /// verified against its own CAs for this name, as both server and client, as the others will
+    /// do.
     pub member: Option<String>,
 }
 
-/// What is in the files.
+/// The contents of a group's files.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Contents {
     pub(crate) cert: Vec<u8>,
@@ -101,7 +104,7 @@ pub(crate) struct Contents {
 }
 
 impl Group {
-    /// Reads the files and holds them to what [`Acceptor::new`](crate::Acceptor::new) and
+    /// Reads the files and checks that they have what [`Acceptor::new`](crate::Acceptor::new) and
     /// [`Connector::new`](crate::Connector::new) need.
     ///
     /// # Errors
@@ -119,13 +122,13 @@ impl Group {
         })
     }
 
-    /// Whether looking again can find anything new.
+    /// Whether any source is a file, so that a reload can find changes.
     pub(crate) fn can_change(&self) -> bool {
         let identity = self.identity.iter().flat_map(|(cert, key)| [cert, key]);
         identity.chain(&self.ca).any(|source| matches!(source, Source::File(_)))
     }
 
-    /// What the CAs are called in messages.
+    /// Returns the name of the CAs for messages.
     pub(crate) fn ca_name(&self) -> String {
         self.ca.as_ref().map_or_else(|| "the CAs".to_owned(), ToString::to_string)
     }

@@ -1,36 +1,36 @@
-//! TLS, for the server's two ports and for the client: certificates read, checked and renewed,
-//! handshakes, and what their failures mean.
+//! TLS for the server's two ports and for the client: loads, checks and reloads certificates,
+//! performs handshakes, and explains their failures.
 //!
-//! A [`Group`] is the files that belong together: a certificate with its key, and the CAs that the
-//! other side's certificate is held against. An [`Acceptor`] serves with it, a [`Connector`] dials
-//! with it. A member of a cluster is both, and names one group for both.
+//! A [`Group`] is a certificate with its key, and the CAs that verify the other side's certificate.
+//! An [`Acceptor`] serves with a group, and a [`Connector`] connects with one. A cluster member
+//! does both, with the same group.
 //!
-//! **What it holds to.**
+//! **Invariants.**
 //!
-//! - **What can't be used is told before anything runs**, with the file, what is wrong and what
-//!   would be right ([`TlsError`]).
-//! - **Files are looked at again** at handshakes, and by a server every few seconds. New contents
-//!   are used by the next connection; contents that can't be used leave in force what was there,
-//!   and are complained about until they are mended (`renewed`). Files aren't watched: editors,
-//!   secret mounts and copies change them in ways that watches miss.
-//! - **A member checks its own certificate** against its own CAs, in both directions, at the
-//!   start and at each renewal. Otherwise the other members would be the first to notice, one by
-//!   one.
-//! - **Nothing is resumed.** Each connection's certificates are looked at anew, so that an expired
-//!   or a foreign one never comes in by an earlier one.
-//! - **A connection that was made is one that both sides accept.** In TLS 1.3 a client believes in
-//!   a connection before the server has looked at its certificate, so that a dialler here waits for
-//!   the server's first word (`greeted`). What fails before was surely not sent.
+//! - **Unusable files are reported at startup**, with the file, the problem and the fix
+//!   ([`TlsError`]).
+//! - **Files are reloaded** at handshakes, and by a server every few seconds. The next connection
+//!   uses the new contents. If they are unusable, the old ones stay in force, and the problem is
+//!   reported until it is fixed (`renewed`). Files aren't watched: editors, secret mounts and
+//!   copies change them in ways that watches miss.
+//! - **A member checks its own certificate** against its own CAs, in both directions, at the start
+//!   and at each renewal. Otherwise the other members would be the first to notice, one by one.
+//! - **TLS sessions are never resumed.** Each connection's certificates are verified afresh, so
+//!   that an earlier connection never admits an expired or foreign one.
+//! - **A connection counts as established only once both sides accept it.** In TLS 1.3 the client
+//!   finishes its handshake before the server has checked its certificate. So the client here waits
+//!   for the server's first bytes (`greeted`). If the connection fails before that, no request was
+//!   sent.
 //!
-//! In which order to read: `group` and `material` for what is read, `renewed`, then [`Acceptor`]
-//! and [`Connector`]; `words` and `reasons` for the messages. Nothing under `--cfg madsim` has this
-//! crate: the simulated network has no bytes to encrypt.
+//! Read `group` and `material` for loading, then `renewed`, then [`Acceptor`] and [`Connector`].
+//! `words` and `reasons` have the messages. Builds with `--cfg madsim` omit this crate: the
+//! simulated network has no bytes to encrypt.
 //!
-//! It stands on rustls with ring, which builds with a C compiler alone. tonic's own TLS takes
-//! certificates once, at the start, and doesn't say why a handshake failed. Lists of revoked
-//! certificates aren't read: to keep one out, move to another CA.
+//! The crate uses rustls with ring, which needs only a C compiler to build. tonic's own TLS loads
+//! certificates only at the start, and doesn't say why a handshake failed. Certificate revocation
+//! lists aren't read: to exclude a certificate, move to another CA.
 
-/// What both sides speak where nothing else is said (ALPN): HTTP/2.
+/// The default protocol (ALPN) of both sides: HTTP/2.
 pub const HTTP: &[u8] = b"h2";
 
 /// HTTP/1.1, for ports that take it [as well](Acceptor::also).

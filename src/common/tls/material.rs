@@ -1,4 +1,4 @@
-//! From bytes to what rustls takes, with all checks that can be made without the other side.
+//! Converts PEM to rustls' types, with all checks that don't need the other side.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
     verifiers::{self, provider},
 };
 
-/// What is made of a group's files.
+/// The parsed certificates and key of a group.
 pub(crate) struct Material {
     pub(crate) identity: Option<Arc<CertifiedKey>>,
     pub(crate) roots: Option<Arc<RootCertStore>>,
@@ -24,7 +24,7 @@ pub(crate) struct Material {
     pub(crate) expires: Option<UnixTime>,
 }
 
-/// Makes it, if all of it can be used now.
+/// Parses a group's files. Fails unless all of them are usable now.
 pub(crate) fn make(group: &Group, contents: &Contents) -> Result<Material, TlsError> {
     let now = UnixTime::now();
     let roots = group.ca.as_ref().map(|source| roots(source, &contents.ca)).transpose()?;
@@ -58,7 +58,7 @@ fn certificates(source: &Source, pem: &[u8]) -> Result<Vec<CertificateDer<'stati
     Err(form(source, format!("holds no certificate; {WANTED}{found}{advice}")))
 }
 
-/// The kinds of what is in a PEM file, by the lines before each.
+/// Lists the kinds of sections in a PEM file, from their BEGIN lines.
 fn sections(pem: &[u8]) -> Vec<String> {
     let text = String::from_utf8_lossy(pem);
     let kinds = text.lines().filter_map(|line| line.trim().strip_prefix("-----BEGIN ")?.strip_suffix("-----"));
@@ -118,9 +118,9 @@ fn pair((cert, cert_pem): (&Source, &[u8]), (key, key_pem): (&Source, &[u8])) ->
     })
 }
 
-/// The last second in which all of a chain is valid; an error if that of the first certificate has
-/// passed, or its first hasn't come. An intermediate one that has expired may have a successor that
-/// the other side knows.
+/// Returns the last second in which a whole chain is valid. Fails if the first certificate has
+/// expired or isn't valid yet. An expired intermediate is no error, since the other side may know
+/// its successor.
 fn valid_until(source: &Source, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<UnixTime, TlsError> {
     let mut times = chain.iter().map(validity);
     let first = times.next().flatten();
@@ -135,8 +135,8 @@ fn valid_until(source: &Source, chain: &[CertificateDer<'_>], now: UnixTime) -> 
     Ok(times.flatten().map(|(_, until)| until).fold(until, UnixTime::min))
 }
 
-/// From when until when. The verifier tells both, if it is asked about a time before and one after:
-/// it looks at the time first of all, and needs no CA for that.
+/// Returns the start and end of a certificate's validity. The verifier reveals them in its errors
+/// for a time before and a time after. It checks the time first, so it needs no CA.
 fn validity(certificate: &CertificateDer<'_>) -> Option<(UnixTime, UnixTime)> {
     let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
     let ask = |seconds: u64| {
@@ -155,7 +155,7 @@ fn validity(certificate: &CertificateDer<'_>) -> Option<(UnixTime, UnixTime)> {
     Some((from, until))
 }
 
-/// What the other members will say to this certificate, as dialler and as listener.
+/// Verifies this certificate as the other members will, both as clients and as servers.
 fn as_members_see_it(
     source: &Source,
     chain: &[CertificateDer<'_>],
@@ -197,7 +197,7 @@ fn own_fault(error: &CertificateError, source: &Source, refused: &Refused) -> St
     }
 }
 
-/// The name that a certificate is held against.
+/// Converts a host to the name that its certificate must have.
 pub(crate) fn server_name(host: &str) -> Option<ServerName<'static>> {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     ServerName::try_from(bare.to_owned()).ok()

@@ -1,5 +1,4 @@
-//! An answer for those who come without TLS, in their own words: HTTP/2 has an error for it, and a
-//! place for a sentence.
+//! Answers plaintext HTTP/2 clients with a GOAWAY frame, which explains that the port requires TLS.
 
 use std::io;
 
@@ -8,10 +7,10 @@ use tokio::{
     net::TcpStream,
 };
 
-/// The sentence.
+/// The explanation in the GOAWAY frame.
 pub const TLS_ALONE: &str = "this port takes connections with TLS alone";
 
-/// How a client of HTTP/2 begins: `PRI * HTTP/2.0`. No handshake of TLS begins so.
+/// The first byte of HTTP/2's client preface, `PRI * HTTP/2.0`. No TLS handshake starts with it.
 const BEGINNING: u8 = b'P';
 /// Empty SETTINGS, with which a server of HTTP/2 must begin.
 const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
@@ -20,19 +19,19 @@ const GOAWAY: u8 = 7;
 /// Its code for a connection that isn't secure enough.
 const INADEQUATE_SECURITY: [u8; 4] = [0, 0, 0, 0xc];
 
-/// Looks at the first byte, and leaves it where it is. Cancel safe.
+/// Peeks at the first byte, and returns whether it begins plaintext HTTP/2. Cancel safe.
 pub(crate) async fn speaks_http(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     Ok(stream.peek(&mut first).await? > 0 && first == [BEGINNING])
 }
 
-/// Says why nothing is served here, and waits for the other side to close: what it has sent and
-/// nobody has read would take the answer from it. The caller bounds the wait.
+/// Sends the refusal, and waits for the client to close. Closing with unread input would reset the
+/// connection, and the client could lose the answer. The caller must limit the wait.
 pub(crate) async fn refuse(mut stream: TcpStream) {
     let mut answer = SETTINGS.to_vec();
     let length = u8::try_from(8 + TLS_ALONE.len()).unwrap_or(u8::MAX);
     answer.extend([0, 0, length, GOAWAY, 0, 0, 0, 0, 0]);
-    // No stream was served.
+    // The last stream id is 0, since no stream was served.
     answer.extend([0; 4]);
     answer.extend(INADEQUATE_SECURITY);
     answer.extend(TLS_ALONE.as_bytes());

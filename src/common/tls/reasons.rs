@@ -22,7 +22,7 @@ const CAS_SHOWN_MAX: usize = 4;
 pub(crate) struct Refused {
     /// The certificate, and the intermediate ones that came with it.
     pub(crate) chain: Vec<CertificateDer<'static>>,
-    /// The CAs that it was held against.
+    /// The CAs that it was verified against.
     pub(crate) roots: Arc<RootCertStore>,
 }
 
@@ -37,7 +37,7 @@ impl Refused {
         let mut links = self.chain.iter().filter_map(|certificate| Details::read(certificate));
         let Some(mut last) = links.next() else { return String::new() };
         for link in links {
-            // Others in the file are no part of its chain.
+            // Skip certificates in the file that aren't part of the chain.
             if link.subject == last.issuer && last.subject != last.issuer {
                 last = link;
             }
@@ -65,7 +65,7 @@ fn short_key(ca: &TrustAnchor<'_>) -> Option<String> {
 /// What is wrong with a certificate, as the rest of a sentence.
 pub(crate) fn certificate(error: &CertificateError, ca: &str, refused: Option<&Refused>) -> String {
     match error {
-        // The second, where two CAs have the same name.
+        // `BadSignature` occurs if two CAs have the same name.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             format!("is not signed by a CA in {ca}{}", refused.map(Refused::signer).unwrap_or_default())
         }
@@ -108,7 +108,7 @@ pub(crate) fn certificate(error: &CertificateError, ca: &str, refused: Option<&R
     }
 }
 
-/// The reasons that rustls passes on as they are.
+/// Describes the webpki errors that rustls passes through unchanged.
 fn by_webpki(error: &webpki::Error, own: Option<&Details>) -> String {
     use webpki::Error;
     match error {
@@ -154,7 +154,8 @@ fn by_webpki(error: &webpki::Error, own: Option<&Details>) -> String {
     }
 }
 
-/// What the certificate of one side lacks for the other side, if that is seen without a CA.
+/// Describes flaws for which the other side may refuse a certificate, as far as they show without a
+/// CA.
 pub(crate) fn shortcomings(own: &CertificateDer<'_>, serves: bool) -> Option<String> {
     let own = Details::read(own)?;
     let purpose = if serves { "serverAuth" } else { "clientAuth" };

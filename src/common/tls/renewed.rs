@@ -1,9 +1,8 @@
-//! Certificates that are looked at again.
+//! Reloads certificates when their files change.
 //!
-//! Files are compared by what is in them, so that it doesn't matter how they were replaced. A
-//! certificate and its key are two files: whoever looks between the two replacements finds a pair
-//! that doesn't fit. So what can't be used is complained about only when the next look finds it as
-//! it was.
+//! Files are compared by content, so it doesn't matter how they were replaced. A certificate and
+//! its key are two files, and a reload between the two replacements finds a mismatched pair. So a
+//! problem is reported only if the next reload finds it again.
 
 use std::{
     sync::Arc,
@@ -21,16 +20,16 @@ use crate::{
     reasons,
 };
 
-/// How long a look holds. Handshakes in between use what it found.
+/// Minimum interval between reloads. Handshakes in between use the last result.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
-/// A server that has no handshakes looks so often.
+/// Interval between reloads on a server without handshakes.
 const LOOK_TICK: Duration = Duration::from_secs(5);
-/// So long before a certificate's end its server begins to warn.
+/// A server starts to warn this long before its certificate expires.
 const EXPIRY_NEAR: Duration = Duration::from_secs(7 * 24 * 3600);
-/// How often it warns.
+/// Interval between expiry warnings.
 const EXPIRY_PAUSE: Duration = Duration::from_secs(24 * 3600);
 
-/// What is made of a group's files, as they are now.
+/// A value built from a group's files, and rebuilt when they change.
 pub(crate) struct Renewed<T> {
     group: Group,
     make: fn(&Material) -> Result<T, TlsError>,
@@ -43,13 +42,13 @@ struct State<T> {
     current: Arc<T>,
     contents: Contents,
     expires: Option<UnixTime>,
-    /// What this side's certificate lacks for the other side.
+    /// Flaws for which the other side may refuse this side's certificate.
     lacks: Option<Arc<str>>,
     looked: Instant,
-    /// Why the files of the last look can't be used, and whether that was said.
+    /// Why the last reload failed, and whether that was logged.
     broken: Option<(TlsError, bool)>,
     warned: Option<Instant>,
-    /// It was said that the certificate is over.
+    /// The certificate's expiry has been logged.
     told_expired: bool,
 }
 
@@ -84,27 +83,28 @@ impl<T: Send + Sync + 'static> Renewed<T> {
         self.state.lock().expires
     }
 
-    /// What this side's certificate lacks for the other side.
+    /// Returns the flaws for which the other side may refuse this side's certificate.
     pub(crate) fn lacks(&self) -> Option<Arc<str>> {
         self.state.lock().lacks.clone()
     }
 
-    /// What is in force now. Looks at the files first, if the last look was a while ago.
+    /// Returns the current value. Reloads the files first if a reload is due.
     pub(crate) async fn current(self: &Arc<Self>) -> Arc<T> {
         if self.is_due() {
             let this = self.clone();
-            // A disk that hangs must not hold up a thread that serves. The look itself can't fail.
+            // Reload on a blocking thread, so that a hung disk doesn't stall the runtime. The
+            // reload itself can't fail.
             let _ = tokio::task::spawn_blocking(move || this.look()).await;
         }
         self.now()
     }
 
-    /// What was in force at the last look.
+    /// Returns the current value without reloading.
     pub(crate) fn now(&self) -> Arc<T> {
         self.state.lock().current.clone()
     }
 
-    /// One of those who ask at once looks.
+    /// Whether a reload is due. Among concurrent callers, only one gets true.
     fn is_due(&self) -> bool {
         if !self.group.can_change() {
             return false;
@@ -117,7 +117,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
         due
     }
 
-    /// Looks at the files, and takes over what is new and can be used.
+    /// Reloads the files, and uses their contents if they are new and valid.
     pub(crate) fn look(&self) {
         let contents = match self.group.read() {
             Ok(contents) if contents == self.state.lock().contents => {
@@ -160,7 +160,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
         state.broken = Some((error, before.is_some()));
     }
 
-    /// Looks again and again, and warns before the end of this side's certificate. Never ends;
+    /// Reloads periodically, and warns before this side's certificate expires. Never returns;
     /// cancel safe.
     pub(crate) async fn keep(self: Arc<Self>) {
         loop {
@@ -195,8 +195,8 @@ impl<T: Send + Sync + 'static> Renewed<T> {
     }
 }
 
-/// Looks for what the other side may miss in a certificate that can be used, and warns a server of
-/// it: its clients would be the first to notice, and only some of them.
+/// Finds flaws for which the other side may refuse a usable certificate. A server logs them, since
+/// otherwise only some of its clients would notice.
 fn lacks(group: &Group, material: &Material, serves: bool) -> Option<Arc<str>> {
     let own = material.identity.as_ref()?.cert.first()?;
     let lacks = reasons::shortcomings(own, serves)?;

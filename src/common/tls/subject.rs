@@ -81,7 +81,7 @@ fn escaped(text: &str) -> String {
     text.char_indices().map(escape).collect()
 }
 
-/// Schemes of URIs have no case.
+/// Whether a URI is a SPIFFE id. URI schemes are case-insensitive.
 fn is_spiffe_id(uri: &str) -> bool {
     const SCHEME: &str = "spiffe://";
     uri.get(..SCHEME.len()).is_some_and(|scheme| scheme.eq_ignore_ascii_case(SCHEME))

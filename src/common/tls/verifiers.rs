@@ -1,5 +1,5 @@
-//! The verifiers of rustls, which also keep the certificate that they refuse: their errors don't
-//! say what was in it, and a message must.
+//! Wraps rustls' verifiers to keep the certificate that they refuse. Error messages need its
+//! contents, which the verifiers' errors lack.
 
 use std::{cell::RefCell, sync::Arc};
 
@@ -29,25 +29,25 @@ thread_local! {
     static REFUSED: RefCell<Option<Refused>> = const { RefCell::new(None) };
 }
 
-/// The certificate for which the handshake failed that has just ended on this thread.
+/// Takes the certificate that caused the handshake on this thread to fail just now.
 pub(crate) fn refused() -> Option<Refused> {
     REFUSED.take()
 }
 
-/// Looks at the other side's certificate.
+/// Verifies the other side's certificate, and keeps it if it is refused.
 #[derive(Debug)]
 struct Keeping<V: ?Sized> {
     verifier: Arc<V>,
     roots: Arc<RootCertStore>,
 }
 
-/// For one that dials.
+/// Returns the verifier that a client uses for servers' certificates.
 pub(crate) fn of_servers(roots: &Arc<RootCertStore>) -> Result<Arc<dyn ServerCertVerifier>, VerifierBuilderError> {
     let verifier = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider()).build()?;
     Ok(Arc::new(Keeping { verifier, roots: roots.clone() }))
 }
 
-/// For one that listens.
+/// Returns the verifier that a server uses for clients' certificates.
 pub(crate) fn of_clients(roots: &Arc<RootCertStore>) -> Result<Arc<dyn ClientCertVerifier>, VerifierBuilderError> {
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build()?;
     Ok(Arc::new(Keeping { verifier, roots: roots.clone() }))

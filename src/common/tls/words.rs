@@ -9,28 +9,28 @@ use crate::{
     verifiers,
 };
 
-/// Of one that connects without TLS where there is nothing else.
+/// The message for a peer that connects without TLS to a port that requires it.
 pub(crate) const PLAIN: &str = "it does not speak TLS, which this port requires";
 
 /// Why a handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Why {
-    /// The two sides don't trust each other, or one of them speaks no TLS: it stays so until
-    /// somebody does something.
+    /// The two sides don't trust each other, or one of them doesn't speak TLS. An operator must fix
+    /// it.
     Untrusted(String),
-    /// The connection broke, or the other side was odd.
+    /// The connection broke, or the other side misbehaved.
     Broken(String),
-    /// It was closed before anything was said.
+    /// The other side closed the connection without an explanation.
     Closed,
 }
 
-/// Which of the two sides asks.
+/// This process's side in the failed handshake.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Side<'a> {
-    /// The one that dialled, by this name, with these CAs. It may have a certificate, and that may
-    /// have [shortcomings](crate::reasons::shortcomings).
+    /// The client, which connected to this host with these CAs. It may have a certificate, and that
+    /// may have [shortcomings](crate::reasons::shortcomings).
     Dialling { host: &'a str, ca: &'a str, presents: bool, lacks: Option<&'a str> },
-    /// The one that listened, with these CAs.
+    /// The server, with these CAs.
     Serving { ca: &'a str, lacks: Option<&'a str> },
 }
 
@@ -68,10 +68,10 @@ fn judge_tls(error: &Error, side: Side<'_>, refused: Option<&Refused>) -> Why {
     }
 }
 
-/// What the other side said when it broke off.
+/// Interprets the alert with which the other side aborted the handshake.
 fn by_alert(alert: AlertDescription, side: Side<'_>) -> Why {
     let (Side::Dialling { lacks, .. } | Side::Serving { lacks, .. }) = side;
-    // The other side doesn't say why.
+    // The alert gives no details, so suggest the known flaws of this side's certificate.
     let likely = lacks.map_or_else(String::new, |lacks| format!(": {lacks}"));
     let Side::Dialling { presents, .. } = side else {
         return match alert {
@@ -114,7 +114,7 @@ fn by_alert(alert: AlertDescription, side: Side<'_>) -> Why {
     })
 }
 
-/// What a dialler finds wrong, as the rest of a sentence.
+/// Describes why a client refuses a server's certificate, as the rest of a sentence.
 fn by_a_client(error: &CertificateError, host: &str, ca: &str, refused: Option<&Refused>) -> String {
     match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
