@@ -17,7 +17,7 @@ pub enum Port {
 }
 
 impl Port {
-    /// Its name, as labels and messages have it.
+    /// Returns the port's name in labels and messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Client => "client",
@@ -36,7 +36,7 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Seconds until its end; negative after it.
+    /// Returns the seconds until the certificate expires; negative once it has.
     pub fn left_s(&self) -> i64 {
         let now_s = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         let [ends_s, now_s] = [self.ends_s, now_s].map(|time| i64::try_from(time).unwrap_or(i64::MAX));
@@ -44,15 +44,15 @@ impl Certificate {
     }
 }
 
-/// Asks the code that serves with the certificates, which alone knows when they were renewed.
+/// Gets the certificates from a callback, since only the TLS code knows when they were renewed.
 #[derive(Debug)]
 pub struct Certificates(OnceLock<fn() -> Vec<Certificate>>);
 
-/// Those of this server.
+/// This server's certificates.
 pub static CERTIFICATES: Certificates = Certificates(OnceLock::new());
 
 impl Certificates {
-    /// Sets who is asked. Only the first call counts.
+    /// Sets the callback that lists the certificates. Only the first call has an effect.
     pub fn ask(&self, source: fn() -> Vec<Certificate>) {
         let _ = self.0.set(source);
     }

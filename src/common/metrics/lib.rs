@@ -71,31 +71,31 @@ impl Gauge {
 
 /// Watches that clients have here.
 pub static WATCHES: Gauge = Gauge(AtomicU64::new(0));
-/// Those among them that read history, since they began there or don't keep up.
+/// Watches that read history, because they started at a past revision or fell behind.
 pub static WATCHES_BEHIND: Gauge = Gauge(AtomicU64::new(0));
 /// Connected Redis clients.
 pub static REDIS_CONNECTIONS: Gauge = Gauge(AtomicU64::new(0));
 /// Connected ZooKeeper clients.
 pub static ZOOKEEPER_CONNECTIONS: Gauge = Gauge(AtomicU64::new(0));
-/// Their watches.
+/// Watches of ZooKeeper clients.
 pub static ZOOKEEPER_WATCHES: Gauge = Gauge(AtomicU64::new(0));
 /// How long writes wait in the queue, by purpose.
 pub static WRITE_QUEUE: Table<Histogram> = Table::new();
 /// Requests per entry.
 pub static ENTRY_REQUESTS: Histogram = Histogram::new(&Bounds::REQUESTS);
-/// From an entry's proposal on the leader until it is committed and applied there.
+/// Time from an entry's proposal on the leader until it is committed and applied there.
 pub static ENTRY_COMMIT: Histogram = Histogram::new(&Bounds::LATENCY);
-/// Batches of the log, written and synced.
+/// Time to write and sync a batch of the log.
 pub static LOG_SYNC: Histogram = Histogram::new(&Bounds::LATENCY);
-/// Entries applied to the state.
+/// Time to apply entries to the state.
 pub static APPLY: Histogram = Histogram::new(&Bounds::LATENCY);
-/// The newest batches of the log that were synced.
+/// Durations of the most recent log syncs.
 pub static SYNCED: Recent = Recent::new();
-/// The newest entries that were applied.
+/// Durations of applying the most recent entries.
 pub static APPLIED: Recent = Recent::new();
-/// From a claim of a lock or an election until it is granted.
+/// Time from a claim of a lock or an election until it is granted.
 pub static LOCK_WAIT: Histogram = Histogram::new(&Bounds::LOCK);
-/// From the grant until it is released.
+/// Time from a claim's grant until its release.
 pub static LOCK_HOLD: Histogram = Histogram::new(&Bounds::LOCK);
 
 /// Spans that a collector accepted.

@@ -1,14 +1,14 @@
-//! How long the newest of something took, by the index of the last log entry in it.
+//! Durations of recent operations on the log, each keyed by the index of its last entry.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
-/// More than are under way at a time.
+/// Number of durations kept, which is more than the operations in flight at a time.
 const KEPT: usize = 64;
 
-/// See the module. One thread at a time adds.
+/// A ring buffer of recent durations. Only one thread at a time may add to it.
 #[derive(Debug)]
 pub struct Recent {
     added: AtomicU64,
@@ -25,7 +25,7 @@ impl Recent {
         }
     }
 
-    /// Something with the log's entries up to this one took so long.
+    /// Records the duration of an operation that covered the log's entries up to index `last`.
     pub fn add(&self, last: u64, time: Duration) {
         let place = self.added.fetch_add(1, Ordering::Relaxed) as usize % KEPT;
         if let (Some(index), Some(nanos)) = (self.last.get(place), self.nanos.get(place)) {
@@ -34,7 +34,7 @@ impl Recent {
         }
     }
 
-    /// How long that took in which this entry was, if it is still known.
+    /// Returns the duration of the operation that covered this entry, if it is still known.
     pub fn with(&self, entry: u64) -> Option<Duration> {
         let known = self.last.iter().zip(&self.nanos).map(|(last, nanos)| (last.load(Ordering::Acquire), nanos));
         let (_, nanos) = known.filter(|(last, _)| *last >= entry).min_by_key(|(last, _)| *last)?;

@@ -1,4 +1,4 @@
-//! Requests by door, method and outcome, and how long they take.
+//! Request counts and latencies by protocol, method and outcome.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use crate::{Counter, Gauge, Histogram, Table, Text};
 pub enum Outcome {
     /// It was answered.
     Ok,
-    /// The state or the rules don't allow it, or it can't be meant.
+    /// The request is invalid, or the state or the access rules don't allow it.
     Refused,
-    /// This member couldn't: there is no leader, too much waits, or it isn't known whether it was
-    /// done.
+    /// The member couldn't serve the request: it has no leader, is overloaded, or doesn't know the
+    /// outcome.
     Failed,
-    /// The time that the client gave it was over.
+    /// The client's deadline passed.
     Timeout,
-    /// The client went before its answer.
+    /// The client left before it got an answer.
     Cancelled,
 }
 
@@ -29,12 +29,12 @@ impl Outcome {
         (Self::Cancelled, "cancelled"),
     ];
 
-    /// As it stands in the label.
+    /// Returns the outcome's label value.
     pub fn name(self) -> &'static str {
         Self::ALL.get(self as usize).map_or("", |(_, name)| name)
     }
 
-    /// By the number of gRPC's status.
+    /// Converts a gRPC status code.
     pub fn of_grpc(code: u32) -> Self {
         match code {
             0 => Self::Ok,
@@ -46,18 +46,18 @@ impl Outcome {
         }
     }
 
-    /// By HTTP's status.
+    /// Converts an HTTP status code.
     pub fn of_http(status: u16) -> Self {
         match status {
             ..400 => Self::Ok,
-            // Too many requests: it is this member that has no room.
+            // 429 counts as a failure, because it means that this member is overloaded.
             429 | 500.. => Self::Failed,
             _ => Self::Refused,
         }
     }
 }
 
-/// The requests of one door.
+/// The requests of one protocol.
 #[derive(Debug)]
 pub struct Requests {
     door: &'static str,
@@ -68,13 +68,14 @@ pub struct Requests {
 #[derive(Debug, Default)]
 pub struct Method {
     outcomes: [Counter; Outcome::ALL.len()],
-    /// By the number of gRPC's status; zeros for requests of other protocols.
+    /// Counts by gRPC status code. They stay zero for other protocols.
     codes: [Counter; CODES.len()],
     open: Gauge,
     times: Histogram,
 }
 
-/// The codes of gRPC by their numbers, as Go's libraries write them, and so the labels of metrics.
+/// The names of gRPC's status codes by number, as Go's libraries and the metrics' labels spell
+/// them.
 pub const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -106,7 +107,7 @@ impl Method {
         self.open.get()
     }
 
-    /// How long they took.
+    /// Returns the latencies of the method's requests.
     pub fn times(&self) -> &Histogram {
         &self.times
     }
@@ -125,7 +126,7 @@ pub static ZOOKEEPER: Requests = Requests::new("zookeeper");
 /// Redis' protocol.
 pub static REDIS: Requests = Requests::new("redis");
 
-/// The calls of each door that write keys, or what leases keep alive.
+/// For each protocol, the methods that write keys or change leases.
 const WRITES: [(&Requests, &[&str]); 6] = [
     (&LINK, &["Kv/Put", "Kv/Delete", "Kv/Txn"]),
     (&GRPC, &["Kv/Put", "Kv/Delete", "Kv/Txn"]),
@@ -147,8 +148,8 @@ const WRITES: [(&Requests, &[&str]); 6] = [
     (&REDIS, &["set", "setnx", "del", "unlink", "expire", "pexpire", "exec", "eval", "evalsha"]),
 ];
 
-/// Writes for which this member had no reply, or none before its client went: without a leader or a
-/// majority, or for want of room.
+/// Counts the writes that failed, timed out or were abandoned by their client, for example without
+/// a leader or a majority, or under overload.
 pub fn writes_failed() -> u64 {
     let methods = WRITES.iter().flat_map(|(door, methods)| methods.iter().filter_map(|method| door.of(method)));
     let failed = [Outcome::Failed, Outcome::Timeout, Outcome::Cancelled];
@@ -163,7 +164,7 @@ impl Requests {
         Self { door, methods: Table::new() }
     }
 
-    /// Its name, as it stands in the label.
+    /// Returns the protocol's label value.
     pub fn door(&self) -> &'static str {
         self.door
     }
@@ -183,7 +184,7 @@ impl Requests {
         self.method_ended(method, outcome, time);
     }
 
-    /// As [`Requests::ended`], for a call with this number of gRPC's status.
+    /// Like [`Requests::ended`], for a call that ended with this gRPC status code.
     pub fn call_ended(&self, method: &str, code: u32, time: Duration) {
         let method = self.method_ended(method, Outcome::of_grpc(code), time);
         if let Some(count) = method.codes.get(code as usize) {

@@ -2,20 +2,20 @@
 
 use std::sync::OnceLock;
 
-/// More than there are methods of a door, or reasons.
+/// Number of rows, which is more than any protocol has methods, or than there are refusal reasons.
 const ROWS_MAX: usize = 128;
-/// What the last row is for.
+/// The name of the last row, which collects the overflow.
 const OTHERS: &str = "other";
 
-/// Instruments by name. A name gets a row when it is first asked for, and keeps it; those that come
-/// when no row is left share the last.
+/// Instruments by name. A name gets a row at its first use, and keeps it. Once the table is full,
+/// further names share the last row.
 #[derive(Debug)]
 pub struct Table<T> {
     rows: [OnceLock<(String, T)>; ROWS_MAX],
 }
 
 impl<T: Default> Table<T> {
-    /// An empty one.
+    /// Creates an empty table.
     #[expect(clippy::new_without_default, reason = "it is for statics")]
     pub const fn new() -> Self {
         Self { rows: [const { OnceLock::new() }; ROWS_MAX] }
@@ -34,7 +34,7 @@ impl<T: Default> Table<T> {
         self.rows().find(|(known, _)| *known == name).map(|(_, row)| row)
     }
 
-    /// All that there are.
+    /// Returns all rows in use, with their names.
     pub fn rows(&self) -> impl Iterator<Item = (&str, &T)> {
         self.rows.iter().filter_map(|row| row.get()).map(|(name, row)| (name.as_str(), row))
     }

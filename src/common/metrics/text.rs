@@ -48,7 +48,7 @@ impl Text {
 
     /// Adds a sample to the family of that name.
     pub fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl AsPrimitive<f64>) {
-        // The encoder reads the one that fits the family's type.
+        // Set both values: the encoder reads the one that matches the family's type.
         let (mut counter, mut gauge) = (Counter::default(), Gauge::default());
         counter.set_value(value.as_());
         gauge.set_value(value.as_());
@@ -65,7 +65,7 @@ impl Text {
     /// Encodes the families that have samples.
     pub fn finish(mut self) -> String {
         self.families.retain(|family| !family.get_metric().is_empty());
-        // Only a family without a name or without samples fails.
+        // Encoding fails only for a family without a name or without samples.
         TextEncoder::new().encode_to_string(&self.families).unwrap_or_default()
     }
 
