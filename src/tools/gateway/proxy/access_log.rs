@@ -58,7 +58,7 @@ impl AccessLog {
             return;
         }
         self.shared.queued_bytes.fetch_add(line.len(), Ordering::Relaxed);
-        // The thread ends only after the last sender.
+        // Sending can't fail: the thread ends only after the last sender is dropped.
         let _ = self.lines.send(line);
     }
 

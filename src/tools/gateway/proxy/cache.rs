@@ -1,7 +1,8 @@
 //! A bounded cache of responses. `http-cache-semantics` has the rules of RFC 9111.
 //!
 //! Invariant: a response goes only to requests with the same headers as the one that caused it,
-//! apart from `NEUTRAL`. So no token, cookie or API key gets the response to another one.
+//! apart from `NEUTRAL`. So a request never gets a response that was meant for another token,
+//! cookie or API key.
 
 use std::{
     collections::BTreeMap,
@@ -46,7 +47,7 @@ const NEUTRAL: [&str; 12] = [
     "x-forwarded-for",
     "x-request-id",
 ];
-/// The service answers requests with these itself.
+/// Requests with these headers bypass the cache.
 const BYPASSING: [&str; 4] = ["range", "if-match", "if-unmodified-since", "upgrade"];
 
 /// The fingerprints of a URL, and of a route's version with the request's headers.
@@ -109,8 +110,8 @@ pub(super) fn url<B>(request: &Request<B>) -> u128 {
     fingerprint([host.as_deref().unwrap_or_default(), request.uri().path(), request.uri().query().unwrap_or_default()])
 }
 
-/// Copies headers out of their connection's buffer, which they would keep alive. It also writes
-/// `Cache-Control` in lower case, the only one that the rules' crate reads.
+/// Copies headers out of their connection's buffer, which they would keep alive. It also lowercases
+/// `Cache-Control`, because `http-cache-semantics` reads only lower case.
 fn detached(headers: &HeaderMap) -> HeaderMap {
     let copy = |(name, value): (&HeaderName, &HeaderValue)| {
         let mut bytes = value.as_bytes().to_vec();
@@ -198,7 +199,8 @@ impl Cache {
                     (Some(_), _) => filling = None,
                     (None, _) => {}
                 }
-                // With a known length, the server never asks for the end.
+                // With a known length, the server never polls for the body's end, so store it at
+                // its last byte.
                 if let Some((keep, kept)) = filling.take_if(|(_, kept)| frame.is_none() || Some(kept.len()) == length) {
                     keep(kept);
                 }
@@ -210,13 +212,14 @@ impl Cache {
 
     fn entry(lookup: &Lookup, response: &Response<Body>, now: SystemTime) -> Option<Entry> {
         let headers = response.headers();
-        // The crate's sums overflow with an age of centuries.
+        // Don't cache a response that sets a cookie, or whose `Age` would overflow the crate's
+        // arithmetic.
         if headers.contains_key(header::SET_COOKIE) || headers.get(header::AGE).is_some_and(|age| age.len() > 9) {
             return None;
         }
         let mut head = Response::new(Bytes::new());
         (*head.status_mut(), *head.headers_mut()) = (response.status(), detached(headers));
-        // No guesses: a response without a lifetime is not kept.
+        // Disable heuristic freshness: a response without an explicit lifetime isn't cached.
         let options = CacheOptions {
             cache_heuristic: 0.0,
             immutable_min_time_to_live: Duration::ZERO,

@@ -28,13 +28,15 @@ pub(super) const REMAINING: HeaderName = HeaderName::from_static("ratelimit-rema
 const WINDOW_MS: u64 = 60_000;
 /// Beyond this number the gateway forgets its consumers, and reads their counts again.
 const CONSUMERS_MAX: usize = 50_000;
-/// Longer than a leader's election. After it, the gateway counts alone until the cluster answers.
+/// Timeout for counting in the cluster, longer than a leader election. After it, the gateway counts
+/// locally until the cluster answers.
 const COUNT_TIME_MAX: Duration = Duration::from_secs(8);
 /// Requests that were counted together must begin within this time.
 const CREDIT_TIME: Duration = Duration::from_secs(1);
 const SWEEP_PAUSE: Duration = Duration::from_secs(60);
 const SWEEP_PAGE_KEYS: u32 = 1000;
-/// Well below the limit for a transaction. One changed key spares the others until the next sweep.
+/// Deletions per transaction, well below its limit. If one key has changed, the others stay until
+/// the next sweep.
 const DELETES_AT_ONCE: usize = 50;
 
 /// For each second with requests: the time of its last one in ms since 1970, and their number.
@@ -74,7 +76,7 @@ impl Window {
 
 #[derive(Default)]
 struct Count {
-    /// That of the key when it was last seen; 0 if it was absent.
+    /// The key's revision when it was last read; 0 if it was absent.
     revision: Revision,
     window: Window,
     /// Requests that are counted already, and the time until which they may begin.

@@ -39,7 +39,8 @@ pub(super) fn check_websocket<B>(
         let Some((scheme, rest)) = origin.to_str().ok().and_then(|origin| origin.split_once("://")) else {
             return false;
         };
-        // A proxy in front may have ended TLS, so only a page with less protection is foreign.
+        // A proxy in front may have terminated TLS. So a page on the same host is foreign only if
+        // it uses HTTP while the client used HTTPS.
         (scheme == "https" || (scheme == "http" && !caller.used_https(request.headers())))
             && host.as_ref().is_some_and(|host| host == rest)
     };

@@ -64,7 +64,8 @@ impl<'a> Call<'a> {
         let route = &active.route;
         let upgrade = headers::is_websocket(&headers).then(|| hyper::upgrade::on(&mut request));
         let (head, body) = request.into_parts();
-        // By segments, since the request may percent-encode what the route doesn't.
+        // Strip the prefix by segments, since the request may percent-encode what the route
+        // doesn't.
         let skipped = route.stripped().matches('/').count() + 1;
         let rest = head.uri.path().splitn(skipped + 1, '/').nth(skipped).unwrap_or_default();
         let path_and_query = head.uri.query().map_or_else(|| format!("/{rest}"), |query| format!("/{rest}?{query}"));
@@ -92,7 +93,7 @@ impl<'a> Call<'a> {
         loop {
             let fault = match self.attempt(&permit).await? {
                 Ok(response) => {
-                    // Not 501 and 505, which any client can provoke.
+                    // 501 and 505 don't count as failures, because any client can provoke them.
                     permit.record(!matches!(response.status().as_u16(), 500 | 502..=504));
                     return self
                         .respond(response, InFlight { permit, _upstream: upstream.clone(), idle: route.idle() });

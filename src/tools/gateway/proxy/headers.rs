@@ -18,7 +18,8 @@ const HOP_BY_HOP: [&str; 8] = [
     "upgrade",
 ];
 const SUBJECT: &str = "ringfence-subject";
-/// A service may read the last two instead of the path. Trailers aren't forwarded.
+/// Headers that are never forwarded. A service may read the last two instead of the path, and
+/// trailers are dropped.
 const NEVER_FORWARDED: [&str; 6] = [SUBJECT, "host", "expect", "trailer", "x-original-url", "x-rewrite-url"];
 const FORWARDED_FOR: &str = "x-forwarded-for";
 const VIA: &str = "1.1 ringfence";
@@ -49,7 +50,7 @@ impl Caller {
     }
 }
 
-/// Whether a service may read a header as `known`. CGI and its heirs read `_` as `-`.
+/// Whether a service may read a header as `known`. CGI and similar interfaces read `_` as `-`.
 pub(super) fn is_read_as(name: &HeaderName, known: &str) -> bool {
     let plain = |byte: u8| if byte == b'_' { b'-' } else { byte.to_ascii_lowercase() };
     name.as_str().len() == known.len() && name.as_str().bytes().map(plain).eq(known.bytes().map(plain))
@@ -89,7 +90,8 @@ fn items<'a>(headers: &'a HeaderMap, name: &'static str) -> impl Iterator<Item =
     values.flat_map(|value| value.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
 }
 
-/// Other upgrades aren't forwarded: a tunnel that speaks HTTP/2 would bypass the routes.
+/// Whether the headers ask for a WebSocket. Other upgrades aren't forwarded: a tunnel that speaks
+/// HTTP/2 would bypass the routes.
 pub(super) fn is_websocket(headers: &HeaderMap) -> bool {
     headers.get(header::UPGRADE).is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"))
 }

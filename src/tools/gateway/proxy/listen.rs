@@ -19,7 +19,7 @@ use tokio::{
 
 use crate::outgoing::{Body, HEADERS_MAX};
 
-/// Further connections are closed at once.
+/// Maximum number of connections. Further ones are closed at once.
 const CONNECTIONS_MAX: usize = 16_384;
 const HEAD_BYTES_MAX: u32 = 64 << 10;
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);

@@ -53,7 +53,8 @@ impl Redirects<'_> {
             own.host().eq_ignore_ascii_case(authority.host()) && port(own, own_scheme) == port(&authority, scheme)
         };
         let host = self.host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
-        // With the client's host, another scheme is meant: the service may redirect to HTTPS.
+        // The client's host with another scheme is a deliberate redirect, such as to HTTPS, so it
+        // stays.
         let is_own = is(instance.authority()?, scheme)
             || is(instance.authority()?, own_scheme)
             || (scheme == own_scheme && host.is_some_and(|host| is(&host, scheme)));

@@ -117,7 +117,7 @@ fn lacks(route: &RouteRecord, claims: &Value) -> Option<String> {
     {
         return Some(format!("the scope {scope:?}"));
     }
-    // As text, because the command line can't tell `true` from "true".
+    // Compare as text, because the command line can't tell `true` from "true".
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let has = |name: &str, allowed: &Value| {
         let claim = claims.get(name).or_else(|| name.split('.').try_fold(claims, |object, part| object.get(part)));

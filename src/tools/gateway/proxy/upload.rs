@@ -18,7 +18,8 @@ use tokio::{runtime::Handle, time::timeout};
 use super::bodies::Activity;
 use crate::outgoing::{Body, BoxError};
 
-/// After an early answer, the rest of a body is discarded for so long, and with such pauses.
+/// After an early response, the gateway discards the rest of a body for at most this long, and
+/// gives up after a pause of `LINGER_PAUSE_MAX`.
 const LINGER_TIME_MAX: Duration = Duration::from_secs(30);
 const LINGER_PAUSE_MAX: Duration = Duration::from_secs(5);
 
@@ -29,7 +30,7 @@ const LINGER_PAUSE_MAX: Duration = Duration::from_secs(5);
 pub(super) struct ClientBody {
     /// `None` after the end.
     body: Option<Incoming>,
-    /// HTTP/2 can end a single stream.
+    /// Only HTTP/1 needs the rest to be read, since HTTP/2 can end a single stream.
     is_http1: bool,
     /// The client sends nothing before the first read.
     awaits_continue: bool,

@@ -17,8 +17,8 @@ pub(super) struct Cover {
     /// `None` for all hosts.
     pub host: Option<String>,
     pub names: Vec<String>,
-    /// Set for a pattern. It covers the paths whose next name begins so, including those of more
-    /// specific routes.
+    /// Set for a pattern. It covers the paths whose next name begins with this text, including
+    /// those of more specific routes.
     pub stem: Option<String>,
 }
 

@@ -52,7 +52,7 @@ struct Node {
 }
 
 impl Node {
-    /// The longest path wins. Of equal ones a closed one does, and then one with a host.
+    /// The longest path wins. Among equal ones, a closed path wins, and then one with a host.
     fn rank(&self) -> (usize, bool, bool) {
         (self.depth, self.closed_by.is_some(), self.has_host)
     }

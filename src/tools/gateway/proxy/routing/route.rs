@@ -184,7 +184,7 @@ impl Routes {
     /// An invalid route, another one with the same host, path and method, and a write's errors.
     pub async fn put_record(&self, name: &str, route: &RouteRecord) -> Result<()> {
         check_id("route", name)?;
-        // JSON would turn a ratio that is not a number into null.
+        // Check before serializing, because JSON would turn a NaN ratio into null.
         route.check().and_then(|()| self.check_upstream(route)).map_err(|(_, message)| Error::Invalid { message })?;
         let record = serde_json::to_vec(route).unwrap_or_default();
         self.read(&record).map_err(|message| Error::Invalid { message })?;
