@@ -5,7 +5,8 @@ use std::thread::{self, JoinHandle};
 use ringfence_client::{Client, ClientBuilder};
 use tokio::{runtime, sync::oneshot};
 
-/// Dropping this kills the client: its connections close, and its sessions are left to expire.
+/// A running client. Dropping it kills the client: its connections close, and its sessions are left
+/// to expire.
 #[derive(Debug)]
 pub struct Apart(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
 

@@ -50,7 +50,7 @@ pub async fn run_server(arguments: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), text(&output.stderr))
 }
 
-/// `ringfence-cluster`, which `scripts/cluster` calls.
+/// The path of `ringfence-cluster`, which `scripts/cluster` calls.
 ///
 /// # Panics
 /// If it isn't built.
@@ -64,7 +64,7 @@ pub fn tool() -> PathBuf {
 /// missing or stale. This is quick if nothing has changed.
 fn build() {
     let own = std::env::current_exe().expect("a test knows its own binary");
-    // <target>/<profile>/deps/<test>
+    // The test binary's path is `<target>/<profile>/deps/<test>`.
     let profile = own.ancestors().nth(2).expect("a profile's directory");
     let target = profile.parent().expect("a target directory");
     let name = match profile.file_name().and_then(|name| name.to_str()) {

@@ -52,7 +52,7 @@ impl Cli {
         self
     }
 
-    /// A command, not started yet.
+    /// Builds a command without starting it.
     #[must_use]
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(binaries::cli());

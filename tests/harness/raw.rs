@@ -17,24 +17,24 @@ use tonic::{
 };
 use tonic_types::StatusExt;
 
-/// All services of one node, on one connection.
+/// Clients for all services of one node, on one connection.
 #[derive(Clone, Debug)]
 pub struct Raw {
     /// The connection.
     pub channel: Channel,
-    /// Keys.
+    /// The `Kv` client.
     pub kv: KvClient<Channel>,
-    /// Sessions.
+    /// The `Session` client.
     pub session: SessionClient<Channel>,
-    /// Locks.
+    /// The `Lock` client.
     pub lock: LockClient<Channel>,
-    /// Elections.
+    /// The `Election` client.
     pub election: ElectionClient<Channel>,
-    /// Watches.
+    /// The `Watch` client.
     pub watch: WatchClient<Channel>,
-    /// Members.
+    /// The `Cluster` client.
     pub cluster: ClusterClient<Channel>,
-    /// Pipelined calls.
+    /// The `Pipeline` client.
     pub pipeline: PipelineClient<Channel>,
 }
 
@@ -204,13 +204,13 @@ pub fn then_put(put: PutRequest) -> TxnOp {
     TxnOp { op: Some(txn_op::Op::Put(put)) }
 }
 
-/// A wait for an exclusive lock.
+/// A request that waits for an exclusive lock.
 #[must_use]
 pub fn acquire(name: &str, session_id: u64) -> LockAcquireRequest {
     LockAcquireRequest { name: bytes(name), session_id, ..Default::default() }
 }
 
-/// An attempt at an exclusive lock.
+/// A request that tries once to take an exclusive lock.
 #[must_use]
 pub fn try_acquire(name: &str, session_id: u64) -> LockTryAcquireRequest {
     LockTryAcquireRequest { name: bytes(name), session_id, ..Default::default() }
@@ -249,7 +249,7 @@ pub fn text(bytes: &[u8]) -> String {
 /// Code and reason of a refusal.
 ///
 /// # Panics
-/// If the call was not refused, or without an `ErrorInfo` of the service's domain.
+/// If the call was not refused, or its status lacks an `ErrorInfo` of the service's domain.
 pub fn refusal<T: std::fmt::Debug>(result: Result<T, Status>) -> (Code, String) {
     let status = result.expect_err("a refusal");
     let info = status.get_details_error_info().unwrap_or_else(|| panic!("no ErrorInfo with {status:?}"));

@@ -67,8 +67,8 @@ impl TestCluster {
         Self { cluster: cluster.unwrap_or_else(|error| panic!("{error}")) }
     }
 
-    /// Starts the cluster described with this program, which must become the server. The cluster
-    /// has then made its first revision, so clients' writes begin with the second.
+    /// Starts the cluster described with this program, which must be the server or exec it. The
+    /// cluster has then made its first revision, so clients' writes begin with the second.
     ///
     /// # Panics
     /// If it can't be started.

@@ -83,7 +83,7 @@ pub fn get(path: &str, watch: bool) -> Request {
 
 /// A connection after its handshake.
 pub struct Zk {
-    /// For bytes that aren't a request.
+    /// The raw stream, for tests that send bytes other than a valid request.
     pub stream: Box<dyn Stream>,
     /// The server's part of the handshake.
     pub session: ConnectResponse,
@@ -108,7 +108,7 @@ impl Zk {
         until("a handshake", async || Self::try_connect(world, node, request).await.ok_or("closed")).await
     }
 
-    /// Returns `None` if the node closes the connection without an answer.
+    /// Tries one handshake. Returns `None` if the node closes the connection without an answer.
     pub async fn try_connect(world: &TestCluster, node: u64, request: &ConnectRequest) -> Option<Self> {
         let (session, events, input, unanswered, mut output) = Default::default();
         let mut zk = Self { stream: dial(world, node).await, session, zxid: 0, events, input, unanswered, xid: 0 };
