@@ -22,7 +22,7 @@ pub const PEER_PORT_FIRST: u16 = 7611;
 pub const ZOOKEEPER_PORT_FIRST: u16 = 7621;
 /// The first Redis port of the local cluster.
 pub const REDIS_PORT_FIRST: u16 = 7641;
-/// With more nodes, the port ranges above would overlap.
+/// Maximum number of nodes. With more, the port ranges above would overlap.
 pub const NODES_MAX: usize = 9;
 
 /// Where the nodes listen.
@@ -93,15 +93,15 @@ impl Builder {
         self
     }
 
-    /// How many nodes found the cluster.
+    /// Sets the number of founding nodes.
     #[must_use]
     pub fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
         self
     }
 
-    /// Where configuration, data and logs go, instead of a temporary directory. It is never deleted
-    /// by the cluster.
+    /// Puts configuration, data and logs into this directory instead of a temporary one. The
+    /// cluster never deletes it.
     #[must_use]
     pub fn directory(mut self, directory: impl Into<PathBuf>) -> Self {
         self.directory = Some(directory.into());

@@ -29,7 +29,7 @@ pub const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Certificates are backdated by this much, because clocks may differ.
 const BEFORE: Duration = Duration::from_secs(3600);
-/// A CA outlives what it signs.
+/// A CA's lifetime, which is longer than that of the certificates it signs.
 const CA_DAYS: u32 = 3650;
 
 /// What a certificate is for.
@@ -46,7 +46,7 @@ pub enum Use {
 pub enum Validity {
     /// From an hour ago, for this many days.
     Days(u32),
-    /// Until yesterday.
+    /// The certificate expired yesterday.
     Expired,
 }
 

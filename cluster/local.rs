@@ -45,7 +45,7 @@ const PROGRAMS: &str = "programs";
 /// The location of the persistent cluster, and of the files from which to create it.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// Data, logs and pids.
+    /// The directory for data, logs and pid files.
     pub directory: PathBuf,
     /// The directory of the editable files; [`CONFIGURATION`] by default. If it is set, the files
     /// must exist, unless the user asks for free ports.

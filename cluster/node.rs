@@ -54,7 +54,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// `directory` is the node's own; it need not exist yet.
+    /// Describes a node. `directory` is its own directory, which need not exist yet.
     pub(crate) fn new(
         settings: NodeSettings,
         config: PathBuf,
@@ -87,7 +87,7 @@ impl Node {
     pub(crate) fn joining(&self, member: &MemberSettings, directory: &Path) -> Result<Self, ClusterError> {
         let own = directory.join(format!("node{}", member.id));
         let mut other = self.settings.other.clone();
-        // A port can't be shared.
+        // Drop this node's extra listen addresses, because two nodes can't share a port.
         other.retain(|key, _| !key.ends_with("_listen"));
         let settings = NodeSettings {
             cluster: self.settings.cluster.clone(),

@@ -26,11 +26,11 @@ pub struct Process {
 /// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// It runs, or could.
+    /// The process is running or runnable.
     Running,
     /// It is stopped by a signal until it is resumed.
     Paused,
-    /// It is gone, or has ended and waits for its parent to notice.
+    /// The process is gone, or is a zombie.
     Gone,
 }
 

@@ -35,7 +35,7 @@ const SETTLES: Duration = Duration::from_millis(500);
 pub struct Step {
     /// The node.
     pub node: u64,
-    /// It led when its turn came.
+    /// Whether the node was the leader when its turn came.
     pub led: bool,
     /// Time from the stop request until the node followed a leader again and had all committed
     /// entries.
