@@ -39,7 +39,7 @@ impl Service {
         self.local_standing()
     }
 
-    /// As [`Service::standing`], by the locally applied rules.
+    /// As [`Service::standing`], but uses the locally applied rules.
     ///
     /// # Errors
     /// [`ServiceError::Unidentified`].

@@ -32,7 +32,7 @@ pub struct Account {
     pub bound: StateBound,
     /// The limits for each caller.
     pub bounds: Bounds,
-    /// When its process, or its simulated node, began.
+    /// When the member's process, or its simulated node, started.
     pub started: Instant,
     /// `host:port` for Redis clients, without and with TLS. Empty if that port is off.
     pub redis_addresses: [String; 2],
@@ -47,13 +47,14 @@ impl Account {
     /// Returns the status, and on the leader how many entries each other member lacks.
     fn figures(&self) -> (v1::MemberStatus, BTreeMap<u64, u64>) {
         let status = self.node.status();
-        // Index and figures of one state, so that equal indexes mean equal hashes.
+        // Read the index and the statistics from the same state, so that equal indexes mean equal
+        // hashes.
         let (applied, state) = self.replica.state();
         let stats = state.read(&Stats).unwrap_or_default();
         let members = self.node.members();
         let member_ids = members.iter().map(|member| member.id).collect();
         let known = if members.is_empty() { self.node.founders() } else { members };
-        // A member that isn't added yet knows itself by its id alone.
+        // A member that hasn't been added yet knows only its own id.
         let own = known.into_iter().find(|member| member.id == status.id);
         let own = own.unwrap_or_else(|| Member { id: status.id, ..Member::default() });
         let bound = self.bound.now();
@@ -114,12 +115,12 @@ impl AccountSlot {
         Self { started, account: Arc::default() }
     }
 
-    /// Puts the account there, once.
+    /// Stores the account. Only the first call has an effect.
     pub fn set(&self, account: Account) {
         let _ = self.account.set(account);
     }
 
-    /// The account, once it is there.
+    /// Returns the account, or `None` before the node has started.
     pub fn get(&self) -> Option<&Account> {
         self.account.get()
     }

@@ -1,4 +1,4 @@
-//! Alarms as members' statuses carry them.
+//! Converts and inspects the alarms in a member's status.
 
 use std::time::UNIX_EPOCH;
 
@@ -12,7 +12,7 @@ pub(crate) fn message(alarm: Alarm) -> v1::Alarm {
     v1::Alarm { kind: alarm.kind.name().to_owned(), message: alarm.message, since_wall_ms }
 }
 
-/// The alarm's kind, unless only a later version knows it.
+/// Returns the alarm's kind, or `None` if this version doesn't know it.
 pub fn kind(alarm: &v1::Alarm) -> Option<AlarmKind> {
     AlarmKind::ALL.into_iter().find(|kind| kind.name() == alarm.kind)
 }

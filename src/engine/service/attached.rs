@@ -38,7 +38,7 @@ impl Service {
     /// applied the revisions of all replies about nodes.
     ///
     /// # Errors
-    /// The connection can't go on, and any number of its first commands may be done.
+    /// The connection can't continue. Any prefix of the commands may have been applied.
     pub fn write_in_order(
         &self,
         commands: Vec<Command>,
@@ -115,7 +115,8 @@ impl Service {
     }
 
     /// Renews a session for the connection that opened or attached it. Never pass an id that a
-    /// client only names. Returns the TTL in milliseconds, or `None` if the session isn't alive.
+    /// client has merely sent in a request. Returns the TTL in milliseconds, or `None` if the
+    /// session isn't alive.
     ///
     /// # Errors
     /// As [`Service::renew`].
@@ -123,7 +124,7 @@ impl Service {
         Ok(self.renew_any_kind(vec![id]).await?.pop().flatten())
     }
 
-    /// Founds the tree if necessary, and creates those of a protocol's empty system nodes that this
+    /// Creates the tree's root if necessary, and any of the protocol's empty system nodes that this
     /// member lacks. Needs no permission. Returns false if ordinary keys are in the tree's place.
     ///
     /// # Errors
@@ -170,7 +171,8 @@ impl Service {
         self.judge(asked)
     }
 
-    /// Whether the caller has a permission by the locally applied rules. Records no refusal.
+    /// Whether the caller has a permission under the locally applied rules. A refusal isn't
+    /// audited.
     pub fn is_allowed(&self, asked: &dyn Guarded) -> bool {
         authorization::check(self.member(), self.principal(), asked).is_ok()
     }

@@ -27,7 +27,8 @@ impl FreshClock {
     /// write that was acknowledged before it. Cancel safe.
     ///
     /// # Errors
-    /// No leader answered in time. The error never [may be done](ServiceError::may_be_done).
+    /// No leader answered in time. [`may_be_done`](ServiceError::may_be_done) is always false for
+    /// the error.
     pub async fn wait(&self, service: &Service) -> Result<(), ServiceError> {
         let begun_before = self.begun.load(Ordering::SeqCst);
         let wait = async {
@@ -48,7 +49,7 @@ async fn tick(service: &Service) -> Result<(), ServiceError> {
     loop {
         match service.member().proposer.propose_one(Command::Txn(Txn::default()).into()).await {
             Ok(_) => return service.catch_up().await,
-            // A second empty entry does no harm.
+            // Retry after an unknown outcome: a second empty entry does no harm.
             Err(WriteError::Unknown) => service.catch_up().await?,
             Err(WriteError::Stopping) => return Err(ReadError::Stopping.into()),
             Err(error) => return Err(error.into()),

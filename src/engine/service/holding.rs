@@ -26,7 +26,7 @@ pub struct Holding {
 }
 
 impl Holding {
-    /// Follows this replica, which has applied nothing yet.
+    /// Starts observing the replica, which must not have applied anything yet.
     pub fn follow(replica: &Arc<Replica>, consensus: ConsensusSlot) {
         replica.observe(Arc::new(Self { consensus, owners: Mutex::default() }));
     }

@@ -96,7 +96,7 @@ pub(crate) async fn read_in_turn<S: Clone + Send + 'static, Q: Large>(
         };
         room = match attempt {
             Ok(counted) => return Ok(counted),
-            // Ask for more, since keys may be added during the wait.
+            // Reserve extra bytes, since keys may be added during the wait.
             Err(Size::Bytes(bytes)) => Size::Bytes(bytes + bytes / 8),
             Err(size) => size,
         };

@@ -1,20 +1,19 @@
-//! The service that every protocol stands on. It knows neither a protocol nor how members agree.
+//! The service layer that all protocols share. It is independent of the protocols and of consensus.
 //!
 //! **Words.** The *replica* is this member's copy of the state. A *refusal* is an answer of the
 //! state, the same on every member. An *error* is this member's own, and says whether the request
-//! may have been done.
+//! may have been applied.
 //!
 //! **Layers.** Each imports only those below it.
 //!
-//! | files | job |
-//! |---|---|
+//! | files | job | |---|---|
 //! | [`streams`], `access`, [`members`] | watches, held locks, users and members, for one caller |
 //! | `attached` | ordered writes and renewals for sessions that belong to a connection |
 //! | `connections`, `session_pool`, `fresh_clock` | logins, request numbers and time, for Redis |
 //! | [`service`] | the order of one request: count → check → allow → propose → record |
 //! | [`authorization`], [`quotas`], [`audit`], `identity`, `waiting` | one step each |
 //! | [`member`] | the parts that serve every caller alike |
-//! | [`proposer`], [`reader`], [`watch`] | the ways of writes, reads and changes |
+//! | [`proposer`], [`reader`], [`watch`] | the write, read and watch paths |
 //!
 //! **A write.** A protocol gives a command to [`Service::write`]. The proposer puts it into a
 //! batch. The leader stamps the batch with the state's clock and proposes it to
@@ -25,8 +24,8 @@
 //!
 //! **Callers.** The server holds [`Callers`], and gives a protocol the [`Service`] of each caller.
 //!
-//! **Invariants.** A write is sent twice only if it surely wasn't done, or if twice is as good as
-//! once. An answer's header has the revision of the state that the answer was made from.
+//! **Invariants.** A write is resent only if it certainly wasn't applied, or if it is idempotent.
+//! An answer's header has the revision of the state that the answer was made from.
 //!
 //! [`levels`], [`spilling`] and [`state_bound`] run in the background. So does `history`, which
 //! operators read through `visible`.
@@ -94,13 +93,13 @@ pub use fresh_clock::FreshClock;
 pub use headers::{Header, Headers};
 pub use issuer::JwtSettings;
 pub use member::{Leaving, Member};
-/// For protocols that have metrics of their own.
+/// Exported for protocols that have their own metrics.
 pub use ringfence_metrics as metrics;
 pub use service::{Callers, Freshness, Service};
 pub use session_pool::SessionPool;
 pub use underway::Underway;
 pub use waiting::Until;
 
-// The names that released programs import.
+// Released programs import these names.
 #[doc(hidden)]
 pub use {authorization as gate, quotas as bounds};

@@ -8,8 +8,8 @@ use std::time::Duration;
 /// than the pause are sent at once.
 pub const WATCH_PAUSE_MS_MAX: u64 = 5;
 
-/// Each this many watches on a member add a millisecond to the pause. Fewer are too cheap to be
-/// worth a pause.
+/// The pause grows by one millisecond for every this many watches on a member. Fewer watches are
+/// too cheap to be worth a pause.
 pub const WATCHES_PER_PAUSE_MS: u64 = 4;
 
 /// How long a stopping server waits for writes in flight. It then answers them, before it closes

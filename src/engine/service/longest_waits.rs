@@ -39,7 +39,7 @@ impl LongestWaits {
 
     /// Returns the waits, if this caller may list all locks.
     pub fn shown_to(&self, caller: &Service) -> Option<&[(QueueSummary, ClaimView)]> {
-        // The overview is answered anyway, so the audit trail gets no refusal.
+        // Check without auditing a refusal, because the caller gets the overview anyway.
         authorization::check(
             caller.member(),
             caller.principal(),

@@ -56,7 +56,7 @@ impl From<Leaving> for ServiceError {
 }
 
 impl Member {
-    /// Puts the parts together. Call it within the runtime.
+    /// Creates a member from its parts. Call it within the runtime.
     pub fn new(proposer: Proposer, reader: Reader, hub: Arc<Hub>, headers: Headers, stopping: Stopping) -> Self {
         let (replica, contact) = (hub.replica.clone(), QuorumContact::new(reader.clone()));
         let withdrawals = Withdrawals::start(proposer.clone(), stopping.clone());
@@ -81,7 +81,8 @@ impl Member {
         Self { history, ..self }
     }
 
-    /// Waits until this member has applied every acknowledged write, or says why it takes no part.
+    /// Waits until this member has applied every acknowledged write. Fails with the reason if it
+    /// doesn't take part in the cluster.
     pub(crate) async fn catch_up(&self) -> Result<(), ServiceError> {
         self.headers.taking_part().await?;
         Ok(self.reader.linearizable().await?)
@@ -123,7 +124,7 @@ impl Member {
         Ok(check(request, self.replica.level())?)
     }
 
-    /// Proposes requests in one log entry, in the turn of `user`. Returns one reply for each.
+    /// Proposes requests in one log entry, queued under `user`. Returns one reply for each.
     pub(crate) async fn propose_all(
         &self,
         user: &str,
@@ -143,8 +144,8 @@ impl Member {
         last_reply(self.propose_all(user, trace, requests).await?)
     }
 
-    /// Whether a write was overtaken by new access rules and has attempts left. If so, this member
-    /// has caught up with the rules on return.
+    /// Whether the access rules changed during a write that has attempts left. If so, this member
+    /// has applied the new rules on return.
     pub(crate) async fn should_retry<T>(
         &self,
         reply: &Result<T, ServiceError>,
@@ -160,7 +161,7 @@ impl Member {
     }
 
     /// Waits for a write. Marks `underway` as soon as a leader is known, since the write may be
-    /// done from then on. A stopping server answers "unknown" before it closes the connection.
+    /// applied from then on. A stopping server answers "unknown" before it closes the connection.
     pub(crate) async fn attend(
         &self,
         underway: Option<Underway>,

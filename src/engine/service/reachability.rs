@@ -44,7 +44,8 @@ impl Handover {
 }
 
 /// The voter that has working connections in both directions to the most members, if those are more
-/// than the leader has and include a majority of the voters. The gain rules out endless handovers.
+/// than the leader has and include a majority of the voters. Requiring a strict gain prevents
+/// endless handovers.
 fn better_leader(leader: u64, statuses: &[MemberStatus]) -> Option<u64> {
     let is_voter = |status: &&MemberStatus| status.member.as_ref().is_some_and(|member| member.voter);
     let working = || statuses.iter().filter(|status| status.reachable && status.waits_for.is_empty());

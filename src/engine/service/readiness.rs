@@ -1,9 +1,10 @@
 //! Whether this member is ready, which means that it can serve writes and fresh reads.
 //!
-//! It must have a leader, room on its disk, and all that the cluster had committed when it started.
-//! It asks the leader once how far that is, since its own disk doesn't say what was committed while
-//! it was away. A rolling restart waits for this, so that a majority always has everything. From
-//! then on the member may lag: it still takes writes, and reads wait until they are fresh enough.
+//! It must have a leader, free disk space, and every entry that was committed when it started. It
+//! asks the leader once for the commit index, since its own disk doesn't say what was committed
+//! while it was away. A rolling restart waits for this, so that a majority always has everything.
+//! From then on the member may lag: it still takes writes, and reads wait until they are fresh
+//! enough.
 
 use std::{
     sync::{
@@ -40,10 +41,10 @@ pub enum NotReady {
     /// The cluster has removed it.
     #[error("{REMOVED}")]
     Removed,
-    /// It takes no more entries, so it can't answer fresh reads.
+    /// The member's disk is full. It accepts no more entries, so it can't answer fresh reads.
     #[error("the disk is full: this member applies no writes until there is room")]
     DiskFull,
-    /// An election is under way, no majority is there, or this member wasn't added yet.
+    /// An election is under way, no majority is reachable, or this member hasn't been added yet.
     #[error("no leader is known")]
     NoLeader,
     /// The leader hasn't reported its commit index yet.

@@ -4,8 +4,8 @@ use ringfence_proto::v1::MemberStatus;
 
 use crate::account::id_of;
 
-/// Returns advice if so many voters have lost their data that the others are no majority. Only a
-/// leader readmits a member, so the cluster would wait for ever.
+/// Returns advice if so many voters have lost their data that the others don't form a majority.
+/// Only a leader readmits a member, so the cluster would wait for ever.
 pub fn advice(statuses: &[MemberStatus]) -> Option<String> {
     let voters = statuses.iter().filter(|status| status.member.as_ref().is_some_and(|member| member.voter));
     let (lost, left): (Vec<_>, Vec<_>) = voters.partition(|status| !status.waits_for.is_empty());

@@ -56,7 +56,8 @@ struct Shared {
 impl Service {
     // The order of one write: count → check → allow → propose → record.
 
-    /// Counts a request against the caller's rate, once this member takes part in the cluster.
+    /// Waits until this member takes part in the cluster, and counts a request against the caller's
+    /// rate.
     pub(crate) async fn count(&self) -> Result<()> {
         self.taking_part().await?;
         self.shared.bounds.request(&self.principal)
@@ -81,8 +82,8 @@ impl Service {
         allowed
     }
 
-    /// Allows accepted writes, proposes them in one log entry, and records them. Returns one reply
-    /// for each.
+    /// Authorizes accepted writes, proposes them in one log entry, and audits them. Returns one
+    /// reply for each.
     pub(crate) async fn execute_all(&self, requests: &mut [Request]) -> Result<Replies> {
         let (Shared { member, audit, .. }, principal) = (&*self.shared, &self.principal);
         let events = audit.prepare_all(principal, requests);
@@ -117,8 +118,8 @@ impl Service {
 
     // Writes.
 
-    /// Proposes a write, and waits for its reply. With an `id` it is done once, however often the
-    /// client sends it.
+    /// Proposes a write, and waits for its reply. With an `id` it is applied once, however often
+    /// the client sends it.
     ///
     /// # Errors
     /// Its refusal, or why there is no reply.
@@ -127,7 +128,7 @@ impl Service {
     }
 
     /// As [`Service::write`]. A write without an `id` must not be sent twice, so `underway` is
-    /// marked as soon as it may be done.
+    /// marked as soon as it may be applied.
     ///
     /// # Errors
     /// As [`Service::write`].
@@ -244,7 +245,7 @@ impl Service {
         })
     }
 
-    /// Takes the steps before the answer, and returns whether the read is long.
+    /// Runs the steps that precede the answer, and returns whether the read is long.
     async fn prepare_large(&self, query: &impl Large, freshness: Freshness) -> Result<bool> {
         self.fresh(freshness).await?;
         let is_long = query.is_long(&self.member().replica)?;
@@ -295,9 +296,9 @@ impl Service {
         }))
     }
 
-    /// Returns the changes of the newest compacted revision, so that a watch which lacks only that
-    /// one can go on. Puts come first, without previous versions. A member knows the deletions only
-    /// if it had the revision when it was compacted.
+    /// Returns the changes of the newest compacted revision, so that a watch that lacks only that
+    /// revision can continue. Puts come first, without previous versions. A member knows the
+    /// deletions only if it had the revision when it was compacted.
     ///
     /// `None` if a later revision was compacted since, or the changes don't fit into one answer.
     pub async fn remains(&self, compacted: Revision, wanted: &Filter) -> Option<Vec<KeyVersion>> {

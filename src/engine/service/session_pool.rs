@@ -11,9 +11,10 @@ use tokio::time::Instant;
 
 use crate::{errors::ServiceError, proposer::WriteError, reader::ReadError, service::Service};
 
-/// A session is never renewed, so it ends by itself when its member dies.
+/// The TTL of pooled sessions. They are never renewed, so they expire if their member dies.
 const SESSION_TTL_MS: u64 = 60_000;
-/// The rest of the TTL is far more than a write with all its retries takes.
+/// How long a session is reused. The rest of its TTL is far longer than a write with all its
+/// retries.
 const SESSION_USED_FOR: Duration = Duration::from_secs(30);
 
 /// Sessions for each user, each with at most one write in flight.
@@ -81,7 +82,8 @@ impl SessionPool {
         self.idle.lock().retain(|_, own| own.last().is_some_and(|session| session.used_until > now));
         match service.open_session(SESSION_TTL_MS, self.owner.clone(), None).await {
             Ok(session) => Ok(Idle { next: RequestId { session, sequence: 1 }, used_until: now + SESSION_USED_FOR }),
-            // Only the session is in doubt. The caller's write hasn't left this member.
+            // Report a plain failure: only the session's outcome is unknown, and the caller's write
+            // hasn't left this member.
             Err(error) if error.may_be_done() => Err(ReadError::NoLeader.into()),
             Err(error) => Err(error),
         }

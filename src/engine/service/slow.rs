@@ -43,7 +43,7 @@ pub enum Way {
 }
 
 impl SlowLog {
-    /// A request that takes longer is slow; 0 turns the log off.
+    /// Sets the threshold above which a request is logged as slow; 0 turns the log off.
     pub fn set_limit_ms(&self, limit_ms: u64) {
         self.limit_ms.store(limit_ms, Ordering::Relaxed);
     }

@@ -21,7 +21,7 @@ use crate::{
     service::Service,
 };
 
-/// A caller's effective rights. Callers with equal ones see the same.
+/// A caller's effective rights. Callers with equal rights see the same data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permissions {
     /// The caller may administer the cluster.
@@ -69,7 +69,7 @@ impl Service {
         Ok(Permissions::of(self.principal(), &self.member().replica.state().1))
     }
 
-    /// Counts a request, and runs a search in the turn of a long read.
+    /// Counts a request, and runs a search under the limits for long reads.
     ///
     /// # Errors
     /// [`ServiceError::Unidentified`]; as [`Service::fresh`].
@@ -93,7 +93,7 @@ impl Service {
         self.member().reader.long().run(move || Visible::to(&service).map(|visible| search(&visible))).await?
     }
 
-    /// Returns the past of the cluster's members.
+    /// Returns the history of the cluster's members.
     pub fn roster(&self) -> Roster {
         self.member().history.roster.lock().clone()
     }
@@ -130,7 +130,8 @@ pub enum Bond {
 impl Visible {
     fn to(service: &Service) -> Result<Self, ServiceError> {
         let history = service.member().history.clone();
-        // The history comes first, so that the rules are at least as new as all that they guard.
+        // Read the history before the state, so that the rules are at least as new as all data that
+        // they guard.
         let (holds, elections) = (history.holds.snapshot(), history.elections.names());
         let (_, state) = service.member().replica.state();
         service.judge(&Vec::new())?;
@@ -180,7 +181,7 @@ impl Visible {
         self.state.key_ref(claim.key).filter(|version| version.claim).map_or(&[], |version| version.value)
     }
 
-    /// The past of a lock.
+    /// Returns a lock's history.
     pub fn history_of(&self, name: &[u8]) -> LockHistory<'_> {
         if self.may.see.contains(name) { self.holds.of(name) } else { LockHistory::default() }
     }
@@ -248,7 +249,7 @@ impl Visible {
         self.state.read(&ActsFor { principal: &self.may.user, session }).unwrap_or(false)
     }
 
-    /// The start of this member, and so of its samples.
+    /// The time at which this member started, and so began taking samples.
     pub fn started_wall_ms(&self) -> u64 {
         self.history.started_wall_ms
     }

@@ -20,13 +20,13 @@ use crate::{
     reader::ReadError,
 };
 
-/// Far beyond what anything here takes; a test that waits so long has failed.
+/// A timeout far longer than any step takes. A test that waits this long has failed.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// More proposals than any test makes.
 const PLENTY: usize = 1 << 20;
 const NAME: &str = "lock";
 
-/// Session 1 owns the lock, session 2 lives.
+/// A member on which session 1 owns the lock, and session 2 is alive.
 struct HeldLock {
     world: World,
     service: Service,
@@ -173,7 +173,7 @@ async fn a_withdrawal_outlives_its_leader() {
     let held = HeldLock::new().await;
     let asking = held.ask(1);
     until("the claim waits", || held.waiting() == 1).await;
-    // This leader gets nothing done any more, and its successor loses the first answer.
+    // This leader commits nothing any more, and its successor loses the first answer.
     let lost = (ProposeError::Unknown, false);
     held.fake().failures.lock().extend(std::iter::repeat_n(lost, 1000));
     held.fake().forward_failures.lock().push_back(ForwardError::Unknown(String::new()));

@@ -5,7 +5,7 @@
 //! attempt, so that it can't hit a newer wait for the same claim.
 //!
 //! The withdrawal must not enter the log before the claim, so it waits for the claim's outcome. If
-//! that is unknown, it is repeated once the claim can no longer be on its way.
+//! that is unknown, it is repeated once the claim can no longer be in flight.
 
 use std::time::Duration;
 
@@ -71,7 +71,7 @@ impl Withdrawals {
 
     /// Withdraws claims in the background.
     pub fn push(&self, withdrawal: Withdrawal) {
-        // Fails only when the server stops, and then the client asks again elsewhere.
+        // Sending fails only when the server stops, and then the client retries on another member.
         let _ = self.sender.send(withdrawal);
     }
 }

@@ -43,7 +43,7 @@ struct Known {
 }
 
 impl Claims {
-    /// Follows this replica, which has applied nothing yet.
+    /// Starts observing the replica, which must not have applied anything yet.
     pub fn follow(trail: Trail, member: u64, recorded: u64, replica: &Arc<Replica>) {
         let claims = Self { trail, member, recorded, replica: Arc::downgrade(replica), known: Mutex::default() };
         replica.observe(Arc::new(claims));
@@ -133,7 +133,7 @@ impl Known {
             self.principals.remove(session);
         }
         self.revision = outcome.revision;
-        // A claim's end comes before the grant of a later one.
+        // Sort by token, so that a claim's end is recorded before a later claim's grant.
         events.sort_by_key(|event| event.token);
         events
     }
@@ -148,7 +148,7 @@ impl Known {
                 (Command::CloseSession { id }, Ok(Reply::SessionClosed { .. })) => {
                     causes.closed.insert(*id);
                 }
-                // A retry finds the earlier claim.
+                // A retry returns the earlier claim, which must not be recorded again.
                 (_, Ok(Reply::Claimed(claim))) if !claim.owner && claim.token > self.revision => {
                     causes.waits.push(grant(&claim.name, &claim.key, claim.session, claim.token));
                 }
@@ -167,7 +167,7 @@ impl Known {
         causes
     }
 
-    /// The claims that a transaction made, and that wait.
+    /// Collects the waiting claims that a transaction made.
     fn joined(&self, replica: &Replica, reply: &TxnReply, waits: &mut Vec<Grant>) {
         for result in &reply.results {
             match result {

@@ -9,7 +9,7 @@ use crate::trace::Trace;
 /// tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Event {
-    /// When, in milliseconds since 1970.
+    /// The event's time, in milliseconds since 1970.
     pub wall_ms: u64,
     /// The event's name, as listed in `docs/security.md`.
     pub event: &'static str,
@@ -25,7 +25,7 @@ pub struct Event {
     pub session: Option<SessionId>,
     /// The claim's fencing token.
     pub token: Option<Token>,
-    /// The newest revision after it.
+    /// The newest revision after the event.
     pub revision: Option<Revision>,
     /// The user, role or member.
     pub name: Option<String>,

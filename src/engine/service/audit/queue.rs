@@ -6,10 +6,10 @@ use parking_lot::{Condvar, Mutex};
 
 use super::Event;
 
-/// Maximum size of the queue: some ten thousand lines, which a slow disk catches up with.
+/// Maximum size of the queue. It holds some ten thousand lines, enough for a slow disk to catch up.
 const WAITING_BYTES_MAX: usize = 8 << 20;
 
-/// Takes audit events. Clones are the same trail, which ends with the last of them.
+/// Accepts audit events. Clones share one trail, which ends when the last clone is dropped.
 #[derive(Clone, Default)]
 pub struct Trail(Arc<Sender>);
 

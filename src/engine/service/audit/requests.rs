@@ -30,7 +30,7 @@ impl Audit {
     /// Waits briefly until all events are written.
     pub async fn close(&self) {
         if let Some(trail) = self.0.clone() {
-            // Its disk may stall.
+            // Wait on a blocking thread, because the trail's disk may stall.
             let _ = blocking(move || trail.end(END_PATIENCE)).await;
         }
     }
@@ -56,7 +56,7 @@ impl Audit {
         event.map(|event| by(principal, event))
     }
 
-    /// Records a write that was or may have been done, or its refusal.
+    /// Records a write that was or may have been applied, or its refusal.
     pub fn record_write(&self, principal: &Principal, event: Option<Event>, reply: &Result<Reply, ServiceError>) {
         let Some(trail) = &self.0 else { return };
         match (reply, event) {
@@ -70,13 +70,14 @@ impl Audit {
         }
     }
 
-    /// Prepares the events of an entry's requests for [`Self::record_writes`], each with its place.
+    /// Prepares the events of an entry's requests for [`Self::record_writes`], each with its
+    /// request's position.
     pub fn prepare_all(&self, principal: &Principal, requests: &[Request]) -> Vec<(usize, Event)> {
         let prepare = |(place, request): (usize, &Request)| Some((place, self.prepare(principal, &request.command)?));
         requests.iter().enumerate().filter_map(prepare).collect()
     }
 
-    /// Records each of an entry's writes that was or may have been done, and its first refusal.
+    /// Records each of an entry's writes that was or may have been applied, and its first refusal.
     pub fn record_writes(
         &self,
         principal: &Principal,
@@ -100,7 +101,7 @@ impl Audit {
         }
     }
 
-    /// Records a change of the members that was or may have been done.
+    /// Records a membership change that was or may have been applied.
     pub fn record_admin(&self, principal: &Principal, admin: &Admin, done: &Result<AdminDone, AdminError>) {
         let unsure = matches!(done, Err(AdminError::Unknown(_)));
         if let Some(trail) = self.0.as_ref().filter(|_| done.is_ok() || unsure) {

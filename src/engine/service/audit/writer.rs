@@ -14,7 +14,7 @@ use crate::proposer::wall_ms;
 /// The file beside a member's data that holds the index of the last recorded log entry.
 const TOLD: &str = ".audit-told";
 
-/// Why there can't be a trail.
+/// The reason why the audit trail can't be started.
 #[derive(Debug, thiserror::Error)]
 #[error("{} can't be written: {error}", path.display())]
 pub struct AuditError {

@@ -48,7 +48,7 @@ const LOCK: Rights = Rights { read: false, write: false, lock: true, admin: fals
 const ADMIN: Rights = Rights { read: false, write: false, lock: false, admin: true };
 
 impl Need {
-    /// The needs that match these rights on these keys.
+    /// Returns the permissions that correspond to these rights on these keys.
     pub fn of(Rights { read, write, lock, admin }: Rights, keys: &Span) -> impl Iterator<Item = Self> {
         let needs = [
             read.then(|| Self::Read(keys.clone())),
@@ -141,7 +141,8 @@ fn node_need(TreeOp { path, action }: &TreeOp) -> Need {
     }
 }
 
-/// The root belongs to callers with a right on all nodes, so that a role on `zk/` is enough.
+/// Returns the keys that a node's permission covers. Access to the root needs a right on all nodes,
+/// so a role on `zk/` is enough.
 fn node_keys(path: &[u8]) -> Span {
     if path == b"/" { keys_below(path) } else { Span::Key(key_of(path)) }
 }

@@ -13,7 +13,7 @@ use crate::{errors::ServiceError, proposer::wall_ms, trace::Trace};
 #[derive(Clone, Default)]
 pub struct Principal {
     known: Arc<Known>,
-    /// Behind a pointer, since few requests have a trace.
+    /// Stored behind a pointer, since few requests have a trace.
     trace: Option<Arc<Trace>>,
 }
 
@@ -71,8 +71,8 @@ impl Principal {
         Known { name: name.into(), until: Some(until), proof: Some(proof), ..Known::default() }.into()
     }
 
-    /// Creates an operator with the machine token, who may do everything: the way back in after a
-    /// lockout.
+    /// Creates an operator with the machine token, who may do everything. Operators use it to
+    /// recover from a lockout.
     #[cfg(any(test, not(madsim)))]
     pub(crate) fn of_the_machine() -> Self {
         Known { has_the_machine: true, ..Known::default() }.into()
@@ -111,7 +111,7 @@ impl Principal {
         Some(self.known.until?.saturating_mul(1000))
     }
 
-    /// Checks that its credentials are valid now, by the locally applied state.
+    /// Checks the caller's credentials against the locally applied state.
     ///
     /// # Errors
     /// [`ServiceError::Unidentified`].

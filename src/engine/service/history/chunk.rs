@@ -55,7 +55,7 @@ impl<T> Hold<T> {
     }
 }
 
-/// The start and the end of a text in its chunk.
+/// The start and end offsets of a text in its chunk.
 type Place = (u32, u32);
 
 /// A block of finished holds, in the order in which they ended.

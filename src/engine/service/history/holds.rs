@@ -26,7 +26,7 @@ const CHUNKS_PER_THINNING: usize = CHUNKS_MAX / 4;
 /// Maximum number of forced releases kept as events, and of expiries. They have separate limits,
 /// since one dead client can cause thousands of expiries.
 const INCIDENTS_MAX: usize = 1000;
-/// Stands for all claims of a session. No claim has this token.
+/// A wildcard for all claims of a session. No claim has this token.
 const ALL_CLAIMS: Token = 0;
 
 type Incident = Arc<Hold<Vec<u8>>>;
@@ -183,7 +183,8 @@ impl Holds {
     }
 }
 
-/// Repacks the chunks without the surplus of busy locks. `None` if the newest ones have none.
+/// Repacks the chunks without the excess holds of busy locks. Returns `None` if the newest chunks
+/// have no excess.
 fn thinned(chunks: &VecDeque<Arc<Chunk>>) -> Option<Vec<Arc<Chunk>>> {
     let (mut counts, mut kept, mut has_surplus) = (HashMap::<u64, [usize; 2]>::new(), Vec::new(), false);
     for (age, chunk) in chunks.iter().rev().enumerate() {

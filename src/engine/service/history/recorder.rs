@@ -34,8 +34,8 @@ const POLL_EVERY: Duration = Duration::from_secs(2);
 const SETTLE: Duration = Duration::from_millis(200);
 /// The timeout for announcing a stop, so that a hung member doesn't delay it for long.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_millis(300);
-/// The interval between checks for thinning. Even at the highest lock rate, the history takes
-/// longer to fill.
+/// The interval between checks for pruning. Even at the highest lock rate, the history takes longer
+/// to fill.
 const THIN_EVERY: Duration = Duration::from_millis(500);
 /// The interval between measurements of the disk's size, which rarely changes.
 const DISK_EVERY: Duration = Duration::from_secs(60);

@@ -11,7 +11,8 @@ use ringfence_proto::{
 const CHANGES_MAX: usize = 1440;
 /// Maximum number of leader changes kept.
 const TAKEOVERS_MAX: usize = 100;
-/// Members start one after the other, so one that never answered isn't down before this time.
+/// A member that has never answered doesn't count as down before this time, since members start one
+/// after the other.
 const START_GRACE_MS: u64 = 10_000;
 
 /// A member's state.
@@ -75,7 +76,7 @@ pub struct MemberRecord {
 #[derive(Clone, Debug)]
 struct Answer {
     wall_ms: u64,
-    /// Members of earlier versions don't identify their process.
+    /// `None` for members of earlier versions, which don't identify their process.
     process: Option<u64>,
     uptime_ms: u64,
     version: String,
@@ -163,7 +164,8 @@ impl Roster {
             }
             member.disk_total_bytes = report.map(|report| report.disk_total_bytes).filter(|bytes| *bytes > 0);
         } else if member.is_up() {
-            // If the member was a lost leader, its successor's report has the more exact time.
+            // If this member was the leader that failed, its successor's report has the more exact
+            // time.
             let seen_ms = member.last_answer.as_ref().map_or(0, |answer| answer.wall_ms);
             let lost = self.takeovers.values().next_back().filter(|takeover| {
                 takeover.previous == node && takeover.reason() == TakeoverReason::Lost && takeover.wall_ms > seen_ms

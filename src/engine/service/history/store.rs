@@ -33,7 +33,7 @@ pub struct History {
 }
 
 impl History {
-    /// Follows a replica that has applied nothing yet.
+    /// Creates a history that observes the replica, which must not have applied anything yet.
     pub fn follow(replica: &Replica) -> Arc<Self> {
         let history = Self { started_wall_ms: wall_ms(), ..Self::default() };
         replica.observe(history.holds.clone());

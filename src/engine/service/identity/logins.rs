@@ -37,7 +37,7 @@ const TRIED_MIN: usize = 2;
 const TRIED_MAX: usize = 4;
 /// Maximum number of waiting logins. The last one waits for about a minute.
 const WAITING_MAX: usize = 4096;
-/// How long a password is remembered.
+/// How long a verified password stays cached.
 const REMEMBERED_FOR: Duration = Duration::from_secs(5 * 60);
 /// Maximum number of cached passwords. Beyond it the oldest is evicted.
 const REMEMBERED_MAX: usize = 4096;
@@ -46,7 +46,7 @@ const REMEMBERED_MAX: usize = 4096;
 pub(super) struct Logins {
     turns: Arc<Semaphore>,
     places: Semaphore,
-    /// `None` if the system has no random numbers. Then nothing is remembered.
+    /// `None` if the system provides no random numbers. Nothing is cached then.
     key: Option<hmac::Key>,
     remembered: Arc<Mutex<HashMap<Mac, Remembered>>>,
 }

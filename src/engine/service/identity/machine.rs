@@ -21,7 +21,7 @@ const BEGINNING: &str = "rfm.";
 pub(super) fn write(directory: &Path) -> io::Result<String> {
     let token = format!("{BEGINNING}{}", encoded(&rand::random::<[u8; 32]>()));
     let (file, new) = (directory.join(FILE), directory.join(format!("{FILE}.new")));
-    // A leftover file may have other permissions.
+    // Remove a leftover file first, because it may have other permissions.
     match fs::remove_file(&new) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}

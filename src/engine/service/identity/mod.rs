@@ -43,10 +43,10 @@ pub struct Identities {
     logins: Logins,
 }
 
-/// Checks an issuer's settings, its keys too.
+/// Validates an issuer's settings and keys.
 ///
 /// # Errors
-/// The fault in the settings.
+/// The settings or keys are invalid.
 pub fn check(issuer: &JwtSettings) -> Result<(), JwtError> {
     Issuer::new(issuer).map(drop)
 }
@@ -146,8 +146,8 @@ impl Identities {
         user: String,
         password: String,
     ) -> Result<(Arc<User>, Arc<Password>), ServiceError> {
-        // An unknown name may be a password in the wrong field, so the audit trail doesn't get it.
-        // It takes as long to refuse as a wrong password.
+        // Keep an unknown name out of the audit trail: it may be a password in the wrong field.
+        // Refusing it takes as long as refusing a wrong password.
         let nobody = |_| Arc::new(User { name: String::new(), password: Bytes::new(), roles: Vec::new() });
         let user = member.replica.read(&UserNamed(user)).unwrap_or_else(nobody);
         let Some(password) = self.logins.open(&user, password).await? else {

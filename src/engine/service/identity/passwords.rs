@@ -22,7 +22,7 @@ const COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 /// The signing key of a verified password.
 pub(super) struct Password(Ed25519KeyPair);
 
-/// A record for a new password.
+/// Creates the stored record for a new password.
 pub(super) fn record(password: &str) -> Result<Bytes, Refusal> {
     if password.is_empty() || password.len() > PASSWORD_BYTES_MAX {
         return Err(Refusal::InvalidArgument(format!("a password has 1 to {PASSWORD_BYTES_MAX} bytes")));

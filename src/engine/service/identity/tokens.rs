@@ -18,7 +18,7 @@ pub(super) fn encoded(bytes: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// A token for this user.
+/// Issues a token for this user.
 pub(super) fn give(user: &str, life: Duration, password: &Password) -> String {
     let until = now().saturating_add(life.as_secs());
     let said = [&until.to_be_bytes()[..], user.as_bytes()].concat();

@@ -1,18 +1,20 @@
 //! The writes that this member has acknowledged, but may not have applied yet.
 //!
 //! A follower passes the leader's reply on at once, and learns of the commit a moment later. Its
-//! stale reads and new watches wait for that, which is cheaper than delaying every write.
+//! stale reads and new watches wait until it has applied the write, which is cheaper than delaying
+//! every write.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ringfence_core::{Refusal, Reply, Revision};
 
-/// What the replies to forwarded writes say about the state that readers must see.
+/// Tracks how far readers must catch up to see the forwarded writes that this member acknowledged.
 #[derive(Default)]
 pub(crate) struct Acknowledged {
     /// The newest revision that a reply named.
     revision: AtomicU64,
-    /// Counts the replies that name no revision. A read index finds out how far they reach.
+    /// Counts the replies that carry no revision. Readers need a read index to be sure to see those
+    /// writes.
     unplaced: AtomicU64,
     /// How many of the `unplaced` writes are known to be applied.
     applied: AtomicU64,
@@ -24,7 +26,7 @@ impl Acknowledged {
         for reply in replies.iter().flatten() {
             match reply {
                 Reply::Txn(reply) => self.revision.fetch_max(reply.revision, Ordering::AcqRel),
-                // Renewals come all the time, and change no key.
+                // Don't count renewals: they are frequent, and change no key.
                 Reply::SessionsRenewed(_) => continue,
                 _ => self.unplaced.fetch_add(1, Ordering::AcqRel),
             };

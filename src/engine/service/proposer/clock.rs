@@ -53,7 +53,7 @@ impl Clock {
         self.look(Instant::now())
     }
 
-    /// How much time was left out since this node took over.
+    /// The total length of the pauses that the clock has skipped since this node took over.
     pub fn paused(&self) -> Duration {
         self.reading.lock().paused
     }
@@ -98,7 +98,8 @@ mod tests {
         let start = Instant::now();
         let clock = Clock::take_over(1, 0, start);
         assert_eq!(clock.look(start + 50 * MS), 50);
-        // Stopped for a minute; a stamp is asked for before the pulse comes.
+        // The process was stopped for a minute, and a write reads the clock before the pulse task
+        // does.
         let resumed = start + 60_050 * MS;
         assert_eq!(clock.look(resumed), 100);
         assert_eq!(clock.paused(), 59_950 * MS);

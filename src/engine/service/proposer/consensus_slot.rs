@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use ringfence_consensus::{Consensus, Leadership};
 
-/// Empty before the start and after the stop. Clones are the same slot.
+/// The slot is empty before the node starts and after it stops. Clones share one slot.
 #[derive(Clone, Default)]
 pub struct ConsensusSlot {
     consensus: Arc<RwLock<Option<Arc<dyn Consensus>>>>,
@@ -27,7 +27,7 @@ impl ConsensusSlot {
         }
     }
 
-    /// Fills it.
+    /// Fills the slot.
     pub fn set(&self, consensus: Arc<dyn Consensus>) {
         *self.consensus.write() = Some(consensus);
     }

@@ -28,7 +28,7 @@ use crate::{limits::RETRY_AFTER_MS, trace::TraceSpan};
 
 /// The pause before a retry, unless the leader changes sooner.
 const BACK_OFF: Duration = Duration::from_millis(25);
-/// Minimum time for a forwarded batch, so that it isn't sent only to be given up.
+/// Minimum timeout for a forwarded batch, so that it doesn't time out right after it is sent.
 const FORWARD_TIME_MIN: Duration = Duration::from_millis(200);
 
 /// The current destination of writes.
@@ -74,7 +74,7 @@ pub(super) async fn submit(
         refused.answer(Err(WriteError::Overloaded { retry_after_ms: RETRY_AFTER_MS }));
     }
     begin(inner, kind);
-    // A sender is dropped only if its runner was, at the end of the runtime.
+    // The sender is dropped only with its runner, when the runtime shuts down.
     receiver.await.unwrap_or(Err(WriteError::Unknown))
 }
 
@@ -154,8 +154,8 @@ async fn way(inner: &Inner, queue: &Queue) -> Option<(Way, Leadership)> {
                 return Some((Way::Here(clock), seen));
             }
         } else {
-            // A member that forwarded a write looks for the leader itself, and one that is cut off
-            // won't find it.
+            // Fail forwarded writes, since their member looks for the leader itself. Fail all
+            // writes if this member is cut off, since it won't find a leader.
             answer_all(queue.take_where(|group| group.is_forwarded() || seen.cut_off), &WriteError::NoLeader);
             if let Some(leader) = seen.leader {
                 return Some((Way::There(leader), seen));
@@ -295,7 +295,7 @@ fn note_times(inner: &Inner, batch: &[Group], left: Instant, commit: Duration, w
     }
 }
 
-/// Answers a batch, or puts it back where doing so is safe.
+/// Answers a batch's callers, or requeues its writes where that is safe.
 async fn settle(inner: &Inner, queue: &Queue, batch: Vec<Group>, fate: Fate) {
     match fate {
         Fate::Done(replies, unblocked) => {

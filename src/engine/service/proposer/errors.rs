@@ -6,7 +6,7 @@ use ringfence_core::Refusal;
 /// it on to clients unchanged.
 const STATE_MEMORY: &str = "the state's memory";
 
-/// Why a write has no reply of the state.
+/// The reason why a write got no reply from the state machine.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     /// No leader could be reached in time. The write wasn't applied: retry.
@@ -19,16 +19,16 @@ pub enum WriteError {
     /// The queue is full. The write wasn't applied: retry after this time.
     #[error("too many writes wait; nothing was done")]
     Overloaded {
-        /// When to ask again, in milliseconds.
+        /// The time after which to retry, in milliseconds.
         retry_after_ms: u64,
     },
     /// The state has no room for more keys and values. The write wasn't applied, and a retry fails
     /// until keys are deleted.
     #[error("the state is full: {actual} bytes of at most {limit}; nothing was done")]
     StateFull {
-        /// The most bytes that the state may take.
+        /// The state's size limit, in bytes.
         limit: u64,
-        /// The bytes that it takes.
+        /// The state's current size, in bytes.
         actual: u64,
     },
     /// This member is stopping. The write wasn't applied: ask another member.
@@ -37,7 +37,7 @@ pub enum WriteError {
 }
 
 impl WriteError {
-    /// A full state, as one of the replies to an entry.
+    /// Converts a full-state error into a refusal, which can be sent among an entry's replies.
     pub(super) fn as_refusal(&self) -> Option<Refusal> {
         let Self::StateFull { limit, actual } = *self else { return None };
         Some(Refusal::LimitExceeded { what: STATE_MEMORY.to_owned(), limit, actual })

@@ -108,7 +108,7 @@ impl Fake {
         self.changed.notify_waiters();
     }
 
-    /// Requests of each entry that isn't a tick.
+    /// The number of requests in each entry that isn't a tick.
     pub fn batches(&self) -> Vec<usize> {
         self.entries.lock().iter().map(|entry| entry.requests.len()).filter(|&len| len > 0).collect()
     }

@@ -15,7 +15,7 @@ use crate::trace::TraceSpan;
 /// How long a write waits for a leader: the time of several elections.
 pub const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The owner of a line in the queue.
+/// Identifies a per-user line in the queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Asker {
     /// A user of this member; the name is empty for anonymous callers.
@@ -33,9 +33,9 @@ impl Asker {
 /// The size of queued writes, or a limit for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
-    /// Requests.
+    /// The number of requests.
     pub requests: usize,
-    /// Bytes of requests.
+    /// The requests' size in bytes.
     pub bytes: usize,
 }
 
@@ -103,7 +103,7 @@ pub struct Group {
 }
 
 impl Group {
-    /// A group that may be tried for `patience` from now on.
+    /// Creates a group that may be retried for `patience` from now on.
     pub fn new(
         requests: Vec<Request>,
         asker: Asker,
@@ -138,8 +138,8 @@ impl Group {
         let full = |replies: &Replies| {
             replies.iter().filter_map(|reply| reply.as_ref().err()).find_map(WriteError::of_refusal)
         };
-        // A forwarded group may have many clients' requests, so each keeps its own reply.
-        // So do a connection's writes, since those before the refused one are done.
+        // A forwarded group may have many clients' requests, so each keeps its own reply. A
+        // connection's writes keep theirs too, since those before the refused one were applied.
         let is_ordered = !self.maybe_done && self.requests.first().is_some_and(|request| request.connection != 0);
         let answer = match answer {
             Ok(replies) if !self.is_forwarded() && !is_ordered => full(&replies).map_or(Ok(replies), Err),
@@ -189,7 +189,7 @@ fn repeatable(request: &Request) -> bool {
         || matches!(request.command, Command::OpenSession(_) | Command::RenewSessions { .. } | Command::Claim(_))
 }
 
-/// About how many bytes a request is, in memory and on the wire.
+/// A request's approximate size in bytes, in memory and on the wire.
 pub fn weight(request: &Request) -> usize {
     const FIXED: usize = 48;
     let command = match &request.command {

@@ -11,8 +11,8 @@ use super::{dispatch::submit, group::Asker, inner::Inner};
 /// which nothing else is applied.
 const REVISIONS_PER_STEP: usize = 512;
 
-/// Compacts step by step, until history takes no more than it may. After a failure, the rest waits
-/// for the next call.
+/// Compacts step by step, until the history is within its size limit. After a failure, the next
+/// call continues.
 pub(super) async fn shorten(inner: &Arc<Inner>) {
     let excess = Excess { bytes_max: inner.history_bytes_max, revisions_max: REVISIONS_PER_STEP };
     while let Ok(Some(revision)) = inner.replica.read(&excess) {

@@ -33,7 +33,7 @@ impl Inner {
         self.clock.read().clone()
     }
 
-    /// The clock of this term, if it was taken over.
+    /// Returns this term's clock, if this node has started it.
     pub fn clock(&self, term: u64) -> Option<Arc<Clock>> {
         self.any_clock().filter(|clock| clock.term() == term)
     }

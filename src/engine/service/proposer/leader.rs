@@ -69,8 +69,8 @@ async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: b
         !ringfence_probes::on(ringfence_probes::Bug::ClockSetBack)
     };
     loop {
-        // Proposals from the time without a majority may commit only now, with later stamps. An
-        // empty entry behind them waits for that.
+        // Proposals made while this node had no majority may commit only now, with later stamps.
+        // Commit an empty entry behind them to wait for them.
         if again && let Err(error) = node.propose(Entry { wall_ms: wall_ms(), ..Entry::default() }).await {
             tracing::debug!(term, %error, "not yet confirmed as leader again");
             sleep(BACK_OFF).await;

@@ -1,14 +1,13 @@
-//! Writes: from a call on any member to the log of the leader, and the reply back.
+//! The write path: from a call on any member to the leader's log, and the reply back.
 //!
-//! [`Proposer`] takes them. Writes wait in a [`queue`], one for each of the [`lanes`], where users
-//! take [`turns`]. [`dispatch`] sends them in batches: a leader stamps them with the [`clock`], and
-//! a follower forwards them. The leader refuses what is beyond the [`quota`]. The [`leader`] has
-//! work of its own, and [`renewals`] are gathered before they are queued. [`ringfence_consensus`]
-//! is the edge to raft.
+//! [`Proposer`] accepts writes. They wait in a [`queue`], one for each of the [`lanes`], where
+//! users take [`turns`]. [`dispatch`] sends them in batches: a leader stamps them with the
+//! [`clock`], and a follower forwards them. The leader refuses writes that exceed the [`quota`].
+//! The [`leader`] also runs background tasks, and [`renewals`] are batched before they are queued.
+//! [`ringfence_consensus`] is the interface to raft.
 //!
-//! Invariants: a write is sent a second time only if it was surely not done or if doing it twice
-//! changes nothing; each call gets exactly one answer; nothing is stamped before the clock of the
-//! term was taken over.
+//! Invariants: a write is resent only if it certainly wasn't applied or if it is idempotent; each
+//! call gets exactly one answer; nothing is stamped before the leader has started its term's clock.
 
 mod acknowledged;
 mod clock;

@@ -1,8 +1,8 @@
 //! Writes that wait to be proposed, and how they are gathered into one entry.
 //!
 //! A *group* holds the requests of one call, which stay together, in their order. Each user's
-//! groups leave in order, and users [take turns](super::turns). A group that surely wasn't done
-//! goes back to the front.
+//! groups leave in order, and users [take turns](super::turns). A group that certainly wasn't
+//! applied goes back to the front.
 
 use parking_lot::Mutex;
 use ringfence_replica::BatchDelay;
@@ -20,8 +20,8 @@ use super::{
 /// Maximum number of requests in one entry. Larger entries are barely cheaper per request, and
 /// urgent writes wait behind the entries in flight.
 pub const ENTRY_REQUESTS_MAX: usize = 128;
-/// Bytes of one entry, unless a single group has more: a few milliseconds of a network of 1 Gbit/s,
-/// far below an election's time-out.
+/// Maximum bytes in one entry, unless a single group is larger. Sending this much takes a few
+/// milliseconds at 1 Gbit/s, far below the election timeout.
 pub const ENTRY_BYTES_MAX: usize = 1 << 20;
 
 /// The groups that wait.
@@ -71,13 +71,14 @@ impl Queue {
         refused
     }
 
-    /// Puts groups that were surely not done back to the front, in their order.
+    /// Puts groups that certainly weren't applied back at the front, in their order.
     pub fn put_back(&self, groups: Vec<Group>) {
         let mut waiting = self.waiting.lock();
         groups.into_iter().rev().for_each(|group| waiting.turns.push_front(group));
     }
 
-    /// Notes that so many requests are about to be answered, and how many callers that unblocks.
+    /// Records that this many requests are about to be answered, and how many callers that
+    /// unblocks.
     pub fn answered(&self, requests: usize, unblocked: usize) {
         let mut waiting = self.waiting.lock();
         let others = waiting.turns.size().requests;
@@ -134,7 +135,7 @@ impl Queue {
         size.requests >= ENTRY_REQUESTS_MAX || size.bytes >= ENTRY_BYTES_MAX
     }
 
-    /// Nothing waits.
+    /// Whether the queue is empty.
     pub fn is_empty(&self) -> bool {
         self.waiting.lock().turns.is_empty()
     }

@@ -45,7 +45,7 @@ pub struct Quota {
 /// A request's session and sequence number.
 type Id = (SessionId, u64);
 
-/// Requests that were let through close to the bound, and whose outcome isn't known.
+/// Requests that were admitted close to the bound, and whose outcome isn't known yet.
 #[derive(Default)]
 struct Underway {
     bytes: u64,
@@ -210,7 +210,7 @@ fn tried(state: &State, request: &Request) -> (State, Growth) {
     let memory = |state: &State| state.read(&Memory).unwrap_or_default();
     let mut after = state.clone();
     after.apply(&Entry { requests: vec![request.clone()], ..Entry::default() });
-    // A trial is no entry of the log.
+    // Discard the probes' effects, because a trial run isn't a log entry.
     #[cfg(madsim)]
     drop(ringfence_probes::effects::take());
     let (before, now) = (memory(state), memory(&after));

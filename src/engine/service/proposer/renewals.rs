@@ -19,15 +19,15 @@ use tokio::{
 
 use super::{WriteError, dispatch::submit, group::Asker, inner::Inner};
 
-/// A shorter batching window gains nothing.
+/// The minimum batching window. A shorter one gains nothing.
 const WINDOW_MS_MIN: u64 = 20;
-/// At this window, entries are already so rare that they cost nothing.
+/// The maximum batching window. At this length, entries are already so rare that they cost nothing.
 const WINDOW_MS_MAX: u64 = 500;
 /// With this many sessions, renewals are gathered for the whole window. Fewer sessions cause few
 /// entries anyway, and wait proportionally less.
 const SESSIONS_MANY: u64 = 1000;
-/// Ids in one request: a quarter of what fits into an entry's bytes, and a few milliseconds of
-/// `apply`.
+/// Maximum number of ids in one request. They take a quarter of an entry's bytes, and a few
+/// milliseconds to apply.
 const IDS_PER_REQUEST_MAX: usize = if limits::RENEWALS_MAX < 32_768 { limits::RENEWALS_MAX } else { 32_768 };
 /// Maximum number of queued ids: one for each possible session.
 const WAITING_IDS_MAX: usize = limits::SESSIONS_MAX;
@@ -104,7 +104,7 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
             if left.is_some_and(|left| left.elapsed() < least) {
                 sleep(least).await;
             }
-            // All slots are free when nothing is on its way.
+            // Wait for all slots, which are free once no batch is in flight.
             drop(slots.acquire_many(UNDER_WAY_MAX as u32).await);
         };
         tokio::select! {

@@ -239,7 +239,7 @@ async fn a_write_stuck_at_a_former_leader_blocks_no_others() {
     world.fake.lead(Leadership { term: 2, leader: Some(3), ..NOBODY });
     assert_eq!(revision(&behind.await.unwrap().unwrap()), 1);
     assert!(!stuck.is_finished());
-    // And the lane goes on as before.
+    // The lane continues to work.
     assert_eq!(revision(&world.proposer.propose_one(put("c")).await.unwrap()), 2);
     assert_eq!(*world.fake.forwarded.lock(), [(2, 1), (3, 1), (3, 1)]);
 }

@@ -18,7 +18,7 @@ pub struct Turns {
     lines: BTreeMap<Asker, Line>,
     /// The owners of the lines, in the order of their turns.
     order: VecDeque<Asker>,
-    /// The allocation of an emptied line, for the next one: mostly there is one at a time.
+    /// An emptied line's allocation, kept for reuse. Usually only one line exists at a time.
     spare: VecDeque<Group>,
     size: Size,
 }
@@ -30,7 +30,7 @@ struct Line {
 }
 
 impl Turns {
-    /// Nobody waits.
+    /// Whether no group is queued.
     pub fn is_empty(&self) -> bool {
         self.lines.is_empty()
     }
@@ -103,8 +103,8 @@ impl Turns {
         taken
     }
 
-    /// Takes the newest group out of the longest line, if that stays as long as this group's would
-    /// be: the busiest user makes room for others.
+    /// Evicts the newest group of the longest line, if that line then stays at least as long as
+    /// this group's would be. So the busiest user makes room for others.
     pub fn make_room(&mut self, group: &Group, budget: Size) -> Option<Group> {
         let own = self.lines.get(&group.asker).map_or(Size::default(), |line| line.size) + group.size();
         let principals = self.lines.iter_mut().filter(|(asker, _)| **asker != Asker::Members);

@@ -41,7 +41,7 @@ async fn one_write_leaves_before_thousands_of_somebody_elses() {
     assert_eq!(named(&queue.push(group("bob", 1, "v"))), [("alice", 1)]);
     let first = queue.gather();
     assert_eq!((first.len(), named(&first)[1]), (ENTRY_REQUESTS_MAX, ("bob", 1)));
-    // A write that wasn't done keeps its place.
+    // A write that wasn't applied keeps its place.
     queue.put_back(first);
     assert_eq!(named(&queue.gather()).iter().filter(|(name, _)| *name == "bob").count(), 1);
 }

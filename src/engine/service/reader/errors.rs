@@ -18,7 +18,7 @@ pub enum ReadError {
     /// Too many reads are already waiting on this member.
     #[error("too many reads wait on this member")]
     Overloaded {
-        /// When to ask again, in milliseconds.
+        /// The time after which to retry, in milliseconds.
         retry_after_ms: u64,
     },
     /// This node is stopping.

@@ -146,7 +146,7 @@ impl Reader {
         if revision <= replica.revision() && acknowledged.unplaced().is_none() {
             return;
         }
-        // Boxed, so that reads that needn't wait stay small.
+        // Box the wait, so that the futures of reads that needn't wait stay small.
         Box::pin(async {
             if acknowledged.unplaced().is_some() {
                 tokio::select! {

@@ -13,7 +13,8 @@ use crate::{
     writes::CloseSession,
 };
 
-/// The lease ends here a little sooner than on the leader, whose clock may run faster.
+/// The percentage of the TTL that this member relies on. The lease ends here a little sooner than
+/// on the leader, whose clock may run faster.
 const LEASE_PER_CENT: u32 = 99;
 
 /// Why a client can't count on its session or claim any more.
@@ -87,7 +88,7 @@ impl Drop for ConnectionSession {
         }
         let (service, id) = (self.service.clone(), self.id);
         tokio::spawn(async move {
-            // If it can't be closed now, it expires.
+            // If closing fails, the session expires by itself.
             if let Err(error) = service.write(CloseSession(id), None).await {
                 tracing::debug!(%error, session = %id, "the session of a request wasn't closed");
             }
@@ -136,7 +137,7 @@ impl Hold {
             _ => service.claim_all(Some(OpenSession::new(id, ttl_ms, owner)), claims.clone(), Until::Queued).await,
         };
         let mut session = match queued {
-            // The queue refuses a claim after its session was opened.
+            // The session exists even if the queue refused a claim, because it was opened first.
             Ok(_) | Err(ServiceError::Refused(Refusal::LockHeld { .. } | Refusal::PermitsMismatch { .. })) => {
                 ConnectionSession::new(service, id, ttl_ms, sent)
             }
@@ -198,7 +199,8 @@ impl Hold {
                 kept = self.session.keep_alive() => return kept.map(|()| HoldEvent::Renewed),
             }
             if !self.claims.iter().all(|claim| self.still_owns(claim)) {
-                // The work may still run under the other locks of a set.
+                // Let the session expire instead of closing it: the client may still be working
+                // under the other locks of a set.
                 self.session.is_left_to_expire = self.claims.len() > 1;
                 return Err(Loss::Revoked);
             }

@@ -17,7 +17,7 @@ pub struct LeaderStream {
 }
 
 impl LeaderStream {
-    /// Begins with a state that has every acknowledged write.
+    /// Opens the stream at a state that includes every acknowledged write.
     ///
     /// # Errors
     /// As [`Service::read`].

@@ -20,13 +20,14 @@ use crate::{
     service::{Freshness, Service},
 };
 
-/// Bytes of keys and values of a page, unless a single key has more.
+/// Maximum bytes of keys and values in a page, unless a single key has more.
 const PAGE_BYTES: usize = 1 << 20;
 /// How long a list may keep versions of keys in memory after they were compacted. Without a bound,
 /// a client that reads slowly would keep everything that was replaced since.
 const COMPACTED_MAX: Duration = Duration::from_secs(600);
 
-/// Begins a list: its first page, and the state that has the others.
+/// The query that starts a list. It returns the first page, and the state to read the other pages
+/// from.
 #[derive(Clone)]
 struct Beginning(Range);
 
@@ -79,7 +80,7 @@ pub struct Pages {
     first: Option<RangeAnswer>,
     is_long: bool,
     began: Instant,
-    /// Keep it until the client has all pages.
+    /// The list's share of the memory budget. Keep it until the client has all pages.
     pub held: Option<AnswerPermit>,
 }
 
@@ -87,7 +88,7 @@ pub struct Pages {
 pub struct Part {
     /// Its keys.
     pub keys: Vec<KeyVersion>,
-    /// Only the last page has it.
+    /// The list's totals. Only the last page has them.
     pub end: Option<ListEnd>,
 }
 
@@ -96,7 +97,7 @@ pub struct Part {
 pub struct ListEnd {
     /// The limit has left keys out.
     pub more: bool,
-    /// Keys in the whole selection.
+    /// The number of keys in the whole selection.
     pub count: u64,
 }
 

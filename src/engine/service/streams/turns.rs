@@ -56,7 +56,7 @@ pub enum Update<E, T> {
         /// This is the last part.
         complete: bool,
     },
-    /// Events.
+    /// A batch of events.
     Events(Portion<E>),
     /// The watch has ended. Holds the reason and the removed watch.
     Over(End, Open<T>),
@@ -79,7 +79,7 @@ impl<W: Wording, T> Turns<W, T> {
         Self { service, mailbox, pause, open, wording: PhantomData }
     }
 
-    /// Begins a watch under a number that no other has.
+    /// Starts a watch under a number that no other watch has.
     ///
     /// # Errors
     /// [`ServiceError::Forbidden`], [`ServiceError::Bounded`], or an error of a read.
@@ -141,11 +141,12 @@ impl<W: Wording, T> Turns<W, T> {
 
     /// The newest revision that this member knows, if all watches were sent everything up to it.
     pub fn all_sent(&self) -> Option<Revision> {
-        // A watch with unsent changes is in the mailbox, so that a busy stream needn't ask each.
+        // Check the mailbox first: it holds every watch with unsent changes, so a busy stream
+        // needn't ask each watch.
         if self.mailbox.is_empty() { self.sent(self.open.values()) } else { None }
     }
 
-    /// As [`Self::all_sent`], of one watch.
+    /// As [`Self::all_sent`], for one watch.
     pub fn sent_up_to(&self, number: u64) -> Option<Revision> {
         self.sent(self.open.get(&number).into_iter())
     }
@@ -162,7 +163,7 @@ impl<W: Wording, T> Turns<W, T> {
         }
     }
 
-    /// Waits until [`Self::take`] may give something. Cancel safe.
+    /// Waits until [`Self::take`] may return an update. Cancel safe.
     pub async fn ready(&self) {
         self.pause.turn(&self.mailbox).await;
     }
@@ -188,7 +189,7 @@ impl<W: Wording, T> Turns<W, T> {
         self.events(number)
     }
 
-    /// The next events that a watch has taken.
+    /// Returns the next events from a watch's backlog.
     fn events(&mut self, number: u64) -> Option<(u64, Update<W::Event, T>)> {
         let open = self.open.get_mut(&number)?;
         match open.backlog.next::<W>(&open.watching, open.delivery) {

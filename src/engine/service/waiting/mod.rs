@@ -110,7 +110,8 @@ impl Service {
         }
         #[cfg(madsim)]
         let is_split = claims.len() > 1 && ringfence_probes::on(ringfence_probes::Bug::SetInTwoEntries);
-        // In its own task: if the caller leaves, the withdrawal must wait for the claims' outcome.
+        // Propose in a separate task: if the caller leaves, the withdrawal must still wait for the
+        // claims' outcome.
         let proposed = tokio::spawn(async move {
             #[cfg(madsim)]
             if is_split {

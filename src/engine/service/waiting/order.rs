@@ -26,7 +26,8 @@ pub(super) fn check_set(set: &[Claim]) -> Result<(), Refusal> {
     Err(Refusal::InvalidArgument("a set needs a numbered attempt: send 1, and add 1 for each retry".to_owned()))
 }
 
-/// A drawn attempt replaces any other, so an old call's requeue could take a newer call's claim.
+/// Whether a claim may be requeued. One with a random attempt number may not: such a number
+/// replaces any other, so an old call's requeue could take over a newer call's claim.
 fn can_requeue(claim: &Claim) -> bool {
     claim.attempt < ATTEMPT_DRAWN
 }
@@ -54,7 +55,7 @@ pub(super) fn are_consecutive(views: &[ClaimView]) -> bool {
 /// Whether this claim is the first waiter, and one of the next waiters has a higher priority.
 pub(super) fn is_outranked(state: &State, claim: &ClaimView, priority: u16) -> Result<bool, Refusal> {
     let waiters = |limit| state.read(&Queue { name: claim.name.clone(), limit }).map(|queue| queue.waiters);
-    // Every waiter asks after each change, so only the first one reads the long list.
+    // Every waiter runs this check after each change, so let only the first one read the long list.
     if waiters(1)?.first().is_none_or(|first| first.token != claim.token) {
         return Ok(false);
     }

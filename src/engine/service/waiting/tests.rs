@@ -22,7 +22,7 @@ use crate::{
     reader::ReadError,
 };
 
-/// Far beyond what anything here takes; a test that waits so long has failed.
+/// A timeout far longer than any step takes. A test that waits this long has failed.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 type Waiting = JoinHandle<Result<Vec<ClaimView>, ServiceError>>;

@@ -36,15 +36,15 @@ type Result<T> = std::result::Result<T, ServiceError>;
 /// the queue without its claim. The withdrawal goes on after that.
 const WITHDRAWAL_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Maximum number of tokens in front that a trace names.
+/// Maximum number of preceding claims whose tokens a trace records.
 const IN_FRONT_MAX: usize = 16;
 
-/// When a call that claims returns.
+/// The point at which a claiming call returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
-    /// When the claim is in the queue, as an owner or a waiter.
+    /// The call returns when the claim is in the queue, as an owner or a waiter.
     Queued,
-    /// When the claim is an owner, or fails after this time.
+    /// The call returns when the claim is an owner, or fails after this time.
     Granted(Option<Duration>),
 }
 
@@ -95,7 +95,7 @@ pub(crate) async fn wait(service: &Service, claims: Vec<Claim>, start: Start, un
 /// A wait that withdraws its claims when it is dropped.
 struct Wait<'a> {
     service: &'a Service,
-    /// Empty once there is nothing to withdraw.
+    /// The claims to withdraw; empty once there are none.
     claims: Vec<Claim>,
     /// At least one of the claims has entered its queue. Withdrawals skip the permission checks, so
     /// a caller whose claims were all refused must not cause one.
@@ -103,7 +103,8 @@ struct Wait<'a> {
     has_requeued: bool,
     /// The proposal, while its outcome isn't known.
     claiming: Option<Claiming>,
-    /// The tokens in front when the wait began. Only a traced wait collects them.
+    /// The tokens that were ahead in the queue when the wait began. Only a traced wait collects
+    /// them.
     in_front: Option<Vec<Token>>,
 }
 

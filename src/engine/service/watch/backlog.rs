@@ -20,10 +20,10 @@ pub trait Wording {
     /// The size in bytes at which a part of a revision ends. A single event may be twice as large,
     /// but few are. Larger parts would take more memory for each client that doesn't read.
     const PART_BYTES: usize;
-    /// Bytes of former versions in the message of a whole revision.
+    /// Maximum bytes of previous versions in the message for a whole revision.
     const PREV_BYTES_MAX: usize;
-    /// Bytes of former versions that are sent of a revision in parts. A deletion can have gigabytes
-    /// of them, and a client may hold on to a revision until it is whole.
+    /// Maximum bytes of previous versions for a revision that is sent in parts. A deletion can have
+    /// gigabytes of them, and a client may buffer a revision until it is complete.
     const PREV_BYTES_IN_PARTS_MAX: usize;
 
     /// The protocol's event type.
@@ -45,10 +45,10 @@ pub enum Delivery {
     Whole(usize),
 }
 
-/// Events of a message.
+/// The events of one message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Portion<E> {
-    /// In order.
+    /// The events, in order.
     pub events: Vec<E>,
     /// The rest of the last event's revision follows.
     pub more: bool,
@@ -62,9 +62,9 @@ pub struct TooLarge(pub Revision);
 #[derive(Debug, Default)]
 pub struct Backlog {
     changes: VecDeque<Arc<Change>>,
-    /// Events of the first change that were sent.
+    /// The number of the first change's events that were already sent.
     sent: usize,
-    /// Bytes of the former versions that came with them.
+    /// The bytes of previous versions that were sent with those events.
     prev_bytes: usize,
 }
 
@@ -115,7 +115,7 @@ impl Backlog {
         Ok(portion)
     }
 
-    /// How many whole revisions surely fit into one message.
+    /// Counts the whole revisions that certainly fit into one message.
     fn fitting<W: Wording>(&self, watching: &Watching, delivery: Delivery) -> usize {
         let one_max = if delivery == Delivery::InParts { part_bytes::<W>() } else { TOGETHER_BYTES };
         let mut room = TOGETHER_BYTES;
@@ -150,7 +150,7 @@ fn part_bytes<W: Wording>() -> usize {
     W::PART_BYTES
 }
 
-/// A whole revision, with as many former versions as there is room for.
+/// Encodes a whole revision, with as many previous versions as fit.
 fn entire<W: Wording>(watching: &Watching, change: &Change, bytes_max: usize) -> Result<Portion<W::Event>, TooLarge> {
     let mut events: Vec<_> = watching.select(change).map(|event| W::event(event, false)).collect();
     let bytes = events.iter().map(W::bytes).sum();

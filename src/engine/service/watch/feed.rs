@@ -20,7 +20,7 @@ pub const STREAM_BUFFER_BYTES_MAX: usize = 1 << 30;
 /// Selects the events of a watch.
 #[derive(Clone, Debug)]
 pub struct Filter {
-    /// The keys.
+    /// The keys to watch.
     pub span: Span,
     /// Leave puts out.
     pub no_put: bool,
@@ -101,12 +101,12 @@ impl Feed {
         Self { id, number, filter, mailbox, position: Mutex::new(position) }
     }
 
-    /// Unique in the hub.
+    /// The feed's id, which is unique in the hub.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// The keys.
+    /// The watched keys.
     pub fn span(&self) -> &Span {
         &self.filter.span
     }
@@ -159,14 +159,14 @@ impl Drop for Feed {
     }
 }
 
-/// About how many bytes a change is.
+/// A change's approximate size in bytes.
 pub fn change_bytes(change: &Change) -> usize {
     const FIXED: usize = 96;
     let event = |event: &Event| FIXED + event.key().len() + event.value_bytes() + event.prev_value_bytes();
     change.events.iter().map(event).sum()
 }
 
-/// The key is in the span.
+/// Whether the key is in the span.
 pub fn contains(span: &Span, key: &[u8]) -> bool {
     match span {
         Span::Key(only) => only == key,

@@ -22,15 +22,15 @@ use super::{
 /// so that thousands of watches catching up never delay the answer to a write.
 const CATCHING_UP_MAX: usize = 2;
 
-/// From where a watch begins.
+/// The starting point of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begin {
-    /// From the next change on.
+    /// Start with the next change.
     Next,
-    /// From this revision on, past or future.
+    /// Start at this revision, past or future.
     At(Revision),
-    /// With the present state, then from the next change on. When history doesn't reach back to the
-    /// cursor any more, with the present state again.
+    /// Send the current state first, then continue with the next change. If history no longer
+    /// reaches back to the cursor, send the current state again.
     Snapshot,
 }
 
@@ -49,7 +49,7 @@ pub struct Hub {
 #[derive(Default)]
 struct Feeds {
     ids: u64,
-    /// Changes up to here were put into the live feeds.
+    /// The newest revision whose changes were published to the live feeds.
     published: Revision,
     /// The newest compacted revision with its deletions, unless it was compacted before this
     /// member's last snapshot was installed.
@@ -58,7 +58,7 @@ struct Feeds {
 }
 
 impl Hub {
-    /// A hub that observes this replica. Make it before the node starts.
+    /// Creates a hub that observes this replica. Call it before the node starts.
     pub fn new(replica: Arc<Replica>) -> Arc<Self> {
         let hub = Arc::new(Self {
             feeds: Mutex::new(Feeds { published: replica.revision(), ..Feeds::default() }),
@@ -91,7 +91,7 @@ impl Hub {
 
     /// Waits until a lagging watch may catch up. Dropping the permit ends its turn. Cancel safe.
     pub async fn turn(&self) -> Option<SemaphorePermit<'_>> {
-        // Never closed.
+        // The semaphore is never closed, so this can't fail.
         self.catching_up.acquire().await.ok()
     }
 
@@ -111,8 +111,8 @@ impl Hub {
         self.queue_orders.listen(name)
     }
 
-    /// The keys that the newest compacted revision deleted, if this is the one and they are still
-    /// known.
+    /// Returns the deletions of the revision `compacted`, if it is the newest compacted revision
+    /// and they are still known.
     pub(crate) fn deletions(&self, compacted: Revision) -> Option<Arc<Change>> {
         self.feeds.lock().compacted.clone().filter(|change| change.revision == compacted)
     }
@@ -253,7 +253,8 @@ impl Hub {
     }
 }
 
-/// Observes the replica for the hub. It doesn't keep the hub alive, which keeps the replica.
+/// Observes the replica for the hub. The reference is weak, because the hub keeps the replica
+/// alive.
 struct HubObserver(std::sync::Weak<Hub>);
 
 impl Observer for HubObserver {

@@ -19,7 +19,7 @@ pub struct Index {
     /// Lengths of the prefixes, and how many feeds have each.
     lengths: BTreeMap<usize, usize>,
     ranges: Vec<Arc<Feed>>,
-    /// All, in the order in which they came.
+    /// All feeds, in the order in which they were added.
     all: BTreeMap<u64, Arc<Feed>>,
 }
 
@@ -38,7 +38,7 @@ impl Index {
         self.all.insert(feed.id(), feed.clone());
     }
 
-    /// Removes it.
+    /// Removes a feed.
     pub fn remove(&mut self, feed: &Feed) {
         if self.all.remove(&feed.id()).is_none() {
             return;
@@ -68,7 +68,7 @@ impl Index {
         self.ranges.iter().filter(|feed| contains(feed.span(), key)).for_each(&mut call);
     }
 
-    /// All feeds, in the order of adding.
+    /// Returns all feeds, in the order in which they were added.
     pub fn all(&self) -> impl Iterator<Item = &Arc<Feed>> {
         self.all.values()
     }

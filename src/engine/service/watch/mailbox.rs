@@ -11,8 +11,8 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The watches of one stream that are ready, by the numbers that the stream gave them, in turn.
-/// Clones are the same mailbox.
+/// A queue of one stream's ready watches, identified by the numbers that the stream gave them.
+/// Clones share one mailbox.
 #[derive(Clone, Default)]
 pub struct Mailbox {
     shared: Arc<Shared>,
@@ -44,12 +44,12 @@ impl Mailbox {
         self.shared.notify.notify_one();
     }
 
-    /// The stream has one more watch.
+    /// Counts a watch that has joined the stream.
     pub(super) fn joined(&self) {
         self.shared.watches.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The stream has one watch fewer.
+    /// Counts a watch that has left the stream.
     pub(super) fn left(&self) {
         self.shared.watches.fetch_sub(1, Ordering::Relaxed);
     }
@@ -67,12 +67,13 @@ impl Mailbox {
         Some(number)
     }
 
-    /// No watch is ready.
+    /// Whether no watch is ready.
     pub fn is_empty(&self) -> bool {
         self.shared.ready.lock().turn.is_empty()
     }
 
-    /// Waits until [`Mailbox::take`] would give something. Cancel safe. For one waiter.
+    /// Waits until [`Mailbox::take`] would return a watch. Cancel safe. Only one task may wait at a
+    /// time.
     pub async fn wait(&self) {
         while self.is_empty() {
             self.shared.notify.notified().await;

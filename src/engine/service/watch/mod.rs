@@ -1,11 +1,11 @@
-//! Watches: applied changes on their way to clients.
+//! Watches: deliver applied changes to clients.
 //!
 //! The [`Hub`] observes the replica. Each watch has a *feed* with a cursor, below which it has
 //! received every revision. A *live* feed gets changes into its buffer as they are applied. Any
 //! other feed reads the state's history from its cursor until it has caught up. A watch reads
 //! history if it begins in the past, if its buffer is full, and after a snapshot replaced the
 //! state. It goes live under the hub's lock, and only if nothing beyond its cursor was published,
-//! so no event is lost or doubled.
+//! so no event is lost or duplicated.
 //!
 //! Waiters for locks and observers of elections don't watch keys: they listen to [`Signals`], and
 //! read the state when woken.

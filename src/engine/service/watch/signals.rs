@@ -14,7 +14,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// The names somebody listens to.
+/// The names that have listeners.
 #[derive(Clone, Default)]
 pub struct Signals {
     cells: Arc<Mutex<BTreeMap<Bytes, Arc<Cell>>>>,
@@ -22,7 +22,7 @@ pub struct Signals {
 
 #[derive(Default)]
 struct Cell {
-    /// How often it was raised.
+    /// The number of times that the signal was raised.
     raised: AtomicU64,
     notify: Notify,
 }
@@ -49,7 +49,7 @@ impl Signals {
         }
     }
 
-    /// Wakes everyone.
+    /// Wakes all listeners.
     pub fn raise_all(&self) {
         self.cells.lock().values().for_each(|cell| cell.raise());
     }
@@ -59,7 +59,7 @@ impl Signals {
         self.cells.lock().len()
     }
 
-    /// Nobody listens.
+    /// Whether no name has a listener.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -74,8 +74,8 @@ pub struct Signal {
 }
 
 impl Signal {
-    /// Waits until the name was raised since the last time this returned, or since the listening
-    /// began. What happens between two calls is not lost, and counts once. Cancel safe.
+    /// Waits until the signal is raised after this method last returned, or after the listener was
+    /// created. Signals between two calls aren't lost, and count as one. Cancel safe.
     pub async fn raised(&mut self) {
         loop {
             let mut notified = std::pin::pin!(self.cell.notify.notified());

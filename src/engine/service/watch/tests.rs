@@ -92,7 +92,7 @@ impl Told {
             Step::Idle => return false,
             Step::Again => {}
             Step::Snapshot { revision, keys, complete } => {
-                // A part of another snapshot begins anew.
+                // A part of another snapshot discards the earlier parts.
                 self.snapshot.retain(|(before, _)| *before == revision);
                 self.complete = complete;
                 self.snapshot.extend(keys.into_iter().map(|key| (revision, text(&key.key))));
@@ -222,7 +222,7 @@ fn a_slow_watch_is_switched_to_history_and_loses_nothing() {
     assert!(!watching.feed.position().live, "forty times 100 KiB are beyond the buffer");
     assert_eq!(watching.feed.position().bytes, 0);
     assert_eq!(Told::drain(&mut watching).events, expected);
-    // And live again.
+    // The watch is live again.
     let last = world.put("a/last", "x");
     assert!(watching.feed.position().live);
     assert_eq!(Told::drain(&mut watching).events, told(&[(last, "a/last")]));

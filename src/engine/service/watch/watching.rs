@@ -20,24 +20,24 @@ use super::{
 /// that doesn't read holds a copy of one message, so thousands of them cost only a few hundred MiB.
 /// Larger messages are no faster.
 pub const MESSAGE_BYTES: usize = 64 << 10;
-/// Keys in one part of a snapshot.
+/// Maximum number of keys in one part of a snapshot.
 const SNAPSHOT_KEYS: usize = 1000;
 
 /// The next step of a watch.
 #[derive(Debug)]
 pub enum Step {
-    /// Nothing now; the mailbox will name the watch.
+    /// The watch has nothing to send now. The mailbox returns it when it has work.
     Idle,
-    /// None of the changes read concerns this watch. The mailbox names it again.
+    /// None of the changes that were read concerns this watch. The mailbox returns it again.
     Again,
     /// A part of the present state.
     Snapshot {
-        /// The revision of the state. A part with a higher one than the part before begins the
-        /// snapshot anew.
+        /// The state's revision. A part with a higher revision than the previous part restarts the
+        /// snapshot.
         revision: Revision,
-        /// In order.
+        /// The keys of this part, in order.
         keys: Vec<KeyVersion>,
-        /// The last part.
+        /// Whether this is the last part.
         complete: bool,
     },
     /// Whole revisions, oldest first, each with something for this watch; see [`Watching::select`].
@@ -64,7 +64,7 @@ pub enum End {
         /// The revision.
         revision: Revision,
     },
-    /// The rules don't allow it any more.
+    /// The access rules no longer allow the watch.
     Forbidden,
 }
 
@@ -160,7 +160,7 @@ impl Watching {
     /// Takes the next step. The mailbox names the watch again if there may be another.
     pub fn step(&mut self) -> Step {
         let step = self.next();
-        // Checked afterwards, so that the rules are as new as the step's events.
+        // Check the permission after the step, so that the rules are as new as the step's events.
         if (self.is_allowed)() { step } else { Step::Over(End::Forbidden) }
     }
 
@@ -229,7 +229,8 @@ impl Watching {
                     if own.is_empty() { Step::Again } else { Step::Events(own) }
                 }
                 None => {
-                    // Revisions up to there may have no changes.
+                    // Advance the cursor past the newest revision, since the last revisions may
+                    // have no changes.
                     let mut position = self.feed.position();
                     position.next = position.next.max(newest + 1);
                     drop(position);
@@ -237,7 +238,7 @@ impl Watching {
                 }
             },
             Err(Refusal::RevisionCompacted { compacted, .. }) => self.overtaken(compacted),
-            // It begins in the future. Nothing else can be refused here.
+            // The watch starts at a future revision. No other refusal is possible here.
             Err(_) => self.caught_up(),
         }
     }
