@@ -30,7 +30,7 @@ const PROMOTION_LAG_MAX: u64 = 1000;
 const FIRST_ENTRIES_TIMEOUT: Duration = Duration::from_secs(2);
 /// The polling interval while waiting for a new learner's first entries.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// The leader finishes a voter change that it finds half done at two checks this far apart.
+/// The leader finishes a half-done voter change if it sees the change at two checks this far apart.
 const UNFINISHED_AFTER: Duration = Duration::from_secs(1);
 /// The highest node id. Ids must stay positive in signed 64-bit formats.
 const NODE_ID_MAX: u64 = i64::MAX as u64;
@@ -54,7 +54,7 @@ pub struct Administrator {
     pub raft: Raft,
     /// The connections to the other members.
     pub pool: Pool,
-    /// The longest that a change waits for a quorum.
+    /// The maximum time that a change waits for a quorum.
     pub timeout: Duration,
     /// A member that doesn't answer within this time counts as unreachable.
     pub patience: Duration,
@@ -92,7 +92,7 @@ impl Administrator {
         }
     }
 
-    /// The cluster's members, in the order of their ids; from this node's newest configuration.
+    /// Returns the members in this node's newest configuration, ordered by id.
     pub fn members(&self) -> Vec<Member> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();

@@ -21,7 +21,7 @@ struct Raised {
 }
 
 impl Alarms {
-    /// Raises an alarm until it is cleared. An alarm that is already raised keeps its start.
+    /// Raises an alarm until it is cleared. An alarm that is already raised keeps its start time.
     pub fn raise(&self, member: u64, alarm: Alarm) {
         self.insert(member, alarm, None);
     }
@@ -38,7 +38,7 @@ impl Alarms {
         }
     }
 
-    /// The current alarms, the gravest first.
+    /// Returns the current alarms, the most severe first.
     pub fn list(&self) -> Vec<Alarm> {
         let mut raised = self.raised.lock();
         drop_ended(&mut raised);
@@ -62,7 +62,7 @@ fn drop_ended(raised: &mut BTreeMap<(AlarmKind, u64), Raised>) {
     raised.retain(|_, raised| raised.ends.is_none_or(|ends| Instant::now() < ends));
 }
 
-/// An alarm that begins now.
+/// Creates an alarm that starts now.
 pub fn alarm(kind: AlarmKind, message: String) -> Alarm {
     Alarm { kind, message, since: SystemTime::now() }
 }

@@ -52,7 +52,7 @@ impl Eligibility {
         Self { inner: Arc::new(inner) }
     }
 
-    /// The node's raft.
+    /// Returns the node's Raft instance.
     pub fn raft(&self) -> &Raft {
         &self.inner.administrator.raft
     }
@@ -149,7 +149,8 @@ impl SpaceObserver for Eligibility {
 
     async fn freed(&self) {
         self.review();
-        // The full disk may have postponed a snapshot. The trigger fails only if raft has stopped.
+        // Trigger the snapshot that the full disk may have postponed. This fails only if raft has
+        // stopped.
         let _ = self.raft().trigger().snapshot().await;
     }
 }

@@ -42,7 +42,7 @@ pub struct Founder {
     pub pool: Pool,
     /// Whether this member takes part.
     pub standing: Participation,
-    /// All founders, with this one.
+    /// All founders, including this one.
     pub founders: BTreeMap<u64, Addresses>,
     /// How long a sole founder first listens for a leader. Its cluster may have grown since
     /// founding; if the member then lost its disk, it knows no other member to ask.
@@ -58,15 +58,15 @@ pub struct Founder {
 /// A founder's next step.
 #[derive(Debug, PartialEq, Eq)]
 enum Next {
-    /// Writes the first entry of a new cluster.
+    /// Write the first entry of a new cluster.
     Found,
-    /// Takes part.
+    /// Take part in raft.
     TakePart,
-    /// Waits until a leader readmits it: the cluster exists.
+    /// Wait until a leader readmits this member, because the cluster already exists.
     AwaitReadmission,
-    /// Asks again: these founders haven't answered.
+    /// Ask again, because these founders haven't answered.
     Ask(BTreeSet<u64>),
-    /// Asks again: these founders haven't begun.
+    /// Ask again, because some founders haven't begun founding.
     AwaitFounders,
 }
 
@@ -89,8 +89,8 @@ fn next(own: Stage, was_contacted: bool, others: &BTreeMap<u64, Option<Stage>>) 
 }
 
 impl Founder {
-    /// Founds the cluster, or finds out that there is one. Ends when this member takes part, or
-    /// stops.
+    /// Founds the cluster, or discovers that it already exists. Ends when this member takes part,
+    /// or stops.
     pub async fn run(self) {
         if self.founders.len() == 1 && self.standing.stage() == Stage::Blank {
             Runtime::sleep(self.listens).await;
@@ -144,7 +144,7 @@ impl Founder {
         join_all(asked).await.into_iter().collect()
     }
 
-    /// Writes the first entry. False if the member can't go on.
+    /// Writes the first entry. Returns false if the member can't continue.
     async fn found(&self) -> bool {
         if self.standing.begin_founding().await.is_err() {
             return false;

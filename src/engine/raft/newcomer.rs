@@ -51,8 +51,8 @@ pub fn check_addresses(new: &Member, members: &[Member]) -> Result<(), AdminErro
     Ok(())
 }
 
-/// Whether both spell the same address. Names that match only through DNS count as different: a
-/// proxy may tell them apart.
+/// Whether two strings name the same address. Names that match only through DNS count as different:
+/// a proxy may tell them apart.
 fn are_same(one: &str, other: &str) -> bool {
     let (Some((one, one_port)), Some((other, other_port))) = (parts(one), parts(other)) else { return one == other };
     one_port == other_port && (one == other || one.is_localhost_by(&other) || other.is_localhost_by(&one))

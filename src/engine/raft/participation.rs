@@ -24,15 +24,15 @@ use super::{disk::Disk, identity::StoredIdentity, runtime::Runtime};
 /// The polling interval of a caller that waits for the member to take part.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// How far a member is on its way to taking part.
+/// A member's progress towards taking part in raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Stage {
-    /// It takes part.
+    /// The member takes part.
     TakesPart,
-    /// Its disk was empty when it started.
+    /// The member's disk was empty when it started.
     Blank,
-    /// It founds the cluster, and waits until all other founders do.
+    /// The member is founding the cluster, and waits until all other founders do so too.
     Founding,
     /// Its state differs from the majority's; see [`crate::comparison`]. It never takes part again
     /// with this disk.
@@ -83,8 +83,8 @@ struct Inner {
     /// A member of an existing cluster that has called this one while it took no part; 0 if none
     /// has.
     contacted_by: AtomicU64,
-    /// The start of a quarantine from before this start, in milliseconds since 1970; 0 if there is
-    /// none.
+    /// When the member was quarantined in an earlier run, in milliseconds since 1970; 0 if it
+    /// wasn't.
     quarantined_wall_ms: u64,
     identity: StoredIdentity,
 }
@@ -116,20 +116,20 @@ impl Participation {
         let standing = Self { inner: Arc::new(inner) };
         match stage {
             Stage::TakesPart if !identity.takes_part => standing.take_part().await?,
-            // A stored vote is for the member itself, or from an interrupted readmission. It would
-            // keep raft from founding a cluster.
+            // Forget a stored vote, which would keep raft from founding a cluster. It is either for
+            // the member itself, or from an interrupted readmission.
             Stage::Blank => disk.log.forget_vote(),
             _ => {}
         }
         Ok(standing)
     }
 
-    /// The stage now.
+    /// Returns the current stage.
     pub fn stage(&self) -> Stage {
         Stage::from_u8(self.inner.stage.load(Ordering::Acquire))
     }
 
-    /// Whether this member is on its way to taking part.
+    /// Whether this member is blank or founding, and so doesn't take part yet.
     pub fn is_arriving(&self) -> bool {
         matches!(self.stage(), Stage::Blank | Stage::Founding)
     }
@@ -214,8 +214,8 @@ impl Participation {
         if self.stage() == Stage::TakesPart {
             return Ok(());
         }
-        // A leader of an earlier version can't readmit anybody. Members that were added take its
-        // log, as they always did.
+        // A leader of an earlier version can't readmit members. So an added member accepts its log
+        // without readmission, as it did in those versions.
         if self.is_arriving() && self.inner.joins && sender.is_some_and(|sender| !sender.readmits) {
             self.set(Stage::TakesPart);
             return Ok(());

@@ -1,4 +1,4 @@
-//! Promotes the learners that a restore listed. On the leader only.
+//! Promotes the learners that a restore listed. Runs only on the leader.
 //!
 //! A restored cluster begins with one voter, because only that member has the data. The others
 //! carry a mark in the membership ([`Addresses::promote`](crate::types::Addresses::promote)), so

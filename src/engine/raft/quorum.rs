@@ -1,21 +1,20 @@
-//! Detects a leader that no majority answers any more: the leader was cut off, or the others are
-//! gone.
+//! Detects a leader that has lost its quorum: the leader was cut off, or the other voters are gone.
 //!
-//! openraft takes no new proposal then ([check quorum][CheckQuorum]), but leaves earlier ones
-//! pending, and goes on calling the node its leader. Clients that reach it would wait for the five
-//! seconds that a quorum is given, while the others have elected another leader long since. So the
-//! node itself watches when a majority answered last. Once that is as long ago as the longest
-//! election time-out, it is no leader for the rest of the server (see [`super::eligibility`]): the
-//! cluster's clock stops, and it asks the others whether they are still in its term.
+//! openraft then accepts no new proposals ([check quorum][CheckQuorum]), but leaves earlier ones
+//! pending, and still reports the node as leader. Its clients would wait for the five-second quorum
+//! timeout, long after the others have elected another leader. So the node tracks when a majority
+//! last answered. After the longest election timeout, the rest of the server stops treating it as
+//! leader (see [`super::eligibility`]): the cluster's clock stops, and the node asks the others
+//! whether they are still in its term.
 //!
 //! - If a majority isn't, or can't be reached, leadership is *lost*: waiting callers learn that the
 //!   outcome is unknown, and new requests are sent on to other members.
-//! - If a majority is, only its disks are slow, and nobody else could lead better. Requests wait,
-//!   instead of ending as unknown a moment before they are done.
+//! - If a majority is, only its disks are slow, and no other leader would do better. Requests wait,
+//!   instead of failing with an unknown outcome just before they commit.
 //!
-//! When a majority answers again in the same term, the node leads again. A shorter time for a
-//! quorum would fail writes whenever disks or processors are slow. Stepping down isn't possible
-//! with openraft, nor needed: a leader that is heard again goes on without an election.
+//! When a majority answers again in the same term, the node leads again. A shorter quorum timeout
+//! would fail writes whenever disks or CPUs are slow. openraft can't step down, and doesn't need
+//! to: a leader that regains contact continues without an election.
 //!
 //! [CheckQuorum]: https://docs.rs/openraft/latest/openraft/docs/protocol/check_quorum/index.html
 
@@ -170,7 +169,8 @@ impl Quorum {
                 biased;
                 () = stopping.wait() => true,
                 changed = server.changed() => changed.is_err(),
-                // Without doubt about the quorum, changes are read only when the wait ends.
+                // Wake on metrics changes only while the quorum is in doubt. Otherwise read them
+                // when the wait ends.
                 changed = data.changed(), if doubtful => changed.is_err(),
                 now = news => {
                     followed = now;
@@ -209,7 +209,7 @@ pub fn has_majorities(these: &BTreeSet<u64>, sets: &[BTreeSet<u64>]) -> bool {
     sets.iter().all(|voters| voters.intersection(these).count() > voters.len() / 2)
 }
 
-/// The term in which this node leads others.
+/// Returns the term in which this node leads, unless it is the only voter.
 fn leads(server: &RaftServerMetrics<TypeConfig>, before: Option<Led>) -> Option<Led> {
     let alone = server.membership_config.voter_ids().eq([server.id]);
     let term = server.vote.leader_id.term;

@@ -108,7 +108,8 @@ impl Readmission {
         nodes.map(|(id, addresses)| (*id, addresses.clone())).collect()
     }
 
-    /// Readmits the member if it waits for that and its pause is over. Returns the failed attempts.
+    /// Readmits the member if it awaits readmission and its backoff has passed. Returns the failed
+    /// attempts.
     async fn look_at(&self, vote: Vote, id: u64, addresses: Addresses, failed: Option<Attempts>) -> Option<Attempts> {
         let (pool, deadline) = (&self.administrator.pool, self.administrator.patience);
         let forwarder = Forwarder { pool, to: id, address: &addresses.peer, deadline };
@@ -126,8 +127,8 @@ impl Readmission {
                 None
             }
             Err(why) => {
-                // Without a barrier nothing was sent, and the cluster may need this member
-                // urgently.
+                // Back off only if a barrier exists. Without one nothing was sent, and the cluster
+                // may need this member urgently.
                 let pause = if attempts.barrier.is_some() { (attempts.pause * 2).min(PAUSE_MAX) } else { LOOK_EVERY };
                 tracing::warn!(member = id, why, next_try_in = ?pause, "the member can't be readmitted yet");
                 Some(Attempts { pause, not_before: Instant::now() + pause, ..attempts })

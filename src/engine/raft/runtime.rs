@@ -124,7 +124,8 @@ impl AsyncRuntime for Runtime {
         self.tokio.block_on(future)
     }
 
-    /// Only for futures that never wait: a simulation already runs inside madsim's runtime.
+    /// Use this only for futures that never wait: a simulation already runs inside madsim's
+    /// runtime.
     #[cfg(madsim)]
     fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
         futures::executor::block_on(future)

@@ -26,7 +26,7 @@ use super::runtime::Runtime;
 
 /// Number of checks within the time limit of a batch.
 const LOOKS: u32 = 6;
-/// A batch that was under way at no more checks than this was quick.
+/// A batch counts as quick if it was under way at no more than this many checks.
 const QUICK_LOOKS: u32 = LOOKS / 2;
 /// Consecutive checks without a slow batch after which the disk is steady again. This is four times
 /// the stall limit, or about two elections, so that a node with a flaky disk doesn't stand in each
@@ -50,7 +50,7 @@ struct Inner {
     stalled: AtomicBool,
     /// This disk is stalled, and the other members commit without it.
     aside: AtomicBool,
-    /// The disk has stalled, and was not quick for long enough since.
+    /// The disk has stalled, and hasn't been quick for long enough since then.
     unsteady: AtomicBool,
     /// The number of raft's own calls that wait for the disk. Raft does nothing else meanwhile.
     waiting: AtomicUsize,
@@ -66,7 +66,7 @@ enum Turn {
     Steady,
 }
 
-/// How far a node's log goes, and how far it is applied.
+/// A node's last log index and last applied index.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reach {
     /// Index of its last entry, on disk or not.
@@ -100,11 +100,11 @@ struct Looks {
     others_go_on: bool,
     /// Consecutive checks without a slow batch.
     quick: u32,
-    /// The most checks at which one batch was under way, since the disk was steady.
+    /// The highest number of checks that saw one batch under way, since the disk was last steady.
     longest: u32,
 }
 
-/// Raft waits for the disk, until this is dropped.
+/// A guard that marks raft as waiting for the disk until it is dropped.
 pub struct Waiting<'a>(&'a Stall);
 
 impl Drop for Waiting<'_> {
@@ -114,7 +114,7 @@ impl Drop for Waiting<'_> {
 }
 
 impl Reach {
-    /// Nothing waits to be committed.
+    /// Whether all entries in the log are applied.
     pub fn is_settled(self) -> bool {
         self.applied >= self.last
     }
@@ -143,7 +143,7 @@ impl Stall {
         self.inner.batches.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// The batch is on the disk, or has failed.
+    /// Records that the batch is on the disk, or has failed.
     pub fn ended(&self) {
         self.inner.batches.fetch_add(1, Ordering::AcqRel);
     }
@@ -157,7 +157,7 @@ impl Stall {
         Waiting(self)
     }
 
-    /// A batch is under way.
+    /// Whether a batch is being written.
     #[cfg(all(test, not(madsim)))]
     pub fn is_under_way(&self) -> bool {
         self.inner.batches.load(Ordering::Acquire) % 2 == 1
@@ -168,12 +168,13 @@ impl Stall {
         self.inner.stalled.load(Ordering::SeqCst)
     }
 
-    /// The disk stalls and the others' don't: this node doesn't lead meanwhile.
+    /// Whether this disk stalls while the other members' disks work. This node doesn't lead
+    /// meanwhile.
     pub fn is_aside(&self) -> bool {
         self.inner.aside.load(Ordering::Acquire)
     }
 
-    /// The disk stalls, or did a moment ago.
+    /// Whether the disk is stalled, or was a moment ago.
     pub fn is_unsteady(&self) -> bool {
         self.inner.unsteady.load(Ordering::Acquire)
     }
@@ -184,8 +185,8 @@ impl Stall {
         self.inner.changed.notified()
     }
 
-    /// Waits until the disk stalls and raft itself waits for it: nothing is applied on this node
-    /// until it goes on. Cancel safe.
+    /// Waits until the disk stalls and raft itself waits for it: this node applies nothing until
+    /// the disk resumes. Cancel safe.
     pub async fn holds_raft_up(&self) {
         loop {
             let mut changed = pin!(self.changed());
@@ -281,7 +282,7 @@ mod tests {
             self.looked_at(times, Reach::default())
         }
 
-        /// As [`Disk::looked`], while the log reaches so far.
+        /// As [`Disk::looked`], with these log indexes.
         fn looked_at(&mut self, times: u32, reach: Reach) -> Vec<Turn> {
             (0..times).filter_map(|_| self.stall.look(&mut self.looks, reach)).collect()
         }
@@ -357,7 +358,7 @@ mod tests {
         disk.stall.ended();
         assert_eq!(disk.looked(1), []);
         assert!(!disk.stall.is_stalled() && disk.stall.is_unsteady());
-        // Nothing is written, or quick batches are.
+        // The disk is idle, or writes only quick batches.
         assert_eq!(disk.looked(STEADY_LOOKS / 2), []);
         disk.batch();
         assert_eq!(disk.looked(STEADY_LOOKS / 2 - 2), []);

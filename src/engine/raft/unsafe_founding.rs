@@ -21,7 +21,7 @@ use super::{
 pub struct FoundingCheck {
     /// This member's Raft instance.
     pub raft: Raft,
-    /// Knows which members have run.
+    /// Reports which members have run.
     pub comparison: Comparison,
     /// Receives the alarm.
     pub alarms: Alarms,

@@ -5,8 +5,8 @@ use std::{collections::VecDeque, sync::Arc};
 use parking_lot::Mutex;
 use ringfence_proto::peer::Checkpoint;
 
-/// The hashes take 512 KiB, and cover some seconds of full load. Members that are further apart
-/// compare after the slower one has caught up.
+/// Maximum number of stored hashes. They take 512 KiB, and cover some seconds of full load. Members
+/// that are further apart compare after the slower one has caught up.
 const CHECKPOINTS_MAX: usize = 1 << 16;
 
 /// The hashes at consecutive indexes. Clones share their state.
@@ -32,7 +32,7 @@ impl Checkpoints {
         inner.newest_index = index;
     }
 
-    /// Records the hash of a snapshot, which replaces the state and its past.
+    /// Records the hash of an installed snapshot, and discards all earlier hashes.
     pub fn installed(&self, index: u64, hash: u64) {
         *self.inner.lock() = Inner { newest_index: index, hashes: VecDeque::from([hash]) };
     }

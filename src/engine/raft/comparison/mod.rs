@@ -122,7 +122,7 @@ impl Comparison {
     /// for a comparison.
     pub async fn allows_read(&self, index: u64) -> bool {
         if !self.inner.has_compared.load(Ordering::Acquire) {
-            // The read's caller may give up, which must not interrupt a quarantine.
+            // Compare in a separate task, so that cancelling the read can't interrupt a quarantine.
             let _ = Runtime::spawn(self.clone().compare_at(index)).await;
         }
         self.inner.has_compared.load(Ordering::Acquire) && !self.inner.differs.load(Ordering::Acquire)
@@ -133,12 +133,12 @@ impl Comparison {
         self.inner.differs.load(Ordering::Acquire)
     }
 
-    /// The members that this one has seen take part since its start.
+    /// Returns the members that this member has seen take part in raft since it started.
     pub fn have_run(&self) -> BTreeSet<u64> {
         self.inner.have_run.lock().clone()
     }
 
-    /// Answers another member's question.
+    /// Answers another member's request for this member's hash.
     pub async fn answer(&self, sender: &pb::Sender, index: u64) -> pb::CompareResponse {
         let Inner { admission, checkpoints, .. } = &*self.inner;
         let instance = admission.instance.get();
@@ -165,7 +165,7 @@ impl Comparison {
         if !matches!(Runtime::timeout(ANSWER_TIMEOUT, confirmed).await, Ok(Ok(_))) {
             return false;
         }
-        // The metrics may lag behind the log.
+        // Ask raft directly, because the metrics may lag behind the log.
         let last = raft.with_raft_state(|state| state.log_ids.last().map(|last| last.index)).await;
         matches!(last, Ok(Some(last)) if last < index)
     }

@@ -1,4 +1,4 @@
-//! Decides from other members' answers whether this member's state is the odd one out.
+//! Decides from other members' answers whether this member's state has diverged.
 
 use std::collections::{BTreeMap, BTreeSet};
 

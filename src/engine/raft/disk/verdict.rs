@@ -87,7 +87,8 @@ impl Contents<'_> {
                 None => refused("snapshots", &what),
             };
         }
-        // After a snapshot was installed, the mark may be durable before the log is purged.
+        // After a snapshot is installed, the commit mark may be durable before the log is purged.
+        // So the snapshot counts towards the log's end.
         let end = log.end().max(covered);
         if let Some(committed) = log.committed.map(|id| id.index).filter(|committed| end < Some(*committed)) {
             let end = end.unwrap_or(0);

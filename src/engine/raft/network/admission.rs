@@ -25,7 +25,7 @@ pub struct Admission {
     pub node: u64,
     /// This member's instance id.
     pub instance: InstanceId,
-    /// Is notified when a sender proves that the cluster already exists.
+    /// Admission notifies this when a sender proves that the cluster already exists.
     pub participation: Participation,
     /// Receives the alarm about a sender from another instance.
     pub alarms: Alarms,

@@ -88,7 +88,7 @@ where
     }))
 }
 
-/// Passes requests on, and ends when one needs purged entries; see [`PURGED_UNDER`].
+/// Forwards requests, and ends the stream when one needs purged entries; see [`PURGED_UNDER`].
 struct Possible<S> {
     requests: S,
     purged: Arc<AtomicBool>,

@@ -205,8 +205,8 @@ impl Link {
         option: RPCOption,
         pre: bool,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        // Other founders take this member's stage as proof that it has never led, and has
-        // acknowledged nothing.
+        // Request no votes before taking part: other founders take this member's stage as proof
+        // that it has never led, and has acknowledged nothing.
         if self.network.standing.stage() != Stage::TakesPart {
             return Err(rpc_error(&Status::unavailable("this member asks for no votes until it takes part")));
         }

@@ -1,4 +1,5 @@
-//! Commit notices tell a follower the commit index. Where possible, they ride along with entries.
+//! Commit notices tell a follower the commit index. Where possible, they are piggybacked on
+//! entries.
 //!
 //! A client that writes in a loop produces the next entry before the notice is needed. An immediate
 //! notice would cost each member as many wake-ups as the entry itself, just while the response is

@@ -273,12 +273,12 @@ pub fn admin_response_from(message: pb::AdminResponse) -> Result<AdminDone, Admi
     }
 }
 
-/// Encodes a follower's hint at the leader.
+/// Encodes a follower's leader hint.
 pub fn not_leader_to(leader: Option<u64>) -> pb::NotLeader {
     pb::NotLeader { leader: leader.unwrap_or(0) }
 }
 
-/// Decodes a follower's hint at the leader.
+/// Decodes a follower's leader hint.
 pub fn not_leader_from(message: &pb::NotLeader) -> Option<u64> {
     (message.leader != 0).then_some(message.leader)
 }

@@ -43,7 +43,7 @@ const ROUND_MAX: Duration = Duration::from_secs(1);
 const ROUNDS_CUT_OFF: u32 = 2;
 /// After this many election timeouts without a leader, requests stop waiting for one.
 const ELECTION_TIMEOUTS_MAX: u32 = 10;
-/// Members start one after another, so requests wait for a leader this long after a start.
+/// How long requests wait for a leader after a start, since members start one after another.
 const START_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Keeps a [`LeaderContact`] current.

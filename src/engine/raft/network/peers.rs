@@ -9,8 +9,8 @@ use std::{
 use parking_lot::Mutex;
 use ringfence_consensus::Member;
 
-/// A member counts as unreached once calls have failed for this long. One call may fail because its
-/// connection was to an earlier process.
+/// A member counts as unreached once calls have failed for this long. A single call may fail just
+/// because its connection led to the member's previous process.
 const UNREACHED_AFTER: Duration = Duration::from_secs(1);
 
 /// The founders, and the members that don't answer. Clones share their state.

@@ -49,7 +49,7 @@ pub enum Lane {
     Forward,
 }
 
-/// All connections of this node. Clones are the same pool.
+/// All connections of this node. Clones share one pool.
 #[derive(Clone)]
 pub struct Pool {
     inner: Arc<Inner>,

@@ -51,7 +51,7 @@ pub struct PeerService {
     pub administrator: Administrator,
     /// Handles forwarded requests.
     pub forwards: Arc<dyn Forwards>,
-    /// Is notified when the leader's stream breaks.
+    /// The service notifies this detector when the leader's stream breaks.
     pub dead_leader: DeadLeaderDetector,
     /// Records each message from a leader.
     pub heard: LeaderContact,
@@ -261,7 +261,8 @@ impl pb::peer_server::Peer for PeerService {
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
         self.check(request.into_inner().sender.as_ref())?;
-        // If this member answered, the leader could hand it leadership, which it wouldn't take.
+        // Refuse while stopping. If this member answered, the leader could hand it leadership,
+        // which it wouldn't take.
         if self.stopping.is_stopping() {
             return Err(Status::unavailable("this member is stopping"));
         }

@@ -10,7 +10,8 @@ use std::{
 use parking_lot::Mutex;
 use tonic::{Code, Status};
 
-/// Shorter failures aren't logged: the member may be restarting, or starting later than the others.
+/// How long a failure must last before it is logged. The member may be restarting, or starting
+/// later than the others.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// The minimum time between two log messages with the same reason.
 const PAUSE: Duration = Duration::from_secs(60);

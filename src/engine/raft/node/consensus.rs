@@ -38,7 +38,7 @@ impl Consensus for Node {
         if !leadership.is_me {
             return Err(ProposeError::NotLeader { leader: leadership.leader });
         }
-        // Only a codec that contradicts itself fails here, before anything is in the log.
+        // This fails only if the codec can't decode its own output. Nothing is in the log yet.
         let proposal = Proposal::new(&entry).map_err(|error| {
             tracing::error!(%error, "an entry can't be read back");
             ProposeError::Stopped
@@ -112,7 +112,7 @@ impl Consensus for Node {
     async fn leadership_changed(&self, seen: &Leadership) -> Leadership {
         let mut metrics = self.inner.raft.server_metrics();
         loop {
-            // The values count as seen before they are compared: a change in between wakes the
+            // Mark the metrics as seen before comparing them, so that a change in between ends the
             // wait.
             drop(metrics.borrow_and_update());
             let another = || Some(self.leadership()).filter(|now| now != seen);

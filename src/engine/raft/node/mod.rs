@@ -52,7 +52,7 @@ use super::{
 /// heartbeat interval applies if it is shorter.
 const TRY_PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// A running member. Clones are the same member.
+/// A running member. Clones refer to the same member.
 #[derive(Clone)]
 pub struct Node {
     inner: Arc<Inner>,
@@ -117,11 +117,11 @@ impl Inner {
 }
 
 impl Node {
-    /// Opens the disk, replays what is on it into `replica`, serves the peer port and takes part in
+    /// Opens the disk, replays its contents into `replica`, serves the peer port and takes part in
     /// the cluster.
     ///
     /// # Errors
-    /// See [`StartError`]: each says what to do.
+    /// See [`StartError`]. Each message says what to do.
     pub async fn start(
         settings: NodeSettings,
         replica: Arc<Replica>,
@@ -236,9 +236,11 @@ impl Node {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Makes a new cluster of these voters. Every initial member calls it with the same list at its
-    /// start; where the disk already knows a cluster it does nothing. Returns at once: the cluster
-    /// is founded when all of them run, and a member that has lost its disk waits for the leader.
+    /// Bootstraps a new cluster with these voters. Every initial member calls it with the same list
+    /// when it starts. It does nothing if the disk already belongs to a cluster.
+    ///
+    /// It returns at once. The cluster is founded when all initial members run. A member that has
+    /// lost its disk waits for the leader instead.
     ///
     /// # Errors
     /// See [`BootstrapError`].
@@ -274,7 +276,7 @@ impl Node {
     }
 
     fn alarms(&self) -> Vec<Alarm> {
-        // A change of the members must show in the very next status.
+        // Review first, so that a membership change shows in the very next status.
         self.inner.founding_check.review();
         self.inner.founding_check.alarms.list()
     }
@@ -282,7 +284,7 @@ impl Node {
     /// Starts building a snapshot, after which the log can be purged. Doesn't wait for the
     /// snapshot.
     pub async fn snapshot(&self) {
-        // Only a stopped raft refuses.
+        // The trigger fails only if raft has stopped.
         let _ = self.inner.raft.trigger().snapshot().await;
     }
 
@@ -341,7 +343,8 @@ impl Node {
         self.inner.standing.take_part().await.expect("the disk works");
     }
 
-    /// Stands for election now, as if its leader had asked: the others' leases don't bar it.
+    /// Starts an election now, as in a leadership transfer, so the other members' leader leases
+    /// don't block it.
     #[cfg(test)]
     pub(super) async fn stand(&self) {
         let vote = self.inner.raft.server_metrics().borrow_watched().vote;
@@ -349,8 +352,8 @@ impl Node {
         let _ = self.inner.raft.handle_transfer_leader(request).await;
     }
 
-    /// Resolves with a message when the node can't go on: a failed sync, damage. It has then
-    /// stopped taking part; the process must end. Cancel safe.
+    /// Resolves with a message when the node fails, for example after a failed sync or on damaged
+    /// data. The node has then stopped taking part, and the process must exit. Cancel safe.
     pub fn failed(&self) -> impl Future<Output = Ending> + Send + 'static {
         let failure = self.inner.failure.clone();
         async move { failure.wait().await }

@@ -6,7 +6,7 @@ use ringfence_core::backup::BadJump;
 
 use crate::{StartError, check::CheckError};
 
-/// Why nothing is restored. The message says what to do.
+/// The reason why a restore failed. The message says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     /// The backup can't be read.
@@ -25,7 +25,7 @@ pub enum RestoreError {
         /// The damage.
         error: io::Error,
     },
-    /// The backup is of a format that this version doesn't know.
+    /// The backup has a format that this version doesn't know.
     #[error("{file}: {error}; restore it with the version that wrote it, or a newer one", file = .file.display())]
     Format {
         /// The backup.
@@ -55,7 +55,7 @@ pub enum RestoreError {
         /// The damage.
         what: String,
     },
-    /// The backup is of a cluster with this very name.
+    /// The backup comes from a cluster with the same name as the new one.
     #[error(
         "the backup is of the cluster {0:?} itself; name the new one otherwise, for example {0}-2: members of the old one that \
          still run, or come back, would take it for their own"
@@ -64,15 +64,15 @@ pub enum RestoreError {
     /// The revision jump is invalid.
     #[error("{0}; give another --revision-jump")]
     Jump(#[from] BadJump),
-    /// The directory holds something.
+    /// The target directory isn't empty.
     #[error("{path} is not empty: it has {found}; name a directory that is, or isn't there yet", path = .path.display())]
     NotEmpty {
         /// The directory.
         path: PathBuf,
-        /// A name in it.
+        /// The name of an entry in the directory.
         found: String,
     },
-    /// The new member can't be written.
+    /// The new member's data can't be written.
     #[error("{path}: {error}; remove what was begun there, and try again", path = .path.display())]
     Io {
         /// The path that couldn't be written.

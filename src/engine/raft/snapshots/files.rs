@@ -25,7 +25,7 @@ pub trait FileWriter: Write + Send {
 
 /// A flat directory. Its calls block.
 pub trait Files: Send + Sync + 'static {
-    /// All names, in no order.
+    /// Lists all file names, in no particular order.
     ///
     /// # Errors
     /// If the directory can't be read.
@@ -44,7 +44,7 @@ pub trait Files: Send + Sync + 'static {
     /// If it isn't there or can't be read.
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)>;
 
-    /// Gives a synced file its name; durable when this returns.
+    /// Renames a synced file. The rename is durable when this returns.
     ///
     /// # Errors
     /// If the directory can't be written.
@@ -57,10 +57,10 @@ pub trait Files: Send + Sync + 'static {
     fn remove(&self, name: &str) -> io::Result<()>;
 }
 
-/// Makes the name of a file or a directory durable, by a sync of the directory that it is in.
+/// Makes a file's or directory's name durable by syncing its parent directory.
 ///
 /// # Errors
-/// If that can't be opened or synced.
+/// If the parent can't be opened or synced.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => File::open(parent)?.sync_all(),
@@ -75,10 +75,10 @@ pub struct RealFiles {
 }
 
 impl RealFiles {
-    /// Makes the directory if it isn't there. Its parent must be.
+    /// Creates the directory if it doesn't exist. Its parent must exist.
     ///
     /// # Errors
-    /// If it can't be made.
+    /// If the directory can't be created.
     pub fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         sync_parent(directory)?;
@@ -127,7 +127,7 @@ impl Files for RealFiles {
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn FileWriter>> {
-        // After the directory was deleted, a new snapshot makes the data whole again.
+        // Recreate the directory if it was deleted: a new snapshot makes the data complete again.
         if fs::create_dir(&self.directory).is_ok() {
             give_to_owner(&self.directory)?;
             sync_parent(&self.directory)?;

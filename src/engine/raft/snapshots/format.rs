@@ -1,8 +1,8 @@
 //! The layout of a snapshot file.
 //!
 //! The file consists of [frames](ringfence_proto::frames). The first one holds a header, each
-//! further one some [`records`]. A file that was cut off, changed anywhere or put together from two
-//! is refused.
+//! further one some [`records`]. Readers refuse a file that was truncated, modified or spliced from
+//! two files.
 
 use std::io::{self, Read, Write};
 
@@ -56,7 +56,7 @@ pub fn read(input: &mut dyn Read, cluster: u64) -> io::Result<(SnapshotMeta, Sta
     Ok((meta_from(header)?, records::read(&mut frames)?))
 }
 
-/// Verifies a snapshot's frames and checksums, without the memory for its state.
+/// Verifies a snapshot's frames and checksums, without loading its state into memory.
 ///
 /// # Errors
 /// As [`read`].

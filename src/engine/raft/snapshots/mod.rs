@@ -55,7 +55,7 @@ pub struct SnapshotFile {
     received: Option<Unfinished>,
 }
 
-/// The directory of snapshots. Clones are the same directory. Its calls block.
+/// The snapshot directory. Clones share it. Its calls block.
 #[derive(Clone)]
 pub struct Snapshots {
     inner: Arc<Inner>,
@@ -78,13 +78,13 @@ impl std::fmt::Debug for Snapshots {
 struct Inner {
     files: Arc<dyn Files>,
     cluster: u64,
-    /// The newest.
+    /// The newest snapshot.
     current: Mutex<Option<Current>>,
     /// Names of damaged files, until the next snapshot sets them aside.
     refused: Mutex<Vec<String>>,
     /// Requests the snapshot that replaces a damaged one.
     growth: OnceLock<Arc<Growth>>,
-    /// Numbers temporary names.
+    /// The counter for temporary file names.
     unfinished: AtomicU64,
 }
 
@@ -125,7 +125,7 @@ impl Snapshots {
         Ok((snapshots, refused))
     }
 
-    /// Removes the files of writes that were cut off. Call it before the first write.
+    /// Removes the files of interrupted writes. Call it before the first write.
     ///
     /// # Errors
     /// If the directory can't be written.
@@ -134,7 +134,8 @@ impl Snapshots {
         names.iter().filter(|name| name.ends_with(UNFINISHED)).try_for_each(|name| self.inner.files.remove(name))
     }
 
-    /// Names the counter through which a replacement for a damaged snapshot is requested.
+    /// Sets the growth counter, through which this directory requests a replacement for a damaged
+    /// snapshot.
     pub(crate) fn replace_through(&self, growth: Arc<Growth>) {
         self.inner.growth.get_or_init(|| growth);
     }
@@ -174,7 +175,7 @@ impl Snapshots {
         Ok(Box::new(SnapshotFile { home: self.clone(), name, state: None, received: None }))
     }
 
-    /// Begins a file that another member sends.
+    /// Creates a temporary file for a snapshot, such as one that another member sends.
     ///
     /// # Errors
     /// If the directory can't be written.
@@ -235,7 +236,7 @@ impl Snapshots {
         let verified = match self.inner.files.open(name) {
             Ok((mut input, _)) => format::verify(&mut *input, self.inner.cluster),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err(error),
-            // A lack of file handles, for example, says nothing about the file.
+            // Other errors, such as a lack of file handles, don't mean that the file is damaged.
             Err(error) => return Err(error),
         };
         verified.map_err(|error| self.refuse(name, &error))?;
@@ -315,7 +316,7 @@ impl Unfinished {
         io::Write::write_all(&mut self.out, bytes)
     }
 
-    /// Bytes so far.
+    /// The number of bytes written so far.
     pub fn bytes(&self) -> u64 {
         self.out.bytes
     }
@@ -351,7 +352,7 @@ impl Unfinished {
 impl Drop for Unfinished {
     fn drop(&mut self) {
         if !self.finished {
-            // The next start removes it if this can't.
+            // If removal fails, the next start removes the file.
             let _ = self.snapshots.inner.files.remove(&self.name);
         }
     }

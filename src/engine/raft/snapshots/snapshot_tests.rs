@@ -99,7 +99,7 @@ fn the_newest_two_stay_and_the_one_before_replaces_a_damaged_one() {
         }
         assert_eq!(files.list().unwrap().len(), KEEP);
         assert_eq!(snapshots.previous_covered(), Some(30));
-        // A write that was cut off leaves a file that is no snapshot.
+        // An interrupted write leaves a file that isn't a snapshot.
         files.create("9.tmp").unwrap().sync().unwrap();
 
         let (snapshots, refused) = Snapshots::open(files.clone(), CLUSTER).unwrap();
@@ -122,7 +122,7 @@ fn the_newest_two_stay_and_the_one_before_replaces_a_damaged_one() {
         let (current, file) = snapshots.current().unwrap();
         assert_eq!(current, meta(30));
         assert_eq!(hash(&snapshots.install(&current, file).unwrap()), hash(&states[2]));
-        // The next one that is written sets the damaged one aside.
+        // Writing the next snapshot sets the damaged one aside.
         snapshots.write(&meta(50), &states[3]).unwrap();
         assert!(!files.list().unwrap().contains(&newest));
         assert_eq!(contents(&*files, &format!("{newest}.1.damaged")), bytes);

@@ -59,7 +59,7 @@ async fn without_room_anywhere_nobody_leads_until_there_is_room_again() {
     until("all are full", || nodes.iter().all(|running| running.node.status().disk_full)).await;
     assert!(nodes.iter().all(|running| !running.node.leadership().is_me));
 
-    // Two make a majority.
+    // Two members with free space form a majority.
     [1, 3].into_iter().for_each(|id| plan.disks.disk(id).set_room(PLENTY));
     let index = propose(&nodes, vec![put("b", "2")]).await;
     assert!(of(&nodes, 2).node.status().last_log < index);
@@ -93,7 +93,7 @@ async fn the_only_voter_waits_for_room() {
 async fn a_snapshot_that_might_not_fit_is_put_off() {
     let mut plan = plan(1);
     plan.snapshot_entries = 10;
-    // Enough to go on, and nothing above the reserve for a snapshot.
+    // Leave enough space to continue, but nothing above the reserve for a snapshot.
     plan.disks.disk(1).set_room(RESERVE);
     let nodes = plan.start_cluster().await;
     for n in 0..30 {

@@ -48,7 +48,7 @@ fn state() -> State {
         Command::OpenSession(open(own, SessionKind::Own)),
         Command::OpenSession(open(lease, SessionKind::Lease)),
         Command::OpenSession(password),
-        // Keys of claims that aren't written as others are.
+        // These claims have non-standard keys.
         put(join("/lock/5", own)),
         put(join("/lock/6", lease)),
         Command::SetPermits { name: "pool".into(), permits: 2 },
@@ -128,7 +128,7 @@ fn check_snapshot_and_backup(level: u32, state: &State) {
     let (_, read) = format::read(&mut &then[0][..], CLUSTER).unwrap();
     assert_eq!(read.verify_invariants(), Ok(()));
     assert!(read.records().map(Result::unwrap).eq(state.records().map(Result::unwrap)));
-    // The hash says that these requests do what they did then.
+    // Equal hashes show that these requests still have the same effect.
     assert_eq!(read.read(&Stats), state.read(&Stats));
 
     let origin = Origin { cluster: CLUSTER, cluster_name: "test".to_owned(), node: 3, taken_wall_ms: 99 };

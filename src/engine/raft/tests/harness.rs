@@ -168,7 +168,7 @@ impl Plan {
         settings.snapshot_bytes = self.snapshot_bytes;
         settings.election_timeout_ms_min = self.election_timeout_ms;
         settings.election_timeout_ms_max = 2 * self.election_timeout_ms;
-        // A long timeout, so that an unknown outcome in a test has another cause.
+        // Use a long timeout, so that it can't cause an unknown outcome in a test.
         settings.quorum_timeout = PATIENCE;
         settings
     }

@@ -63,7 +63,7 @@ fn heartbeat() -> AppendEntriesRequest<TypeConfig> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unreachable_member_is_not_contacted_during_the_pause() {
     let port = Port::open();
-    // Longer than any test takes.
+    // The pause is longer than any test takes.
     let mut network = network(Duration::from_secs(3600)).await;
     let member = Addresses { client: String::new(), peer: port.address.to_string(), promote: false };
     let mut beats = network.new_heartbeat_client(2, &member).await;

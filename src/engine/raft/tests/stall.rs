@@ -1,5 +1,5 @@
-//! Stalled disks: a leader whose syncs don't end gives up leading while the others' do, and comes
-//! back by itself.
+//! Stalled disks: a leader whose syncs hang gives up leadership if the other disks work, and
+//! recovers by itself.
 
 use std::time::Duration;
 
@@ -138,7 +138,7 @@ async fn a_write_waits_for_the_disks_of_a_majority_that_follows() {
         async move { leads.propose(entry).await }
     });
     until("it leads no more, since nobody answers", || !leads.leadership().is_me).await;
-    // Longer than it takes to find out that nobody follows.
+    // Wait longer than the leader needs to find out whether any member follows it.
     tokio::time::sleep(Duration::from_millis(plan.settings(1).election_timeout_ms_max)).await;
     let seen = leads.leadership();
     assert!(!seen.is_me && !seen.cut_off && !written.is_finished(), "{seen:?}");
