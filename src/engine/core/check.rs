@@ -13,8 +13,8 @@ use crate::query::{Filter, Range, Select, Sort};
 use crate::refusal::Refusal;
 use crate::transaction::check_txn;
 
-/// Digits that a sequential put appends: enough for any 64-bit number, so that keys sort as numbers
-/// do.
+/// The number of digits that a sequential put appends: enough for any 64-bit number, so that keys
+/// sort as numbers do.
 pub(crate) const SEQUENTIAL_DIGITS: usize = 20;
 
 impl Command {

@@ -183,12 +183,13 @@ impl OpenSession {
 /// see it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SessionKind {
-    /// Only the principal that opened it, or an admin; any caller if it has no principal.
+    /// Only the principal that opened the session, or an admin, may act for it. Any caller may if
+    /// it has no principal.
     #[default]
     Own,
-    /// Any caller that may write all keys bound to the session.
+    /// Any caller that may write all keys bound to the session may act for it.
     Lease,
-    /// Only the connection that last attached with the session's password.
+    /// Only the connection that last attached with the session's password may act for it.
     Attached,
 }
 
@@ -358,12 +359,12 @@ pub struct SetEnd {
 /// When a key expires. Claims and keys with a session can't have their own expiry time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PutEnd {
-    /// Never: the put clears any earlier expiry time.
+    /// The key never expires: the put clears any earlier expiry time.
     #[default]
     Never,
     /// The key keeps its current expiry time, if it has one.
     Keep,
-    /// After this many milliseconds by the state's clock, at least 1.
+    /// The key expires after this many milliseconds by the state's clock, at least 1.
     AfterMs(u64),
 }
 

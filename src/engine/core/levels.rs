@@ -59,8 +59,8 @@ impl Step<'_> {
             self.state.level = level;
             self.digest.tag(TAG_LEVEL).number(u64::from(level));
             self.outcome.level = Some(level);
-            // Leave revision 0: clients of other protocols read it as "now", and would miss the
-            // first write.
+            // Advance past revision 0: clients of other protocols read it as "now", and would miss
+            // the first write.
             if level >= LEVEL_DOORS && self.state.keyspace.revision == 0 {
                 self.advance_revision(1);
             }
@@ -111,7 +111,8 @@ fn command_level(command: &Command) -> u32 {
         | Command::ForceRelease { .. }
         | Command::Proclaim { .. }
         | Command::RaiseLevel { .. }
-        // An older member decodes it as a level that it doesn't support, and reports that.
+        // An older member decodes `SetInstance` as a level that it doesn't support, and reports
+        // that.
         | Command::SetInstance { .. } => 0,
     }
 }

@@ -68,8 +68,8 @@ pub const USER_ROLES_MAX: usize = 64;
 pub const RULES_PER_ROLE_MAX: usize = 1000;
 /// Maximum number of sessions: about 1 GiB of state with a few keys each.
 pub const SESSIONS_MAX: usize = 1_000_000;
-/// The highest revision that `AdvanceRevision` may request. It leaves as many again for later
-/// changes.
+/// The highest revision that `AdvanceRevision` may request. It leaves as many revisions again for
+/// later changes.
 pub const REVISION_ADVANCE_MAX: u64 = 1 << 62;
 /// Maximum number of sessions in one renewal.
 pub const RENEWALS_MAX: usize = 100_000;

@@ -211,7 +211,7 @@ pub struct Event {
 }
 
 impl Event {
-    /// Put or delete.
+    /// Whether the event is a put or a deletion.
     pub fn kind(&self) -> EventKind {
         if self.version.is_deleted() { EventKind::Delete } else { EventKind::Put }
     }

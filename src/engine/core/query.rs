@@ -183,8 +183,8 @@ pub struct QueueSummary {
     pub waiting: u64,
 }
 
-/// Is this token a current owner? Answer: [`OwnerAnswer`]. Refused as [`Queue`] if the name is
-/// invalid.
+/// Checks whether this token is a current owner. Answer: [`OwnerAnswer`]. Refused as [`Queue`] if
+/// the name is invalid.
 #[derive(Clone, Debug)]
 pub struct Owner {
     /// Name of the queue.

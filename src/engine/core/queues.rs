@@ -38,7 +38,7 @@ pub(crate) struct Queue {
     frontier: Token,
     /// Keys other than its claims may exist under the name; see [`Self::is_mixed`].
     mixed: bool,
-    /// The permits, and how many semaphore claims there are.
+    /// The number of permits, and the number of semaphore claims.
     semaphores: Option<(u32, u64)>,
     /// The explicitly set permits, which override the number in the claims.
     set_permits: Option<u32>,

@@ -55,7 +55,8 @@ impl State {
     /// Checks that the caller may act for the sessions that the request names.
     pub(crate) fn admit_principal(&self, request: &Request) -> Result<(), Refusal> {
         let Some(Caller { principal, .. }) = &request.by else {
-            // No caller: the proposing member may not have known yet that rules are enforced.
+            // Refuse a client's request without a caller: the proposing member may not have known
+            // yet that rules are enforced.
             let rules = self.rules.revision;
             return if is_members_own(&request.command) { Ok(()) } else { Err(Refusal::RulesChanged { rules }) };
         };
@@ -105,7 +106,7 @@ impl State {
 fn is_members_own(command: &Command) -> bool {
     match command {
         Command::RaiseLevel { .. } | Command::SetInstance { .. } | Command::ChangeAccess(_) => true,
-        // The member withdraws an abandoned wait.
+        // A member sends this release itself, to withdraw an abandoned wait.
         Command::Release { which, .. } => matches!(which, Which::Attempt { .. }),
         _ => false,
     }

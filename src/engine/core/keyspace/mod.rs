@@ -236,8 +236,8 @@ impl Keyspace {
         self.history.excess(bytes_max, revisions_max)
     }
 
-    /// Returns the changes starting at `from`, oldest first. `before` includes the previous
-    /// versions.
+    /// Returns the changes starting at `from`, oldest first. If `before` is true, they include the
+    /// previous versions.
     pub fn changes(&self, from: Revision, before: bool) -> impl Iterator<Item = Result<Arc<Change>, Refusal>> + '_ {
         self.history.revisions_from(from).map(move |revision| {
             let events = revision.versions().iter().map(|version| self.event(version, before));

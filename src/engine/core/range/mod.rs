@@ -41,8 +41,9 @@ impl Budget {
     }
 }
 
-/// The level whose key lengths bound a query. Queries don't enter the log, and the page after a
-/// node with the longest key of level 3 starts at a longer one.
+/// Returns the level whose key length limit applies to queries. At level 3 it is level 4's, because
+/// the page after a node with the longest key starts at an even longer key. That is safe, since
+/// queries don't enter the log.
 fn query_level(state: &State) -> u32 {
     if state.level == LEVEL_TREE { LEVEL_LARGE_TREE } else { state.level }
 }
@@ -111,7 +112,7 @@ fn revision(keyspace: &Keyspace, requested: Revision) -> Result<Option<Revision>
     }
 }
 
-/// Answers a range of a transaction, after its check. It sees the revision that is being made.
+/// Answers a range of a transaction, after its check. It sees the transaction's earlier writes.
 ///
 /// Members keep the replies to writes, so an entry must give the same reply each time it is
 /// applied. That is why ties keep the order that feature levels 1 and 2 gave them.

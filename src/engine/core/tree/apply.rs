@@ -57,7 +57,8 @@ impl Step<'_> {
             self.put(&mut draft, &KeyWrite { key, value, session: stat.session, claim: false, anew });
         }
         self.commit(draft);
-        // Without a revision, a client couldn't tell whether a member has applied its write.
+        // Create a revision even if no key changed. Without one, a client couldn't tell whether a
+        // member has applied its write.
         self.advance_revision(revision);
         // Write the nodes' records last, because a deletion changes the parent's record.
         for Planned { key, node, written_by, restarts_end, acl_before, parent_acl } in nodes {

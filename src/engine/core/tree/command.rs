@@ -123,13 +123,13 @@ pub enum Lifetime {
     /// The node is never deleted automatically.
     #[default]
     Persistent,
-    /// When [`Tree::session`] ends. The node can't have children.
+    /// The node is deleted when [`Tree::session`] ends. It can't have children.
     Ephemeral,
-    /// [`crate::limits::CONTAINER_END_MS`] after its last child is deleted.
+    /// The node is deleted [`crate::limits::CONTAINER_END_MS`] after its last child.
     Container,
-    /// This many milliseconds after its last child is deleted.
+    /// The node is deleted this many milliseconds after its last child.
     ContainerMs(u64),
-    /// After this many milliseconds without children and without new data.
+    /// The node is deleted after this many milliseconds without children and without new data.
     TtlMs(u64),
 }
 

@@ -226,7 +226,8 @@ impl Overlay<'_> {
         })
     }
 
-    /// The parent of `/` is the root, since that path may be the prefix of a sequential node.
+    /// Returns the index of the path's parent in the plan. The parent of `/` is the root, since
+    /// that path may be the prefix of a sequential node.
     fn parent(&mut self, path: &[u8]) -> usize {
         self.place(key_of(before_last_slash(path).unwrap_or_default()))
     }

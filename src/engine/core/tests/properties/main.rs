@@ -1,4 +1,4 @@
-//! What holds for any log whatever.
+//! Properties that hold for every log.
 
 mod access;
 mod doors;
@@ -42,7 +42,7 @@ fn changes(state: &State) -> Vec<Arc<Change>> {
     state.read(&Changes { from, bytes_max: usize::MAX, before: true }).unwrap()
 }
 
-/// The two states answer every question alike.
+/// Asserts that the two states answer every query alike.
 fn assert_same_answers(one: &State, other: &State) {
     assert_eq!(stats(one), stats(other));
     assert_eq!(changes(one), changes(other));
@@ -70,7 +70,7 @@ fn assert_same_outcome(one: &Outcome, other: &Outcome) {
     assert_eq!(format!("{one:?}"), format!("{other:?}"));
 }
 
-/// A log of either level.
+/// Generates a log of feature level 1 or 2.
 fn logs(length: std::ops::Range<usize>) -> impl Strategy<Value = Vec<Entry>> {
     prop_oneof![generate::entries(length.clone()), doors::entries(length)]
 }
@@ -78,8 +78,8 @@ fn logs(length: std::ops::Range<usize>) -> impl Strategy<Value = Vec<Entry>> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// A snapshot that is written and read back at any point changes nothing: neither the state,
-    /// nor what comes later, nor the hash. And two replicas that apply the same have the same hash.
+    /// Writing and restoring a snapshot at any point changes neither the state, nor later outcomes,
+    /// nor the hash. Two replicas that apply the same entries have the same hash.
     #[test]
     fn a_restored_state_goes_on_as_the_original(entries in logs(1..40), cut in any::<prop::sample::Index>()) {
         let (before, after) = entries.split_at(cut.index(entries.len()));
@@ -121,8 +121,8 @@ proptest! {
         }
     }
 
-    /// A state whose replaced values are spilled answers as one that has them in memory, whenever
-    /// that is done, and goes on as that.
+    /// A state with spilled values gives the same answers and later outcomes as one that keeps them
+    /// in memory, whenever it spills.
     #[test]
     fn a_spilled_state_is_the_same(entries in logs(1..40), each in 1..6_usize, step in 1..4_usize) {
         let (mut original, mut spilled) = (State::default(), State::default());
@@ -180,7 +180,7 @@ proptest! {
         }
     }
 
-    /// A clone is a state of its own.
+    /// Applying entries to a state doesn't change its clones.
     #[test]
     fn applying_leaves_clones_alone(entries in logs(2..20)) {
         let (last, before) = entries.split_last().unwrap();
@@ -195,8 +195,8 @@ proptest! {
         prop_assert_eq!(clone.verify_invariants(), Ok(()));
     }
 
-    /// Records that were tampered with are refused, or make a state that keeps all invariants.
-    /// Never a panic.
+    /// Tampered records are either refused, or give a state that keeps all invariants. They never
+    /// cause a panic.
     #[test]
     fn damaged_records_are_refused(
         entries in logs(1..20),

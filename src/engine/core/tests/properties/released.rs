@@ -19,9 +19,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{doors, generate, level_3};
 
-/// Logs of each kind.
+/// The number of logs of each kind.
 const LOGS: usize = 192;
-/// One log of so many begins with more keys than one deletion may take.
+/// One in this many logs begins with more keys than one deletion may remove.
 const LARGE_EACH: usize = 48;
 
 fn put(key: Bytes, value: Bytes, session: Option<SessionId>, sequential: bool) -> Op {
@@ -44,8 +44,8 @@ fn text(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
 }
 
-/// What was refused by the first release, mostly: sizes and numbers around their limits, spans that
-/// are empty or meet, names with slashes at their ends.
+/// Generates commands that the first release mostly refused: sizes and numbers around their limits,
+/// spans that are empty or touch, names with slashes at their ends.
 fn refused() -> impl Strategy<Value = Command> {
     let keys = || prop::sample::select(&["a", "b", "c", "k/", "k/1"][..]).prop_map(text);
     let large = prop::sample::select(&[1 << 19, 1 << 20, (1 << 20) + 1, 3 << 19][..]);
@@ -95,7 +95,7 @@ fn refused_entries() -> impl Strategy<Value = Vec<Entry>> {
     })
 }
 
-/// Ten thousand keys and a few, half of them bound to a session; then they go, or not.
+/// Creates and deletes just over ten thousand keys. Then binds as many to a session, and closes it.
 fn many_keys() -> Vec<Entry> {
     let session = SessionId(1);
     let hundred = |bound| (0..100).map(|_| put(text("k/"), text("v"), bound, true)).collect();
@@ -182,7 +182,7 @@ fn reply(out: &mut String, reply: &Reply) {
     }
 }
 
-/// All that an entry gave, in a form that doesn't change with the names of types.
+/// Formats an entry's outcome in a form that doesn't depend on the names of types.
 fn outcome(out: &mut String, outcome: &Outcome) {
     for result in &outcome.replies {
         match result {
@@ -211,7 +211,7 @@ fn stats(out: &mut String, state: &State) {
     writeln!(out, "{bytes} {history_bytes} {hash} {level}").unwrap();
 }
 
-/// One line a log: its place, how much of it was refused, and a hash of everything that came of it,
+/// Formats one line per log: its index, how much of it was refused, and a hash of all its results,
 /// also after a snapshot.
 fn lines(logs: &[Vec<Entry>]) -> String {
     let mut lines = String::new();

@@ -82,7 +82,7 @@ fn range(map: &Map, range: &Range, reply: &OpReply, level: u32) {
             Sort::ModRevision => (version.mod_revision, Bytes::new()),
             Sort::Value => (0, version.value.clone()),
         };
-        // Stable: equal entries stay in the order of their keys.
+        // The sort is stable, so equal entries stay in key order.
         expected.sort_by_key(|version| std::cmp::Reverse(target(version)));
     }
     assert_eq!(answer.more, !range.count_only && expected.len() > range.limit);

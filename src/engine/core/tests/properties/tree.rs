@@ -160,7 +160,7 @@ impl Model {
 #[derive(Clone, Debug)]
 enum Input {
     Multi(Vec<TreeOp>),
-    /// Without the operations that would fail, since few long multis succeed by chance.
+    /// A multi without the operations that would fail, since few long multis succeed by chance.
     GoodMulti(Vec<TreeOp>),
     DeleteKeys {
         path: &'static str,
