@@ -69,7 +69,7 @@ pub struct Role {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct User {
-    /// A user's name, a certificate's, or a token's subject. Empty: anonymous clients.
+    /// The user's name, a certificate's name, or a token's subject. Empty for the anonymous user.
     pub name: String,
     /// Names of its roles.
     pub roles: Vec<String>,
@@ -106,7 +106,7 @@ pub struct WhoAmI {
 }
 
 impl Client {
-    /// Users, roles and tokens.
+    /// Returns the API for users, roles and tokens.
     pub fn access(&self) -> Access {
         Access { client: self.clone() }
     }
@@ -147,10 +147,10 @@ impl Access {
         Ok(self.client.call(self.client.read("may I"), request).await?.body.allowed)
     }
 
-    /// All users and roles.
+    /// Returns all users and roles.
     ///
     /// # Errors
-    /// Refusal `FORBIDDEN` to all but admins.
+    /// Refusal `FORBIDDEN` unless the caller is an admin.
     pub async fn show(&self) -> Result<AccessState> {
         let answer = self.client.call(self.client.read("users and roles"), v1::AccessShowRequest {}).await?.body;
         let user = |user: v1::AccessUser| User { name: user.name, roles: user.roles, has_password: user.has_password };

@@ -32,11 +32,11 @@ pub struct Backup {
     /// The state's revision. Unless the backup is stale, it includes every write that was
     /// acknowledged before the call.
     pub revision: Revision,
-    /// Keys in it, claims included.
+    /// The number of keys in the backup, claims included.
     pub keys: u64,
-    /// Sessions in it.
+    /// The number of sessions in the backup.
     pub sessions: u64,
-    /// Records in the parts so far.
+    /// The number of records received so far.
     pub records: u64,
     complete: bool,
 }
@@ -162,7 +162,7 @@ pub struct BackupSummary {
     pub taken_wall_ms: u64,
     /// Keys, claims included.
     pub keys: u64,
-    /// Sessions.
+    /// The number of sessions.
     pub sessions: u64,
     /// Number of locks and elections that have claims.
     pub locks: u64,

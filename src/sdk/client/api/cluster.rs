@@ -1,4 +1,4 @@
-//! The members, for operators.
+//! The cluster membership API, for operators.
 
 use ringfence_proto::v1;
 
@@ -12,14 +12,14 @@ use crate::{
     wire::UnaryRequest,
 };
 
-/// The members. From [`Client::cluster`].
+/// The cluster membership API. From [`Client::cluster`].
 #[derive(Clone, Debug)]
 pub struct Cluster {
     pub(super) client: Client,
 }
 
 impl Client {
-    /// The members.
+    /// Returns the cluster membership API.
     pub fn cluster(&self) -> Cluster {
         Cluster { client: self.clone() }
     }
@@ -57,7 +57,8 @@ impl Cluster {
         self.change(self.client.write("add learner", Safety::Once), request).await
     }
 
-    /// Makes a learner a voter, with `force` even if it lags far behind or doesn't answer.
+    /// Promotes a learner to a voter. With `force` it succeeds even if the learner lags far behind
+    /// or doesn't answer.
     ///
     /// # Errors
     /// Refusals `MEMBER_UNKNOWN`, `LEARNER_LAGS`.

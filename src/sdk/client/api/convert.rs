@@ -88,7 +88,8 @@ fn txn_result_at(answer: v1::TxnResponse, revision: Revision) -> Result<TxnResul
     Ok(TxnResult { revision, succeeded: answer.succeeded, results })
 }
 
-/// Results within a transaction needn't repeat its header.
+/// Converts one operation's result. It takes the transaction's revision, because results within a
+/// transaction needn't repeat the header.
 fn op_result(answer: v1::TxnOpResponse, revision: Revision) -> Result<OpResult> {
     use v1::txn_op_response::Op as Wire;
     match answer.op {

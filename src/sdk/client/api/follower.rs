@@ -30,10 +30,10 @@ use crate::{
 /// The task leaves a member that stays silent for a little over three times this long.
 const PROGRESS_MAX: Duration = Duration::from_secs(5);
 const PROGRESS_MIN: Duration = Duration::from_millis(100);
-/// How long a member may take to put the watch in place.
+/// How long a member may take to establish the watch.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
-/// Bytes of one revision that comes in parts. A server sends less: 40 MiB of keys, two values and
-/// 64 MiB of former versions.
+/// Maximum bytes of one revision that arrives in parts. A server sends less: 40 MiB of keys, two
+/// values and 64 MiB of previous versions.
 const REVISION_BYTES_MAX: usize = 128 << 20;
 
 /// An item, and the watch's position after it.
@@ -135,7 +135,8 @@ impl Follower {
         loop {
             let Some(address) = self.dispatcher.pick(Toward::Home, &self.tried) else {
                 self.tried.clear();
-                // An established watch waits for the trouble to pass.
+                // Fail only a watch that is still starting. An established watch waits until the
+                // TLS failure ends.
                 if let Some(error) = self.distrust.of_all()
                     && let Some(ready) = self.ready.take()
                 {
@@ -177,7 +178,7 @@ impl Follower {
         if matches!(self.position, Position::Snapshot(_)) {
             self.position = Position::Start;
         }
-        // The revision comes again from its first part on.
+        // Discard incomplete parts: the new stream resends the revision from its first part.
         let parts = Parts::default();
         #[cfg(madsim)]
         let parts = self.parts.kept_by_mistake().unwrap_or(parts);
@@ -272,7 +273,8 @@ impl Follower {
         }
     }
 
-    /// The position means nothing in another cluster, so the history up to `revision` is lost.
+    /// Checks whether the client has moved to another cluster. The position means nothing there, so
+    /// the history up to `revision` is lost.
     fn check_cluster(&mut self, revision: Revision) -> Result<(), StreamEnd> {
         let moves = self.dispatcher.moves();
         if self.moves.replace(moves).is_none_or(|before| before == moves) {
@@ -306,8 +308,8 @@ impl Follower {
     async fn snapshot(&mut self, part: v1::WatchSnapshot) -> Result<(), StreamEnd> {
         let first = match self.position {
             Position::Start => true,
-            // Another revision: the member began anew, since history was compacted away under the
-            // snapshot.
+            // A different revision means that the member restarted the snapshot, because its
+            // revision was compacted.
             Position::Snapshot(revision) => part.revision != revision,
             // The member also starts over if this watch was read too slowly.
             Position::From(_) if self.options.snapshot => true,
@@ -409,7 +411,7 @@ async fn ask_for_progress(signals: Arc<Signals>, requests: &mpsc::Sender<v1::Wat
     loop {
         signals.wants_progress.notified().await;
         let request = Some(v1::watch_request::Request::Progress(v1::WatchProgressRequest {}));
-        // The reader of the answers notices a broken stream.
+        // Ignore a failed send: the task that reads the answers notices a broken stream.
         let _ = requests.send(v1::WatchRequest { request }).await;
     }
 }

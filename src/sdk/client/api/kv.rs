@@ -37,7 +37,7 @@ impl Session {
 /// The key-value API. From [`Client::kv`], or, with exactly-once writes, from [`Session::kv`].
 /// Cheap to clone.
 ///
-/// Dropping a call's future stops waiting; a write that was sent may still be done.
+/// Dropping a call's future stops waiting; a write that was sent may still be applied.
 #[derive(Clone, Debug)]
 pub struct Kv {
     client: Client,
@@ -161,7 +161,7 @@ impl Kv {
         let plan = self.client.write("compact", Safety::Idempotent);
         match self.client.call(plan, v1::CompactRequest { revision }).await {
             Ok(answer) => Ok(answer.body.revision()),
-            // An earlier attempt of this call has done it.
+            // An earlier attempt of this call has already compacted the history.
             Err(Failure { error: Error::Compacted { compacted }, repeated: true }) if compacted >= revision => {
                 Ok(compacted)
             }

@@ -29,8 +29,8 @@ pub struct Locks {
 }
 
 impl Locks {
-    /// Owners, and waiters in order, at most `limit` of each (1 to 1000; 0 means 1000), and how
-    /// many there are in all.
+    /// Returns the lock's owners and waiters in order, at most `limit` of each (1 to 1000; 0 means
+    /// 1000), and their total numbers.
     ///
     /// # Errors
     /// As any read.

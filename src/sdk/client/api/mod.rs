@@ -2,7 +2,7 @@
 //!
 //! - Keys: [`Kv`] with its options and transactions, and the [`Watcher`], whose `follower` moves
 //!   from member to member.
-//! - Claims and sessions of anybody: [`Locks`], [`Sessions`].
+//! - Any client's claims and sessions: [`Locks`], [`Sessions`].
 //! - For operators: [`Cluster`], with [`Backup`], and [`Access`]: users, roles and rules.
 //!
 //! `convert` turns the protocol's messages into `types`.

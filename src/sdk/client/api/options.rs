@@ -98,7 +98,7 @@ impl GetOptions {
         Self::new(KeySelector::prefix(prefix))
     }
 
-    /// This key, and all above it; empty: all keys. Needs feature level 2.
+    /// Selects this key and all greater keys; an empty key selects all keys. Needs feature level 2.
     pub fn from_key(key: impl AsRef<[u8]>) -> Self {
         Self::new(KeySelector::from_key(key))
     }
@@ -121,13 +121,13 @@ impl GetOptions {
         self
     }
 
-    /// Only counts.
+    /// Returns only the number of keys.
     pub fn count_only(mut self) -> Self {
         self.count_only = true;
         self
     }
 
-    /// As of this revision.
+    /// Reads the keys as they were at this revision.
     pub fn at_revision(mut self, revision: Revision) -> Self {
         self.revision = revision;
         self
@@ -170,7 +170,8 @@ impl GetOptions {
     }
 
     /// Only keys that were created in these revisions: `100..`, `..=200`, `100..200`. The count
-    /// still includes the other keys. Not with [`GetOptions::children`]. Needs feature level 2.
+    /// still includes the other keys. It can't be combined with [`GetOptions::children`]. Needs
+    /// feature level 2.
     pub fn created_in(mut self, revisions: impl RangeBounds<Revision>) -> Self {
         self.created = Revisions::new(revisions);
         self
@@ -261,7 +262,7 @@ impl PutOptions {
         self
     }
 
-    /// The key must exist, and stays bound to the session that it is bound to. Not together with
+    /// Keeps the session of an existing key. The key must exist. It can't be combined with
     /// [`PutOptions::bind`]. Needs feature level 2.
     pub fn keep_session(mut self) -> Self {
         self.keep_session = true;
@@ -309,7 +310,8 @@ impl DeleteOptions {
         Self::new(KeySelector::prefix(prefix))
     }
 
-    /// This key, which isn't empty, and all above it; at most 10000. Needs feature level 2.
+    /// Selects this key, which must not be empty, and all greater keys; at most 10000. Needs
+    /// feature level 2.
     pub fn from_key(key: impl AsRef<[u8]>) -> Self {
         Self::new(KeySelector::from_key(key))
     }
@@ -365,7 +367,7 @@ impl WatchOptions {
         self
     }
 
-    /// First the present state, then its changes. Not together with
+    /// Delivers the current state first, then its changes. It can't be combined with
     /// [`WatchOptions::from_revision`].
     pub fn snapshot(mut self) -> Self {
         self.snapshot = true;

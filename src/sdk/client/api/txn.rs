@@ -41,19 +41,19 @@ impl Txn {
         self
     }
 
-    /// Adds the comparison that `token` is a current owner of the lock or the election `name`: the
-    /// fence.
+    /// Fences the transaction: adds the comparison that `token` currently owns the lock or election
+    /// `name`.
     pub fn when_holds(self, name: impl AsRef<[u8]>, token: Token) -> Self {
         self.when(Compare::holds(name, token))
     }
 
-    /// Adds an operation to be done if all comparisons hold.
+    /// Adds an operation that runs if all comparisons hold.
     pub fn then(mut self, op: Op) -> Self {
         self.then.push(op);
         self
     }
 
-    /// Adds an operation to be done if one comparison doesn't hold.
+    /// Adds an operation that runs if any comparison fails.
     pub fn otherwise(mut self, op: Op) -> Self {
         self.otherwise.push(op);
         self
@@ -140,17 +140,17 @@ impl Compare {
         CompareNumber { key: copy(key), what: Operand::Session }
     }
 
-    /// The key exists.
+    /// Holds if the key exists.
     pub fn exists(key: impl AsRef<[u8]>) -> Compare {
         Compare::version(key).greater_than(0)
     }
 
-    /// The key doesn't exist.
+    /// Holds if the key doesn't exist.
     pub fn absent(key: impl AsRef<[u8]>) -> Compare {
         Compare::version(key).equals(0)
     }
 
-    /// `token` is a current owner of the lock or the election `name`.
+    /// Holds if `token` currently owns the lock or election `name`.
     pub fn holds(name: impl AsRef<[u8]>, token: Token) -> Compare {
         Compare { select: KeySelector::key(name), relation: Relation::Equal, operand: Operand::Holds(token) }
     }
@@ -221,12 +221,12 @@ impl CompareValue {
         self.with(Relation::NotEqual, value)
     }
 
-    /// The value is less, byte by byte.
+    /// Holds if the key's value is less than `value`, compared byte by byte.
     pub fn less_than(self, value: impl AsRef<[u8]>) -> Compare {
         self.with(Relation::Less, value)
     }
 
-    /// The value is greater, byte by byte.
+    /// Holds if the key's value is greater than `value`, compared byte by byte.
     pub fn greater_than(self, value: impl AsRef<[u8]>) -> Compare {
         self.with(Relation::Greater, value)
     }

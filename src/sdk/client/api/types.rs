@@ -96,13 +96,13 @@ impl Claim {
 pub struct LockDescription {
     /// The revision it was read at.
     pub revision: Revision,
-    /// Oldest first, as many as were asked for; empty if the lock is free.
+    /// The owners, oldest first, up to the requested limit; empty if the lock is free.
     pub owners: Vec<Claim>,
-    /// How many own it in all.
+    /// The total number of owners.
     pub owning: u64,
-    /// In the order in which they will be granted, as many as were asked for.
+    /// The waiters in the order in which they will be granted, up to the requested limit.
     pub waiters: Vec<Claim>,
-    /// How many wait in all.
+    /// The total number of waiters.
     pub waiting: u64,
     /// The number of permits that was [set](crate::Locks::set_permits) for the name.
     pub permits: Option<u32>,
@@ -116,9 +116,9 @@ pub struct LockSummary {
     pub name: Bytes,
     /// The oldest owner.
     pub owner: Claim,
-    /// How many owners.
+    /// The number of owners.
     pub owners: u64,
-    /// How many wait.
+    /// The number of waiters.
     pub waiting: u64,
 }
 
@@ -148,7 +148,7 @@ pub struct Validation {
 pub struct LeaderView {
     /// The revision it was read at.
     pub revision: Revision,
-    /// `None`: nobody leads now.
+    /// The leader's claim, or `None` if there is no leader now.
     pub leader: Option<Claim>,
     /// Candidates that wait behind the leader.
     pub waiting: u64,
@@ -212,7 +212,7 @@ pub struct PutResult {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct DeleteResult {
-    /// The revision after it. Deleting nothing makes none.
+    /// The revision after the deletion. A deletion of no keys creates no revision.
     pub revision: Revision,
     /// How many keys were deleted.
     pub deleted: u64,
@@ -224,11 +224,11 @@ pub struct DeleteResult {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct TxnResult {
-    /// The revision after it.
+    /// The revision after the transaction.
     pub revision: Revision,
     /// True if all comparisons held and `then` ran; false if `otherwise` ran.
     pub succeeded: bool,
-    /// One for each operation done, in order.
+    /// One result for each operation that ran, in order.
     pub results: Vec<OpResult>,
 }
 
@@ -252,9 +252,9 @@ pub enum OpResult {
 pub struct History {
     /// The revision it was read at.
     pub revision: Revision,
-    /// Newest first.
+    /// The versions, newest first.
     pub versions: Vec<KeyVersion>,
-    /// There are older ones than the limit allowed.
+    /// Whether the limit left out older versions.
     pub more: bool,
     /// Versions below this revision were compacted away.
     pub compacted: Revision,
@@ -288,15 +288,15 @@ pub enum EventKind {
 pub enum WatchItem {
     /// A part of the present state.
     Snapshot {
-        /// The first part: forget whatever came before. Parts start over if the connection broke
-        /// amid a snapshot.
+        /// Whether this is the first part. If so, discard all earlier items: a snapshot starts over
+        /// if the connection breaks during it.
         first: bool,
-        /// The last part.
+        /// Whether this is the last part.
         complete: bool,
         /// The revision of the state; the same for all its parts. Events follow from the next one
         /// on.
         revision: Revision,
-        /// In order of their keys.
+        /// The entries of this part, in key order.
         kvs: Vec<KeyValue>,
     },
     /// All events of one or several whole revisions, oldest first.
@@ -323,7 +323,7 @@ pub struct Member {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Members {
-    /// The cluster's random number.
+    /// The cluster's id.
     pub cluster_id: u64,
     /// The member that answered.
     pub answered_by: u64,
@@ -337,7 +337,7 @@ pub struct Members {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct ClusterStatus {
-    /// The cluster's random number.
+    /// The cluster's id.
     pub cluster_id: u64,
     /// The member that answered.
     pub answered_by: u64,
@@ -384,9 +384,9 @@ pub struct MemberStatus {
     pub compacted_revision: Revision,
     /// Keys, claims included.
     pub keys: u64,
-    /// Sessions.
+    /// The number of sessions.
     pub sessions: u64,
-    /// Locks and elections that somebody claims.
+    /// The number of locks and elections that have claims.
     pub queues: u64,
     /// Bytes of keys and values, all versions.
     pub state_bytes: u64,
@@ -402,8 +402,8 @@ pub struct MemberStatus {
     /// Its disk is stalled, or recently was. The member doesn't stand for election, and doesn't
     /// lead during the stall.
     pub disk_stalled: bool,
-    /// Why it doesn't take part yet, in a sentence: the cluster isn't founded, or the member lost
-    /// its disk and is sent everything first.
+    /// A sentence that says why the member doesn't take part yet: the cluster isn't founded, or the
+    /// member lost its disk and must first receive all data.
     pub waits_for: Option<String>,
     /// The server's version.
     pub version: String,
@@ -424,7 +424,7 @@ pub struct MemberStatus {
     pub state_memory_bytes: u64,
     /// This member's limit for `state_memory_bytes`; 0 if it reports none.
     pub state_bytes_limit: u64,
-    /// The least of all members' limits, beyond which keys are refused; 0: none is known.
+    /// The lowest of all members' limits, beyond which new keys are refused; 0 if none is known.
     pub state_bytes_max: u64,
     /// The member whose limit that is.
     pub state_bytes_max_of: Option<u64>,

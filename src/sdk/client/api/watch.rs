@@ -30,8 +30,8 @@ use crate::{
 const ITEMS_WAITING_MAX: usize = 16;
 
 /// A stream of changes that resumes by itself over lost connections and members, with no event lost
-/// or doubled. From [`Client::watch`](crate::Client::watch). Also a [`futures::Stream`]. Dropping
-/// it ends the watch.
+/// or duplicated. From [`Client::watch`](crate::Client::watch). Also a [`futures::Stream`].
+/// Dropping it ends the watch.
 ///
 /// Each watch has a stream of its own on a connection shared by many; one that isn't read holds up
 /// only itself.

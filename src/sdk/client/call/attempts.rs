@@ -101,7 +101,8 @@ impl Dispatcher {
                     let header = body.header().copied();
                     match self.heard(&address, header).await {
                         Ok(_) => return Ok(Answer { body, sent }),
-                        // Another cluster applied the write, and the client may move there later.
+                        // Report an unknown outcome: another cluster applied the write, and the
+                        // client may move there later.
                         Err(trouble) if plan.safety == Safety::Once => Verdict::Unknown(trouble),
                         Err(trouble) => Verdict::NotDone(trouble),
                     }
@@ -200,7 +201,8 @@ impl<'a> Attempts<'a> {
             self.tried.clear();
             next = self.dispatcher.pick(self.plan.toward, &self.tried);
         }
-        // The deadline would cut a late attempt short, and turn "surely not done" into "unknown".
+        // Start no attempt just before the deadline, which would cut it short and turn "certainly
+        // not applied" into "unknown".
         let reserve = if self.unknown { Duration::ZERO } else { self.plan.reserve(self.begun) };
         if Instant::now() + reserve >= self.plan.deadline {
             return None;

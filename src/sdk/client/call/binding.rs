@@ -11,7 +11,7 @@ use ringfence_proto::v1;
 struct Identity {
     /// A hash of the name.
     name: u64,
-    /// 0 from old members, and from members that haven't applied it yet.
+    /// The instance id; 0 from old members, and from members that haven't applied it yet.
     instance: u64,
 }
 

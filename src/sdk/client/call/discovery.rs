@@ -28,7 +28,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 const HEDGE_DELAY: Duration = Duration::from_millis(200);
 /// A member that stays silent for this long doesn't keep the client from moving.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
-/// No member is replaced within this time of its last answer.
+/// The client assumes that a member isn't replaced within this time of its last answer.
 const IDENTITY_AGE_MAX: Duration = Duration::from_secs(1);
 
 impl Dispatcher {

@@ -91,7 +91,7 @@ impl Dispatcher {
         self.router.lock().failed(address, Instant::now());
     }
 
-    /// The member has answered within this time.
+    /// Whether the member has answered within this time.
     pub(super) fn answered_within(&self, address: &Address, time: Duration) -> bool {
         self.router.lock().answered_within(address, time, Instant::now())
     }
@@ -112,7 +112,7 @@ impl Dispatcher {
         self.router.lock().is_foreign(address)
     }
 
-    /// A member of the client's cluster has been at this address.
+    /// Whether a member of the client's cluster has ever answered at this address.
     pub(super) fn was_own(&self, address: &Address) -> bool {
         self.router.lock().was_own(address)
     }

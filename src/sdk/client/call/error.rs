@@ -11,8 +11,8 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// No member could be reached in time, or none of them knows a leader. The request was surely
-    /// not done: try again later.
+    /// No member could be reached in time, or none of them knows a leader. The request certainly
+    /// wasn't applied: try again later.
     #[error("the cluster is not available, try again later: {message}")]
     Unavailable {
         /// The last failure.
@@ -47,7 +47,7 @@ pub enum Error {
     /// A read got no answer in time, or a wait ended while others held the lock, and its claim was
     /// withdrawn.
     ///
-    /// Nothing was changed for good: try again, with more time.
+    /// Nothing was changed permanently: try again, with more time.
     #[error("out of time, try again or allow more: {message}")]
     Timeout {
         /// Describes the operation that timed out.
@@ -122,7 +122,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The same call may well succeed later without any change, and repeating it does no harm.
+    /// Whether the same call may succeed later without any change, and is safe to repeat.
     pub fn is_transient(&self) -> bool {
         matches!(self, Error::Unavailable { .. } | Error::Timeout { .. } | Error::LockHeld { .. })
     }

@@ -16,7 +16,7 @@ use crate::wire::Address;
 
 /// The interval between health checks of one member.
 const PERIOD: Duration = Duration::from_secs(4);
-/// A member that takes longer is out of touch.
+/// The timeout of a health check. A member that takes longer counts as out of touch.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 
 impl Dispatcher {
@@ -28,7 +28,7 @@ impl Dispatcher {
             if self.in_touch(address).await {
                 continue;
             }
-            // All at once, so that dead members don't add up their timeouts.
+            // Ask all members at once, so that the timeouts of dead members don't add up.
             let ask = |other: Address| async move { self.in_touch(&other).await.then_some(other) };
             let others = self.addresses().into_iter().filter(|other| other != address);
             let mut answers: FuturesUnordered<_> = others.map(ask).collect();

@@ -11,7 +11,8 @@ use super::{router::Toward, verdict::Subject};
 /// one time.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 const ATTEMPT_MAX: Duration = Duration::from_secs(4);
-/// A shorter call would mistake a healthy cluster for an outage.
+/// The minimum time that a call gets for an answer. With less, it would mistake a healthy cluster
+/// for an outage.
 const ANSWER_TIME_MIN: Duration = Duration::from_secs(2);
 /// Upper bound of [`Plan::reserve`].
 const RESERVE_MAX: Duration = Duration::from_millis(250);
@@ -25,7 +26,7 @@ pub(crate) enum Safety {
     /// Overwriting a value doesn't qualify: an abandoned attempt may arrive late and undo a later
     /// write.
     Idempotent,
-    /// A write that must not be repeated unless it surely wasn't done.
+    /// A write that may be repeated only if it certainly wasn't applied.
     Once,
 }
 

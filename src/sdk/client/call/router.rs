@@ -86,7 +86,7 @@ impl Router {
         next.map(|node| node.address.clone())
     }
 
-    /// The member answered with a header that shows its cluster.
+    /// Records that the member answered, and which cluster its header shows.
     pub(crate) fn answered_from(&mut self, address: &Address, origin: Origin, now: Instant) {
         let Some(node) = self.node(address) else { return };
         node.foreign = origin.is_foreign();
@@ -102,7 +102,7 @@ impl Router {
         self.nodes.iter().any(|node| node.was_own && node.address == *address)
     }
 
-    /// The client has moved to another cluster, whose terms start anew.
+    /// Forgets the leader and the term after a move to another cluster, whose terms are unrelated.
     pub(crate) fn forget_cluster(&mut self) {
         (self.leader, self.term) = (None, 0);
         for node in &mut self.nodes {
@@ -124,12 +124,12 @@ impl Router {
         }
     }
 
-    /// The member has answered within this time, and not failed after that.
+    /// Whether the member has answered within this time, and hasn't failed since.
     pub(crate) fn answered_within(&self, address: &Address, time: Duration, now: Instant) -> bool {
         self.nodes.iter().any(|node| node.address == *address && node.heard.is_some_and(|heard| heard + time > now))
     }
 
-    /// The member could not be reached, or didn't answer in time.
+    /// Records that the member couldn't be reached, or didn't answer in time.
     pub(crate) fn failed(&mut self, address: &Address, now: Instant) {
         if let Some(node) = self.node(address) {
             let rest = (REST_MIN * 2u32.saturating_pow(node.failures.min(16))).min(REST_MAX);
@@ -152,7 +152,7 @@ impl Router {
         }
     }
 
-    /// A member says that it knows no leader.
+    /// Records that a member knows no leader.
     pub(crate) fn no_leader(&mut self) {
         self.leader = None;
     }

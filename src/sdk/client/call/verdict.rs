@@ -25,7 +25,7 @@ pub(crate) enum Verdict {
     NotDone(Trouble),
     /// Possibly applied.
     Unknown(Trouble),
-    /// Answered. Repeating changes nothing.
+    /// The member gave a final answer. A retry would change nothing.
     Final(Error),
 }
 

@@ -153,7 +153,8 @@ impl Settings {
     }
 }
 
-/// The client reads files again to notice renewals. It can read a pipe or standard input only once.
+/// Whether the path is a pipe or standard input. The client can read those only once, whereas it
+/// rereads files to notice renewals.
 fn is_stream(path: &Path) -> bool {
     path == Path::new("-") || std::fs::metadata(path).is_ok_and(|kind| !kind.is_file() && !kind.is_dir())
 }

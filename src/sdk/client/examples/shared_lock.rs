@@ -14,7 +14,7 @@ const NAME: &str = "examples/shared";
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let client = Client::connect(shared::endpoints()).await?;
-    // One session for all: each acquisition makes a claim of its own all the same.
+    // All readers share one session. Each acquisition still makes its own claim.
     let session = client.open_session(SessionOptions::new().owner("shared_lock")).await?;
     let reader = || client.lock(NAME).shared().session(&session);
 

@@ -20,7 +20,8 @@ use crate::{
     session::{CleanupGuard, FirstClaims, Session},
 };
 
-/// A member can't make a claim in less time, so it would report a free lock as contended.
+/// A wait with less time left than this counts as out of time. A member can't make a claim faster,
+/// so it would report a free lock as contended.
 const QUEUE_TIME_MIN: Duration = Duration::from_millis(5);
 
 /// A lock request with the session that claims it.
@@ -163,8 +164,8 @@ impl Claimant {
         Ok(self.queue_wait().granted(ask).await?.claims)
     }
 
-    /// Notes that the attempt with this number is sent, and returns the number. Because of it, a
-    /// member that withdraws an abandoned attempt can't hit a later one.
+    /// Records that the attempt with this number is sent, and returns the number. The number keeps
+    /// a member that withdraws an abandoned attempt from withdrawing a later one.
     fn attempt(&self, number: u64) -> u64 {
         self.repeated.store(number > 1, Ordering::Relaxed);
         number

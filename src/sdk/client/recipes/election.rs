@@ -104,7 +104,7 @@ impl Observer {
     /// The next view. Cancel safe. `None` only after an error.
     ///
     /// # Errors
-    /// Refusals; the stream is over then. Unavailability is waited out.
+    /// A refusal, which ends the stream. The observer waits out outages.
     pub async fn next(&mut self) -> Option<Result<LeaderView>> {
         self.views.recv().await
     }

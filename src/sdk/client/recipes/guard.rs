@@ -78,9 +78,9 @@ impl LockGuard {
         &self.session
     }
 
-    /// The lock is surely still held, if clocks run as assumed: the session is valid, `max_hold`
-    /// hasn't passed, and no release by force was noticed. Such a release is noticed only while a
-    /// task awaits [`LockGuard::lost`]. Sends no request.
+    /// Whether the lock is certainly still held, if clocks run as assumed: the session is valid,
+    /// `max_hold` hasn't passed, and no release by force was noticed. Such a release is noticed
+    /// only while a task awaits [`LockGuard::lost`]. Sends no request.
     pub fn is_valid(&self) -> bool {
         !self.remaining().is_zero()
     }
@@ -134,15 +134,15 @@ impl LockGuard {
         }
     }
 
-    /// Releases the lock, and closes the session if it was opened for this lock. If the cluster
-    /// can't be told now, or the future is dropped, it is told in the background, after any
+    /// Releases the lock, and closes the session if it was opened for this lock. If the cluster is
+    /// unreachable, or the future is dropped, the client retries in the background through any
     /// outage.
     ///
     /// # Errors
-    /// [`Error::NotHeld`] or [`Error::SessionLost`] if it was lost before: work done under it since
-    /// may have met another owner. After [`Loss::HeldTooLong`] the lock is released all the same.
-    /// [`Error::Unavailable`], [`Error::Unknown`] or [`Error::Timeout`] if the cluster could not be
-    /// told.
+    /// [`Error::NotHeld`] or [`Error::SessionLost`] if it was lost before: work done since then may
+    /// have overlapped with another owner's. After [`Loss::HeldTooLong`] the lock is released all
+    /// the same. [`Error::Unavailable`], [`Error::Unknown`] or [`Error::Timeout`] if the cluster
+    /// could not be reached.
     pub async fn release(mut self) -> Result<()> {
         let lost = self.lost_already();
         if self.revoked.load(Ordering::Relaxed) || !self.session.is_valid() {
@@ -200,7 +200,7 @@ impl LockGuard {
             return Err(error);
         }
         match repeated {
-            // An earlier attempt of this call has done it.
+            // An earlier attempt of this call has already released the lock.
             true => Ok(()),
             false => Err(error),
         }

@@ -318,8 +318,8 @@ async fn stand_for_ever(shared: &Shared) -> Error {
     }
 }
 
-/// One session: opens it, waits, leads, loses. Dropping the future closes the session in the
-/// background.
+/// Campaigns with one session: opens it, waits, and leads until leadership is lost. Dropping the
+/// future closes the session in the background.
 async fn stand_once(shared: &Shared) -> Result<()> {
     let client = &shared.client;
     let session = client.open_session(shared.options.clone()).await?;
@@ -355,8 +355,8 @@ pub struct LatchChanges {
 }
 
 impl LatchChanges {
-    /// The next state that differs from the one given before; the present one first. Cancel safe.
-    /// `None` after [`LatchState::Closed`].
+    /// Returns the current state first, and then each state that differs from the last one
+    /// returned. Returns `None` after [`LatchState::Closed`]. Cancel safe.
     pub async fn next(&mut self) -> Option<LatchState> {
         if matches!(self.last, Some(LatchState::Closed { .. })) {
             return None;

@@ -35,7 +35,8 @@ const MARK_SUFFIX: &[u8] = b"~once";
 /// `DONE` must not be longer than `RUNNING`, because the mark must never grow.
 const RUNNING: &str = "running";
 const DONE: &str = "done";
-/// A week covers clocks, time zones and machines that differ by days.
+/// The default time for which the cluster remembers a run. A week covers clocks, time zones and
+/// machines that differ by days.
 const KEEP: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// The limit for a session's description.
 const OWNER_BYTES_MAX: usize = 256;
@@ -218,7 +219,7 @@ impl OnceRun {
         self.memory.leave();
         let mut answer = insist(&self.session, &self.written(DONE)).await;
         if matches!(answer, Err(Error::SessionLost { .. })) && self.session.is_valid() {
-            // Somebody closed the session of the mark, and the mark went with it.
+            // Another client closed the mark's session, which deleted the mark.
             self.memory = self.once.remember(&self.session).await?;
             self.memory.leave();
             answer = insist(&self.session, &self.written(DONE)).await;

@@ -29,7 +29,7 @@ const GRACE: Duration = Duration::from_millis(500);
 const BOUND_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// A claim that was seen waiting this recently shows that others hold the lock.
 const CONTENTION_AGE_MAX: Duration = Duration::from_secs(2);
-/// Calls open at a time for one wait.
+/// Maximum number of concurrent open calls for one wait.
 const OPEN_MAX: usize = 3;
 
 /// A waiter: its session, its claim and its deadline.

@@ -49,7 +49,8 @@ impl LockRequest {
         Ok(())
     }
 
-    /// A single lock uses the calls that every version knows.
+    /// Whether the request needs the calls for sets. A single lock uses the calls that every
+    /// version knows.
     pub(super) fn is_set(&self) -> bool {
         self.locks.len() != 1
     }

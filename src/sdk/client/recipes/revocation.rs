@@ -20,7 +20,8 @@ pub(crate) async fn revoked(client: &Client, claim: &Claim) {
         let options = WatchOptions::key(&claim.key).from_revision(from).no_put();
         let last = match client.watch(options).await {
             Ok(mut watcher) => {
-                // The compacted history may have contained the deletion.
+                // Check ownership again, because the compacted history may have contained the
+                // deletion.
                 let owns = match from > claim.token + 1 {
                     true => client.locks().validate(&claim.name, claim.token).await.map(|answer| answer.owner),
                     false => Ok(true),

@@ -24,7 +24,7 @@ use crate::{
     wire::UnaryRequest,
 };
 
-/// The time of one attempt with its retries. A flush waits for the first.
+/// The timeout of one attempt, including its retries. A flush waits for the first attempt.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(60);
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(200);
 /// How long cleanups outlive their client, so that those for a cluster that is gone don't pile up.

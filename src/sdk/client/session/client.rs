@@ -238,7 +238,7 @@ impl Client {
     }
 
     pub(super) fn order(&self, order: RenewerOrder) {
-        // It fails only if the runtime of the renewer is gone; then leases run out.
+        // Sending fails only if the renewer's runtime is gone. The leases then run out.
         let _ = self.shared.orders.send(order);
     }
 }

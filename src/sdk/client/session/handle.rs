@@ -23,7 +23,8 @@ use crate::{
     wire::millis,
 };
 
-/// Half of the replies that the cluster remembers for a session.
+/// Maximum number of writes in flight: half of the replies that the cluster remembers for a
+/// session.
 const WRITES_UNDER_WAY_MAX: usize = 32;
 
 /// How to open a session.
@@ -40,7 +41,8 @@ impl Default for SessionOptions {
 }
 
 impl SessionOptions {
-    /// TTL 10 s, owner: this program and its process id.
+    /// Creates the default options: a TTL of 10 s, and this program and its process id as the
+    /// owner.
     pub fn new() -> Self {
         Self::default()
     }
@@ -68,7 +70,8 @@ impl SessionOptions {
 /// clone is dropped it is closed in the background (call [`Session::close`] to be sure before the
 /// program ends).
 ///
-/// It counts its own lease: see [`Session::remaining`]. A session that is over here stays over.
+/// It counts its own lease: see [`Session::remaining`]. Once the client considers a session over,
+/// it stays over.
 #[derive(Clone, Debug)]
 pub struct Session {
     inner: Arc<Inner>,
@@ -127,7 +130,8 @@ impl Client {
     }
 }
 
-/// A session that may have been opened is of no use to the caller, which can simply try again.
+/// Converts a failure to open a session. A session that may have been opened is of no use to the
+/// caller, which can simply try again.
 pub(super) fn not_opened(failure: Failure) -> Error {
     match failure.error {
         Error::Unknown { message } => Error::Unavailable { message },
@@ -160,7 +164,7 @@ impl Session {
         self.inner.lease.remaining()
     }
 
-    /// [`Session::remaining`] isn't zero.
+    /// Whether [`Session::remaining`] is above zero.
     pub fn is_valid(&self) -> bool {
         !self.remaining().is_zero()
     }
@@ -320,7 +324,7 @@ fn default_owner() -> String {
     format!("{name} (process {}){}", std::process::id(), *HOST)
 }
 
-/// In simulation nothing may depend on the process.
+/// Returns a fixed owner, because in simulation nothing may depend on the process.
 #[cfg(madsim)]
 fn default_owner() -> String {
     "simulated".to_owned()

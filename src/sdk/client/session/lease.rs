@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use crate::call::{Moment, SessionId};
 
 const DRIFT_ALLOWANCE_MIN: Duration = Duration::from_millis(5);
-/// A longer limit could overflow the clocks.
+/// The longest limit on renewals. A longer one could overflow the clocks.
 const LIMIT_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// How a session, a lock or a leadership ended.
@@ -28,7 +28,7 @@ pub enum Loss {
     Lapsed,
     /// The cluster said that the session is over.
     Expired,
-    /// It was closed or released here.
+    /// This client closed the session or released the claim.
     Closed,
     /// The claim is gone in the cluster: released by force, or with its session.
     Revoked,
@@ -137,7 +137,7 @@ impl Lease {
         left
     }
 
-    /// How it ended, if it has.
+    /// Returns how the lease ended, if it has.
     pub(crate) fn over(&self) -> Option<Loss> {
         self.remaining();
         self.state.lock().over
@@ -170,7 +170,7 @@ impl Lease {
         first
     }
 
-    /// Waits until it is over. Cancel safe.
+    /// Waits until the lease is over. Cancel safe.
     pub(crate) async fn lost(&self) -> Loss {
         loop {
             let ended = self.ended.notified();

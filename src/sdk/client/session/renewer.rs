@@ -29,7 +29,7 @@ use crate::{
     wire::Address,
 };
 
-/// The protocol's limit.
+/// The protocol's limit for sessions in one renewal message.
 const SESSIONS_PER_MESSAGE_MAX: usize = 1000;
 /// Bounds of a renewal's timeout, which is a third of the smallest TTL in the message.
 const ANSWER_TIME_MIN: Duration = Duration::from_millis(150);
@@ -346,7 +346,7 @@ impl Renewer {
     fn drop_lost(&mut self) {
         let cleanups = self.cleanups.clone();
         self.leases.retain(|id, entry| {
-            // Its work may still run, so the session must expire by itself.
+            // Don't close the session: its work may still run, so it must expire by itself.
             if entry.lease.until_limit() == Some(Duration::ZERO) {
                 return false;
             }

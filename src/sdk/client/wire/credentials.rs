@@ -67,7 +67,7 @@ impl Credentials {
 }
 
 impl fmt::Debug for Credentials {
-    /// Without the token.
+    /// Formats the credentials without the token.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials").field("file", &self.file).finish_non_exhaustive()
     }

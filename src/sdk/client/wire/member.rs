@@ -65,7 +65,7 @@ pub(crate) struct LongCall {
 }
 
 impl Member {
-    /// Must be called within the runtime.
+    /// Creates the connections to a member. Must be called within the runtime.
     pub(super) fn new(address: Address, dialer: Dialer) -> Self {
         let short = connect(&dialer, &address, SHORT_WINDOW_BYTES);
         Self {

@@ -22,7 +22,7 @@ impl Pool {
         Address::parse(endpoint, self.dialer.scheme())
     }
 
-    /// Must be called within the runtime.
+    /// Returns the connections to the member at this address. Must be called within the runtime.
     pub(crate) fn member(&self, address: &Address) -> Arc<Member> {
         let mut members = self.members.lock();
         if let Some(member) = members.get(address) {

@@ -56,7 +56,7 @@ impl Dialer {
     }
 }
 
-/// Goes with a request, and tells the member when nobody waits for its answer any more.
+/// Accompanies a request, and tells the member when the caller stops waiting for the answer.
 pub(crate) struct Caller(Line);
 
 impl Caller {

@@ -204,7 +204,7 @@ async fn a_member_that_is_down_does_not_hide_the_answers_of_the_others() {
             node.faults(call, std::iter::repeat_n(no_leader(), 1000));
         }
     }
-    // The second round asks the member that is down last, since it rests.
+    // The second round asks the member that is down last, since the router is avoiding it.
     let pause = Duration::from_millis(1);
     let policy = RetryPolicy { attempts_max: 6, pause_min: pause, pause_max: pause };
     let client = builder(&nodes).retry(policy).build().unwrap();

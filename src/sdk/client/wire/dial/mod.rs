@@ -48,7 +48,7 @@ pub(crate) struct Dialer {
 }
 
 impl Dialer {
-    /// The error says what is wrong with the options for TLS.
+    /// Creates a dialer. The error says what is wrong with the TLS options.
     pub(crate) fn new(
         connect_timeout: Duration,
         tls: Option<TlsOptions>,
@@ -125,12 +125,12 @@ where
     call(Caller).await
 }
 
-/// No connection could be made for the request.
+/// Whether no connection could be made for the request.
 pub(super) fn is_unconnected(status: &Status) -> bool {
     sources(status).any(|error| error.is::<tonic::ConnectError>())
 }
 
-/// TLS kept the connection from being made.
+/// Whether a TLS failure prevented the connection.
 pub(crate) fn is_untrusted(status: &Status) -> bool {
     let failure = sources(status).find_map(|error| error.downcast_ref());
     matches!(failure, Some(ConnectFailure::Untrusted(_)))

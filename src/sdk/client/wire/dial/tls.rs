@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use ringfence_tls::{Connector, Group, Source};
 
-/// Settings of TLS: with them a client makes no other connections. See
+/// TLS settings. A client that has them makes only TLS connections. See
 /// [`ClientBuilder::tls`](crate::ClientBuilder::tls).
 ///
 /// The client checks the files again when it connects, so they can be renewed while it runs. It

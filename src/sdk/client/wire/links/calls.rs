@@ -241,7 +241,7 @@ impl CallStream {
     }
 }
 
-/// A call that was made, until it is answered. Dropping it before cancels the call.
+/// A call that waits for its answer. Dropping it cancels the call.
 struct PendingCall {
     stream: Arc<CallStream>,
     id: u64,
@@ -250,7 +250,7 @@ struct PendingCall {
 }
 
 impl PendingCall {
-    /// The stream gives the call its id.
+    /// Queues a call on the stream, which assigns its id.
     fn new(stream: Arc<CallStream>, call: PipelinedCall) -> Self {
         let (sender, reply) = oneshot::channel();
         let id = {

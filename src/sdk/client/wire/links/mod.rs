@@ -29,8 +29,8 @@ pub(crate) type OpenWatch = (mpsc::Sender<WatchRequest>, Answers<WatchResponse>)
 /// Maximum number of calls that wait for a lock or an election on the link. It is half of the
 /// member's limit, to leave room for other calls.
 const WAITS_MAX: usize = 1000;
-/// A watch that isn't read must not hold up others, so each has a link of its own, and there are
-/// few.
+/// Maximum number of watches on links. Each has its own link, because a watch that isn't read must
+/// not hold up others.
 const WATCHES_MAX: usize = 2;
 
 /// How long a member may take to say whether it has links. Some proxies never answer an unknown
@@ -110,7 +110,7 @@ async fn open(port: Option<Port>, kind: Kind) -> Result<Option<Box<dyn Wire>>, S
     }
 }
 
-/// The request never left: no connection could be made, or it broke before.
+/// Whether the request was never sent: no connection could be made, or it broke earlier.
 pub(crate) fn is_unsent(status: &Status) -> bool {
     let unreachable = |error: &DialError| matches!(error, DialError::Unreachable { .. });
     dial::is_unconnected(status)
