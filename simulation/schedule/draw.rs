@@ -150,6 +150,9 @@ impl Schedule {
         if matches!(profile, Profile::ZooKeeper | Profile::Redis | Profile::Sets) {
             schedule.dying_leaders(&mut faults);
         }
+        if profile == Profile::Sets {
+            schedule.lost_requeues(&mut faults);
+        }
         for family in Family::AT_RANDOM {
             schedule.family(family, &mut faults);
         }
@@ -208,6 +211,13 @@ impl Schedule {
             let down_ms = Ms(chance.log_uniform(100, 3000));
             faults.push((When::At(at), Fault::Kill { whom: Whom::Leader, kept: chance.kept(), down_ms }));
         }
+    }
+
+    /// Loses messages between servers for a third of the run, so that some requeues have an unknown
+    /// outcome. Dying leaders alone rarely strike during one.
+    fn lost_requeues(&self, faults: &mut Vec<(When, Fault)>) {
+        let at = Chance::new(self.seed, "lost requeues").between(0, self.millis() / 2);
+        faults.push((When::At(at), Fault::Lost { of: Of::Raft, permille: 100, ms: Ms(self.millis() / 3) }));
     }
 
     /// Draws the faults of one family, if the seed enables it.
