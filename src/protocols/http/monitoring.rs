@@ -129,7 +129,7 @@ fn text(status: &MemberStatus, lags: &BTreeMap<u64, u64>, others: &[MemberStatus
     }
     text.family("follower_lag_entries", "gauge", "On the leader, how many entries of its log another member lacks.");
     for (id, lag) in lags {
-        text.sample("follower_lag_entries", &[("member", &id.to_string())], lag);
+        text.sample("follower_lag_entries", &[("member", &id.to_string())], *lag);
     }
     text.family("member_reachable", "gauge", "On the leader, 1 for another member that answers it, else 0.");
     for other in others {

@@ -125,7 +125,7 @@ impl Metrics {
         for ([saga, step, undo], (_, outcomes)) in attempts.clone() {
             outcomes
                 .iter()
-                .for_each(|(outcome, count)| text.sample(name, &[saga, step, undo, ("outcome", outcome)], count));
+                .for_each(|(outcome, count)| text.sample(name, &[saga, step, undo, ("outcome", outcome)], *count));
         }
         let name = "saga_attempt_duration_seconds";
         text.family(name, "histogram", "The duration of those attempts.");
