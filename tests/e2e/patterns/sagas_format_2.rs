@@ -45,7 +45,7 @@ fn events(run: &Value) -> String {
 
 async fn post(shop: &Shop, path: &str, body: &str) -> (u16, Value) {
     let request = format!("POST /v1/signals/{NAME}/{path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-    let answer = http::exchange(&shop.world.node(1).client_address().to_string(), request.as_bytes()).await.unwrap();
+    let answer = http::exchange(shop.world.node(1).client_address(), request.as_bytes()).await.unwrap();
     (answer.code, serde_json::from_str(&answer.body).unwrap())
 }
 
@@ -257,7 +257,7 @@ async fn stuck_runs_are_visible_everywhere_and_obey_together() {
     }
     serves(&admin, "/metrics", r#"ringfence_saga_runs_stuck{saga="shop/order",cause="failing"} 3"#).await;
     serves(&admin, "/metrics", r#"ringfence_saga_runs_stuck{saga="shop/order",cause="input"} 1"#).await;
-    serves(&shop.world.node(1).client_address().to_string(), "/v1/overview", "4 runs of shop/order are stuck").await;
+    serves(shop.world.node(1).client_address(), "/v1/overview", "4 runs of shop/order are stuck").await;
 
     assert_eq!(shop.cli.objects(&["saga", "undo", NAME, "--stuck", "--dry-run"]).await.len(), 4);
     shop.cli.text(&["saga", "skip", NAME, "a", "--reason=by hand"]).await;
