@@ -58,7 +58,7 @@ pub enum Note {
     Passed { per_second: u32 },
     /// The number of calls that have passed the limit in this process since the faults ended.
     FinalRate { passed: u64 },
-    /// A caller of `once` learned that the run has succeeded: by its own work, or before.
+    /// A caller of `once` learned that its own work, or an earlier caller's, has succeeded.
     OnceDone { run: String, is_own: bool },
     /// Reports whether the run that began after the faults has succeeded.
     FinalOnce { is_done: bool },

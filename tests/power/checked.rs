@@ -1,4 +1,4 @@
-//! `ringfenced check` must say of an image what a server then finds.
+//! `ringfenced check` must predict how a server starts on a disk image after a power cut.
 
 use std::path::Path;
 

@@ -44,10 +44,10 @@ struct Ice {
 }
 
 impl Machine {
-    /// Starts a machine in the network namespace of this file, or else in the caller's.
+    /// Starts a machine in the network namespace at `network`, or else in the caller's.
     ///
     /// # Errors
-    /// If there is no such network, or no thread.
+    /// If the namespace doesn't exist, or the thread can't be started.
     pub fn start(name: &str, network: Option<&Path>) -> io::Result<Self> {
         let network = network.map(File::open).transpose()?;
         let (end, ended) = oneshot::channel();

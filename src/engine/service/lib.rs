@@ -6,7 +6,8 @@
 //!
 //! **Layers.** Each imports only those below it.
 //!
-//! | files | job | |---|---|
+//! | files | job |
+//! |---|---|
 //! | [`streams`], `access`, [`members`] | watches, held locks, users and members, for one caller |
 //! | `attached` | ordered writes and renewals for sessions that belong to a connection |
 //! | `connections`, `session_pool`, `fresh_clock` | logins, request numbers and time, for Redis |

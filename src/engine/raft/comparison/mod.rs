@@ -4,7 +4,8 @@
 //! could therefore give different answers for ever. So each member asks all others for their
 //! state's hash at an index that both have applied.
 //!
-//! | This member differs from | It then | |---|---|
+//! | This member differs from | It then |
+//! |---|---|
 //! | a majority of voters that agree | neither serves nor votes, also after a restart |
 //! | the leader, without such a majority | refuses fresh reads, and keeps voting |
 //!

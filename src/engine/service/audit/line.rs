@@ -25,7 +25,7 @@ struct Line<'a> {
     trace: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     lock: Option<&'a str>,
-    /// In its place where the name is no text.
+    /// Replaces `lock` if the name isn't valid UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     lock_base64: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -39,7 +39,7 @@ impl Service {
     }
 }
 
-/// As [`Service::await_successor`], on a member that has applied the leader's grant.
+/// As [`Service::await_successor`], once this member has applied the grant of `token`.
 pub(crate) async fn successor(
     service: &Service,
     name: Bytes,

@@ -109,7 +109,7 @@ pub fn scan(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
             _ => return Err(SYNTAX),
         }
     }
-    // A filter by type touches each key.
+    // A filter by type must read each key, so its pages stay small.
     let count = if wanted_type.is_some() { SCAN_KEYS_MIN } else { count.clamp(SCAN_KEYS_MIN, 10_000) };
     let mut page = BTreeSet::new();
     overlay.list(pattern, |name| {

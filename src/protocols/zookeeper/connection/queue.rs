@@ -30,7 +30,7 @@ pub enum Stage {
     Read(Request),
     /// A long read that has taken its copy of the state and runs on another thread.
     Reading,
-    /// A write that waits for its group.
+    /// A write that waits to be proposed with the next batch.
     Write(Request),
     /// A write in flight.
     Sent(Form),

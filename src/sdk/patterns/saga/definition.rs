@@ -17,7 +17,7 @@ use super::{
 };
 use crate::error::Result;
 
-/// A step or an undo over JSON. It fails at once if the data doesn't fit the application's type.
+/// Runs a step or an undo on raw JSON. Fails at once if that doesn't fit the application's type.
 type Call<C> = Box<dyn Fn(Arc<C>, Step, &RawValue) -> serde_json::Result<Attempt> + Send + Sync>;
 
 /// A step that waits has neither.
