@@ -102,6 +102,12 @@ impl Draft {
                 compare.push(Compare::new(key.clone(), Relation::Equal, Target::End(*end_ms)));
             }
         }
+        // Otherwise two jobs could both find no key with a prefix, and both create one.
+        let is_listed = Target::CreateRevision(self.seen.listed_at + 1);
+        compare.extend(self.seen.lists.iter().map(|prefix| Compare {
+            span: Span::Prefix(prefix.clone()),
+            ..Compare::new(Bytes::new(), Relation::Less, is_listed.clone())
+        }));
         let then = match self.ops.len() {
             ..=TXN_OPS_MAX => self.ops.clone(),
             _ => {

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the caller's right to a key is checked before the job learns anything about it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ringfence_core::{
@@ -71,7 +71,9 @@ pub struct Surroundings<'a> {
 pub struct Seen {
     pub keys: Versions,
     /// The prefixes of the keys that it listed.
-    pub lists: Vec<Bytes>,
+    pub lists: BTreeSet<Bytes>,
+    /// The revision at which it listed them.
+    pub listed_at: Revision,
     pub clock: bool,
 }
 
@@ -260,11 +262,13 @@ impl<'a> Overlay<'a> {
         Ok(self.around.state.key_ref(&key_of(self.database, name)).map(|found| found.create_revision))
     }
 
-    /// Visits the names that match a pattern. The job doesn't conflict with their changes.
+    /// Visits the names that match a pattern. The job conflicts with new keys under the pattern's
+    /// prefix, but not with other changes there.
     pub fn list(&mut self, pattern: &[u8], mut visit: impl FnMut(&[u8]) -> usize) -> Result<(), Error> {
         let (prefix, skipped) = (key_of(self.database, glob::prefix(pattern)?), key_of(self.database, b"").len());
         self.require(Need::Read(Span::Prefix(prefix.clone())))?;
-        self.seen.lists.push(prefix.clone());
+        self.seen.lists.insert(prefix.clone());
+        self.seen.listed_at = self.around.state.read(&Stats).map_or(0, |stats| stats.revision);
         let (state, own) = (self.around.state, &self.changes.keys);
         let stored = state.keys_in(&Span::Prefix(prefix.clone())).map(|found| found.key);
         let written = own.iter().filter(|(key, slot)| key.starts_with(&prefix) && slot.value.is_some());

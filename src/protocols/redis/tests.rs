@@ -136,6 +136,24 @@ fn a_draft_fails_if_any_of_its_keys_or_ends_has_changed() {
 }
 
 #[test]
+fn a_write_after_a_listing_conflicts_with_a_new_key_under_its_prefix() {
+    for (listing, change, takes_effect) in [
+        ("keys lock:*", "set lock:other v", false),
+        ("scan 0 match lock:*", "set lock:other v", false),
+        ("dbsize", "set elsewhere v", false),
+        ("keys lock:*", "set elsewhere v", true),
+        ("keys lock:*", "pexpire lock:old 5000", true),
+    ] {
+        let mut alone = Alone::new();
+        alone.ask("set lock:old v");
+        let draft = alone.draft(transaction([step(listing), step("set lock:own v")]), Budget::untimed());
+        alone.ask(change);
+        let Ok(ringfence_core::Reply::Txn(reply)) = alone.apply(Command::Txn(draft.transaction())) else { panic!() };
+        assert_eq!(took_effect(&reply), takes_effect, "{listing}, then {change}");
+    }
+}
+
+#[test]
 fn only_a_command_that_depends_on_the_clock_waits_for_it() {
     let mut alone = Alone::new();
     alone.ask("set k a px 5000");
