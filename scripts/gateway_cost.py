@@ -102,7 +102,9 @@ def measure(stack: ExitStack, folder: Path) -> None:
     start(stack, member, "ringfenced", "--dev", f"--data-dir={folder}/data", *listen)
 
     def start_nginx(name: str, port: int, action: str) -> int:
-        (folder / name).write_text(NGINX.format(name=name, service=service, port=port, action=action))
+        (folder / name).write_text(
+            NGINX.format(name=name, service=service, port=port, action=action)
+        )
         return start(stack, port, "nginx", "-p", str(folder), "-c", name)
 
     start_nginx("service", service, "return 200 ok;")
