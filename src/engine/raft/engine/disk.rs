@@ -6,7 +6,7 @@
 //! - The marker's batch is durable in the database.
 //! - If the database's last batch is the marker's, its digest is the marker's too.
 //! - A database with an id has a marker, and a marker's id is in the database.
-//! - A former version's [tail](super::tail) stays until the database and the marker have durably
+//! - A former version's [tail] stays until the database and the marker have durably
 //!   replaced it.
 
 use std::{
