@@ -21,7 +21,7 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 # Long, so that a slow machine fails nothing.
 PATIENCE_S = 600
-PORTS = [str(first + node) for first in (7601, 7611, 7621, 7631) for node in range(3)]
+PORTS = [str(first + node) for first in (7601, 7611, 7621, 7631, 7641) for node in range(3)]
 PATH_START = r"""(?<![\w.~}/*])(?<!\w")"""
 # The page's commands are meant for root. None may reach this machine's files or another host.
 OUTSIDE = re.compile(PATH_START + r"/(?!dev/(?:null|stdin)|bin/sh|CN=)\w+|\bsudo\b|example\.\w+")
