@@ -65,8 +65,11 @@ begin_beside() {
     beside_log=$target/$2
     shift 2
     say "==> $beside_title: begun beside the next steps"
-    setsid "$@" >"$beside_log" 2>&1 &
+    # Not `setsid`: Linux shares the processors equally between sessions, whatever `nice` says.
+    set -m
+    "$@" </dev/null >"$beside_log" 2>&1 &
     beside=$!
+    set +m
     trap 'kill -TERM -- "-$beside" 2>/dev/null' EXIT
 }
 
