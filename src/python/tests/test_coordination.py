@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import time
 
 import pytest
 
@@ -108,7 +109,9 @@ def test_a_leader_yields_only_after_its_block(client, name, pool):
         with term:
             try:
                 pool.submit(better)
-                term.sleep()
+                # `term.sleep()` could raise first, and the interruption would then end the cleanup.
+                while True:
+                    time.sleep(0.01)
             finally:
                 threading.Event().wait(0.2)
                 events.append(election.leader().value)
