@@ -26,7 +26,7 @@ pub const REVOKED: &str = "it was released by force, or its session ended";
 /// Before a leader asks for its successor again after a refusal, as during an upgrade.
 const SUCCESSOR_PAUSE: Duration = Duration::from_secs(5);
 
-/// What the package knows of the work that a hold protects.
+/// The state of the work that a hold protects, as the package reports it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Work {
     /// None runs, so a close or an exit releases at once.
