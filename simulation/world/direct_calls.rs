@@ -3,7 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use madsim::{rand::random, runtime::NodeHandle, time::sleep};
-use ringfence_core::levels::LEVEL_DOORS;
+use ringfence_core::levels::LEVEL_ETCD;
 use ringfence_probes::messages::pass;
 use ringfence_server::server::Server;
 use ringfence_service::Service;
@@ -64,7 +64,7 @@ impl World {
         if let Some(machinery) = inner.servers.get_mut(&id) {
             machinery.node = Some(server.node().clone());
             machinery.replica = Some(server.replica().clone());
-            let is_new_enough = level >= LEVEL_DOORS && machinery.setup == Setup::Member;
+            let is_new_enough = level >= LEVEL_ETCD && machinery.setup == Setup::Member;
             machinery.service = is_new_enough.then(|| server.service().clone());
         }
     }

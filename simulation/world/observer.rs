@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Weak};
 
 use ringfence_core::{
     Grant, KeyVersion, Outcome, Refusal, Reply, SessionId, State,
-    levels::LEVEL_DOORS,
+    levels::LEVEL_ETCD,
     query::{Memory, Session, Stats, StatsAnswer},
 };
 use ringfence_probes::{
@@ -148,7 +148,7 @@ fn entry(outcome: &Outcome, effects: Effects) -> Entry {
         Reply::RevisionAdvanced { revision } => Some(*revision),
         Reply::Tree(reply) => Some(reply.revision),
         // Raising the level creates revision 1, if that doesn't exist yet.
-        Reply::LevelRaised { level: LEVEL_DOORS.. } => Some(1),
+        Reply::LevelRaised { level: LEVEL_ETCD.. } => Some(1),
         _ => None,
     });
     let needed = outcome.replies.iter().filter_map(|reply| match reply {

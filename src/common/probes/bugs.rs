@@ -236,6 +236,21 @@ pub fn on(bug: Bug) -> bool {
     SWITCHED_ON.get() == Some(bug)
 }
 
+/// Plants a mistake in one line: `plant!(Name => return Ok(()))` runs the code after the arrow
+/// while that [`Bug`] is enabled, and `plant!(Name if condition => …)` adds a condition.
+/// `plant!(Name)` is true while the mistake is enabled.
+#[macro_export]
+macro_rules! plant {
+    ($bug:ident) => {
+        $crate::on($crate::Bug::$bug)
+    };
+    ($bug:ident $(if $condition:expr)? => $mistake:expr) => {
+        if $crate::on($crate::Bug::$bug) $(&& $condition)? {
+            $mistake;
+        }
+    };
+}
+
 /// Enables one mistake on this thread, or none.
 pub fn switch(bug: Option<Bug>) {
     SWITCHED_ON.set(bug);

@@ -16,7 +16,7 @@ mod access;
 pub mod backup;
 pub mod backup_etcd;
 mod command;
-pub mod inlets;
+pub mod fuzzing;
 mod record;
 pub mod records;
 mod refusal;
@@ -127,3 +127,7 @@ mod level_2_samples;
 mod samples;
 #[cfg(test)]
 mod tests;
+
+// Names from earlier releases.
+#[doc(hidden)]
+pub use fuzzing as inlets;

@@ -18,7 +18,7 @@ use std::ops::Bound;
 
 use crate::command::{Revision, SessionKind};
 use crate::hash::Digest;
-use crate::levels::{LEVEL_DOORS, LEVEL_LARGE_TREE, LEVEL_TREE};
+use crate::levels::{LEVEL_ETCD, LEVEL_LARGE_TREE, LEVEL_TREE};
 use crate::limits::{self, KEY_BYTES_MAX};
 use crate::outcome::Reply;
 use crate::restore::REVISION_MAX;
@@ -66,7 +66,7 @@ impl State {
         let needs_tree = self.nodes.iter().next().is_some()
             || self.ends.len() > 0
             || replies.any(|(_, first)| matches!(*first.result, Ok(Reply::Tree(_))));
-        self.level.min(if needs_tree { LEVEL_TREE } else { LEVEL_DOORS })
+        self.level.min(if needs_tree { LEVEL_TREE } else { LEVEL_ETCD })
     }
 
     /// Returns a new cluster's first state, with a revision `jump` above this backup's.

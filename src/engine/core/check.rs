@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::command::{Claim, Command, Mode, OpenSession, SessionId, SessionKind, Span, Which};
-use crate::levels::LEVEL_DOORS;
+use crate::levels::LEVEL_ETCD;
 use crate::limits::{
     self, CLAIM_VALUE_BYTES_MAX, KEY_BYTES_MAX, NAME_BYTES_MAX, OWNER_BYTES_MAX, PASSWORD_HASH_BYTES_MAX, PERMITS_MAX,
     PRINCIPAL_BYTES_MAX, RANGE_ENTRIES_MAX, REASON_BYTES_MAX, RENEWALS_MAX, REVISION_ADVANCE_MAX, SUFFIX_BYTES_MAX,
@@ -151,7 +151,7 @@ pub(crate) fn check_name(name: &[u8], level: u32) -> Result<(), Refusal> {
         Err(_) => refuse("it is not UTF-8"),
         Ok("") => refuse("it is empty"),
         Ok(text) if text.chars().any(char::is_control) => refuse("it has control characters"),
-        Ok(text) if level < LEVEL_DOORS && (text.starts_with('/') || text.ends_with('/')) => {
+        Ok(text) if level < LEVEL_ETCD && (text.starts_with('/') || text.ends_with('/')) => {
             refuse("it begins or ends with /")
         }
         Ok(_) => Ok(()),
@@ -185,7 +185,7 @@ pub(crate) fn check_span(span: &Span, level: u32) -> Result<(), Refusal> {
         Span::Between { start, end } => {
             let (longer, shorter) = if start.len() > end.len() { (start, end) } else { (end, start) };
             check_length(longer).and_then(|()| check_length(shorter))?;
-            if level < LEVEL_DOORS && start >= end {
+            if level < LEVEL_ETCD && start >= end {
                 return Err(Refusal::InvalidRange("its end is not above its start".to_owned()));
             }
             Ok(())

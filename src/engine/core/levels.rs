@@ -24,7 +24,11 @@ use crate::tree::command::{Lifetime, Tree, TreeOp};
 pub const LEVEL_NEWEST: u32 = 4;
 
 /// The level of nested transactions, claims by transaction, attached sessions, users and roles.
-pub const LEVEL_DOORS: u32 = 2;
+pub const LEVEL_ETCD: u32 = 2;
+
+/// The name of [`LEVEL_ETCD`] in earlier releases.
+#[doc(hidden)]
+pub const LEVEL_DOORS: u32 = LEVEL_ETCD;
 
 /// The level that adds the [tree](crate::tree) and keys that expire.
 pub const LEVEL_TREE: u32 = 3;
@@ -61,7 +65,7 @@ impl Step<'_> {
             self.outcome.level = Some(level);
             // Advance past revision 0: clients of other protocols read it as "now", and would miss
             // the first write.
-            if level >= LEVEL_DOORS && self.state.keyspace.revision == 0 {
+            if level >= LEVEL_ETCD && self.state.keyspace.revision == 0 {
                 self.advance_revision(1);
             }
         }
@@ -88,7 +92,7 @@ impl Request {
 }
 
 fn doors_if(is_needed: bool) -> u32 {
-    if is_needed { LEVEL_DOORS } else { 0 }
+    if is_needed { LEVEL_ETCD } else { 0 }
 }
 
 fn command_level(command: &Command) -> u32 {
@@ -102,7 +106,7 @@ fn command_level(command: &Command) -> u32 {
         Command::AdvanceRevision { .. }
         | Command::AttachSession { .. }
         | Command::SetPermits { .. }
-        | Command::ChangeAccess(_) => LEVEL_DOORS,
+        | Command::ChangeAccess(_) => LEVEL_ETCD,
         Command::Compact { .. }
         | Command::RenewSessions { .. }
         | Command::CloseSession { .. }
@@ -145,6 +149,6 @@ fn op_level(op: &Op) -> u32 {
             let is_open_ended = matches!(select, Select::Span(Span::From(_)));
             doors_if(*whole || *sort != Sort::Key || *filter != Filter::default() || is_open_ended)
         }
-        Op::Txn(inner) => txn_level(inner).max(LEVEL_DOORS),
+        Op::Txn(inner) => txn_level(inner).max(LEVEL_ETCD),
     }
 }

@@ -2,7 +2,7 @@
 //! changed only by a [level](crate::levels). Where a level changed a limit, the constant holds the
 //! old value, and [`at`] returns the value at each level.
 
-use crate::levels::{LEVEL_DOORS, LEVEL_LARGE_TREE, LEVEL_NEWEST};
+use crate::levels::{LEVEL_ETCD, LEVEL_LARGE_TREE, LEVEL_NEWEST};
 
 /// Maximum bytes of a key. Keys are paths and names; long ones would make every index deep and
 /// every error unreadable.
@@ -151,7 +151,7 @@ pub const fn at(level: u32) -> LevelLimits {
         acl_id_bytes_max: usize::MAX,
         ephemerals_max: SESSION_KEYS_MAX,
     };
-    if level >= LEVEL_DOORS {
+    if level >= LEVEL_ETCD {
         // Match etcd's limits.
         limits.value_bytes_max = 3 << 19;
         limits.ttl_ms_max = 9_000_000_000_000;

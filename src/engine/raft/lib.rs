@@ -18,11 +18,11 @@ mod errors;
 mod failure;
 mod founding;
 pub mod free_space;
+#[cfg(not(madsim))]
+pub mod fuzzing;
 mod growth;
 mod handle;
 mod identity;
-#[cfg(not(madsim))]
-pub mod inlets;
 mod log_store;
 mod network;
 mod newcomer;
@@ -58,3 +58,8 @@ pub use snapshots::Snapshots;
 
 #[cfg(all(test, not(madsim)))]
 mod tests;
+
+// Names from earlier releases.
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub use fuzzing as inlets;

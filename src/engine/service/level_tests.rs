@@ -1,7 +1,7 @@
 //! A request that needs a newer feature level than the cluster has is refused before the log, since
 //! older members would stop at it.
 
-use ringfence_core::{Command, Entry, Op, Put, Refusal, Reply, Txn, levels::LEVEL_DOORS};
+use ringfence_core::{Command, Entry, Op, Put, Refusal, Reply, Txn, levels::LEVEL_ETCD};
 
 use crate::{
     Service, ServiceError,
@@ -13,7 +13,7 @@ use crate::{
 async fn behind() -> (World, Service) {
     let world = world(ME, 100);
     let service = service_in(&world, None);
-    raise(&world, LEVEL_DOORS - 1);
+    raise(&world, LEVEL_ETCD - 1);
     (world, service)
 }
 
@@ -31,11 +31,11 @@ fn nested() -> Command {
 async fn a_request_above_the_feature_level_never_enters_the_log() {
     let (world, service) = behind().await;
     let entries = world.fake.batches().len();
-    let refusal = Refusal::LevelTooLow { needed: LEVEL_DOORS, level: LEVEL_DOORS - 1 };
+    let refusal = Refusal::LevelTooLow { needed: LEVEL_ETCD, level: LEVEL_ETCD - 1 };
     assert_eq!(service.write(nested(), None).await, Err(ServiceError::Refused(refusal)));
     assert_eq!(world.fake.batches().len(), entries);
 
-    raise(&world, LEVEL_DOORS);
+    raise(&world, LEVEL_ETCD);
     assert!(matches!(service.write(nested(), None).await, Ok(Reply::Txn(_))));
 }
 
@@ -48,7 +48,7 @@ async fn a_member_that_is_behind_asks_for_the_level_before_it_refuses() {
         tokio::task::yield_now().await;
     }
     assert!(!write.is_finished(), "nobody has told it yet which level the cluster has");
-    raise(&world, LEVEL_DOORS);
+    raise(&world, LEVEL_ETCD);
     world.fake.lead(ME);
     assert!(matches!(write.await.unwrap(), Ok(Reply::Txn(_))));
 }

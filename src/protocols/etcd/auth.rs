@@ -13,9 +13,9 @@ use ringfence_service::{Freshness, Service, ServiceError, Standing};
 use tonic::{Code, Request, Response, Status};
 
 use crate::{
-    Door,
-    door::header,
+    Frontend,
     errors::{self, Known, own, status},
+    frontend::header,
     kv::{as_prefix, span},
     proto::{
         authpb::{Permission, permission::Type},
@@ -30,12 +30,12 @@ const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
 
 /// etcd's `Auth` service.
 pub struct Auth {
-    door: Door,
+    frontend: Frontend,
 }
 
 impl Auth {
-    pub fn new(door: Door) -> Self {
-        Self { door }
+    pub fn new(frontend: Frontend) -> Self {
+        Self { frontend }
     }
 }
 
@@ -158,7 +158,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthEnableRequest>,
     ) -> Result<Response<pb::AuthEnableResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let root = user(&look(&service).await?.0, ROOT).map_err(|_| errors::ROOT_USER_MISSING)?;
         if !root.roles.iter().any(|role| role == ROOT) {
             return Err(errors::ROOT_ROLE_MISSING.into());
@@ -171,7 +171,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthDisableRequest>,
     ) -> Result<Response<pb::AuthDisableResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let header = change(&service, |_| Ok(AccessChange::Enforce(false))).await?;
         Ok(Response::new(pb::AuthDisableResponse { header }))
     }
@@ -180,7 +180,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthStatusRequest>,
     ) -> Result<Response<pb::AuthStatusResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         service.taking_part().await.map_err(status)?;
         let revision = service.look(&Access).map_or(0, |(access, _)| access.revision);
         // etcd's auth revision starts at 1.
@@ -193,7 +193,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthenticateRequest>,
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         if !service.enforces_rules().await.map_err(login_status)? {
             return Err(errors::AUTH_OFF.into());
         }
@@ -206,7 +206,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserAddRequest>,
     ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let pb::AuthUserAddRequest { name, password, options, .. } = request.into_inner();
         if name.is_empty() {
             return Err(errors::USER_EMPTY.into());
@@ -228,7 +228,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserGetRequest>,
     ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
-        let (service, name) = (self.door.service(&request)?, request.into_inner().name);
+        let (service, name) = (self.frontend.service(&request)?, request.into_inner().name);
         let (access, header) = look_at_own(&service, |standing| standing.principal == name).await?;
         Ok(Response::new(pb::AuthUserGetResponse { header, roles: user(&access, &name)?.roles }))
     }
@@ -237,7 +237,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserListRequest>,
     ) -> Result<Response<pb::AuthUserListResponse>, Status> {
-        let (access, header) = look(&self.door.service(&request)?).await?;
+        let (access, header) = look(&self.frontend.service(&request)?).await?;
         let users = access.users.iter().map(|user| user.name.clone()).collect();
         Ok(Response::new(pb::AuthUserListResponse { header, users }))
     }
@@ -246,7 +246,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserDeleteRequest>,
     ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let name = request.into_inner().name;
         let header = change(&service, |access| {
             spare_root(access, &name)?;
@@ -259,7 +259,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let pb::AuthUserChangePasswordRequest { name, password, .. } = request.into_inner();
         let password = service.password_record(password).await.map_err(status)?;
         let header = change(&service, |access| {
@@ -272,7 +272,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
     ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let pb::AuthUserGrantRoleRequest { user: name, role: granted } = request.into_inner();
         // In etcd the root role always exists, so create it on demand.
         if granted == ROOT && role(&look(&service).await?.0, ROOT).is_err() {
@@ -294,7 +294,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
     ) -> Result<Response<pb::AuthUserRevokeRoleResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let pb::AuthUserRevokeRoleRequest { name, role: revoked } = request.into_inner();
         let header = change(&service, |access| {
             let mut user = user(access, &name)?;
@@ -312,7 +312,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleAddRequest>,
     ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let name = request.into_inner().name;
         if name.is_empty() {
             return Err(errors::ROLE_EMPTY.into());
@@ -328,7 +328,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleGetRequest>,
     ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
-        let (service, name) = (self.door.service(&request)?, request.into_inner().role);
+        let (service, name) = (self.frontend.service(&request)?, request.into_inner().role);
         let (access, header) = look_at_own(&service, |standing| standing.roles.contains(&name)).await?;
         let mut perm: Vec<Permission> = role(&access, &name)?.rules.iter().filter_map(permission).collect();
         perm.sort_by(|one, other| (&one.key, &one.range_end).cmp(&(&other.key, &other.range_end)));
@@ -345,7 +345,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleListRequest>,
     ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
-        let (access, header) = look(&self.door.service(&request)?).await?;
+        let (access, header) = look(&self.frontend.service(&request)?).await?;
         let roles = access.roles.iter().map(|role| role.name.clone()).collect();
         Ok(Response::new(pb::AuthRoleListResponse { header, roles }))
     }
@@ -354,7 +354,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleDeleteRequest>,
     ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let name = request.into_inner().role;
         let header = change(&service, |access| {
             spare_root(access, &name)?;
@@ -367,7 +367,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
     ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let pb::AuthRoleGrantPermissionRequest { name, perm } = request.into_inner();
         let granted = rule(perm.ok_or(errors::PERMISSION_NOT_GIVEN)?)?;
         let header = change(&service, |access| {
@@ -384,7 +384,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
     ) -> Result<Response<pb::AuthRoleRevokePermissionResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let pb::AuthRoleRevokePermissionRequest { role: name, key, range_end } = request.into_inner();
         let revoked = |rule: &Rule| {
             permission(rule).is_some_and(|permission| (&permission.key, &permission.range_end) == (&key, &range_end))

@@ -5,30 +5,30 @@ use ringfence_service::{Freshness, Service};
 use tonic::{Code, Request, Response, Status};
 
 use crate::{
-    Door, Identity,
-    door::header,
+    Frontend, Identity,
     errors::{self, own, status, unserved},
+    frontend::header,
     proto::etcdserverpb::{self as pb, cluster_server},
 };
 
 /// etcd's `Cluster` service.
 pub struct Cluster {
-    door: Door,
+    frontend: Frontend,
 }
 
 impl Cluster {
-    pub fn new(door: Door) -> Self {
-        Self { door }
+    pub fn new(frontend: Frontend) -> Self {
+        Self { frontend }
     }
 
     fn members(&self) -> Vec<pb::Member> {
-        self.door.members.all().into_iter().map(|member| self.member(member)).collect()
+        self.frontend.members.all().into_iter().map(|member| self.member(member)).collect()
     }
 
     /// Converts a member to etcd's form. Clients that sync their endpoints use these URLs from then
     /// on.
     fn member(&self, member: Member) -> pb::Member {
-        let Identity { client_tls, peer_tls, .. } = *self.door.identity;
+        let Identity { client_tls, peer_tls, .. } = *self.frontend.identity;
         let url = |tls, address| vec![format!("{}://{address}", if tls { "https" } else { "http" })];
         pb::Member {
             id: member.id,
@@ -40,15 +40,15 @@ impl Cluster {
     }
 
     async fn change(&self, service: &Service, change: Admin) -> Result<Vec<pb::Member>, Status> {
-        administer(&self.door, service, change).await?;
+        administer(&self.frontend, service, change).await?;
         Ok(self.members())
     }
 }
 
 /// Asks the leader to change the membership or transfer leadership.
-pub async fn administer(door: &Door, service: &Service, change: Admin) -> Result<(), Status> {
-    let right = door.members.right(service).await.map_err(status)?;
-    door.members.admin(right, change).await.map(drop).map_err(refused)
+pub async fn administer(frontend: &Frontend, service: &Service, change: Admin) -> Result<(), Status> {
+    let right = frontend.members.right(service).await.map_err(status)?;
+    frontend.members.admin(right, change).await.map(drop).map_err(refused)
 }
 
 fn refused(error: AdminError) -> Status {
@@ -73,7 +73,7 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberAddRequest>,
     ) -> Result<Response<pb::MemberAddResponse>, Status> {
-        self.door.service(&request)?;
+        self.frontend.service(&request)?;
         Err(unserved("members have ids that their operators give them: add one with `ringfence cluster add`"))
     }
 
@@ -81,7 +81,7 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberRemoveRequest>,
     ) -> Result<Response<pb::MemberRemoveResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let id = request.into_inner().id;
         let mut members = self.change(&service, Admin::Remove { id, force: false }).await?;
         // Drop the member from the list here, because a removed member may never learn of its
@@ -94,7 +94,7 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberUpdateRequest>,
     ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
-        self.door.service(&request)?;
+        self.frontend.service(&request)?;
         Err(unserved("a member's addresses are its own: remove it, and add it again with `ringfence cluster add`"))
     }
 
@@ -102,7 +102,7 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         // Refuse if this member takes no part in the cluster. An empty list would leave clients
         // that discover members without endpoints.
         service.taking_part().await.map_err(status)?;
@@ -116,9 +116,9 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberPromoteRequest>,
     ) -> Result<Response<pb::MemberPromoteResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let id = request.into_inner().id;
-        if self.door.members.all().iter().any(|member| member.id == id && member.voter) {
+        if self.frontend.members.all().iter().any(|member| member.id == id && member.voter) {
             return Err(errors::NOT_LEARNER.into());
         }
         let members = self.change(&service, Admin::Promote { id, force: false }).await?;

@@ -1,7 +1,7 @@
 //! Fuzz targets: feed arbitrary bytes to the parsers of etcd requests.
 
 use prost::Message;
-use ringfence_codec::inlets::{apply, survives_a_snapshot};
+use ringfence_codec::fuzzing::{apply, survives_a_snapshot};
 use ringfence_core::{Command, Entry, Op, OpenSession, Request, SessionId, State, Txn, levels::LEVEL_NEWEST};
 use ringfence_service::writes::Write as _;
 

@@ -5,18 +5,18 @@
 //! joins the name's queue. So clients of both APIs queue together, and a lock key's create revision
 //! is its fencing token.
 //!
-//! [`Door`] gives each request its [`Service`](ringfence_service::Service), and each response its
-//! header. Each of etcd's services has its own module. [`errors`] has etcd's codes and texts, which
-//! clients compare. [`transport`] connects the services to the port.
+//! [`Frontend`] gives each request its [`Service`](ringfence_service::Service), and each response
+//! its header. Each of etcd's services has its own module. [`errors`] has etcd's codes and texts,
+//! which clients compare. [`transport`] connects the services to the port.
 
 #[cfg(not(madsim))]
 mod auth;
 #[cfg(not(madsim))]
 mod beside;
 mod cluster;
-mod door;
 mod election;
 pub mod errors;
+mod frontend;
 #[cfg(not(madsim))]
 pub mod fuzzing;
 #[cfg(not(madsim))]
@@ -29,5 +29,9 @@ mod queue;
 pub mod transport;
 mod watch;
 
-pub use door::{Door, Identity};
+pub use frontend::{Frontend, Identity};
 pub use ringfence_etcd_proto as proto;
+
+// The name from earlier releases.
+#[doc(hidden)]
+pub use frontend::Frontend as Door;

@@ -6,28 +6,28 @@ use ringfence_core::{Delete, Span};
 use tonic::{Request, Response, Status};
 
 use crate::{
-    Door,
-    door::header,
+    Frontend,
     errors::EMPTY_KEY,
+    frontend::header,
     proto::v3lockpb::{self as pb, lock_server},
     queue::{claim, status},
 };
 
 /// etcd's `Lock` service.
 pub struct Lock {
-    door: Door,
+    frontend: Frontend,
 }
 
 impl Lock {
-    pub fn new(door: Door) -> Self {
-        Self { door }
+    pub fn new(frontend: Frontend) -> Self {
+        Self { frontend }
     }
 }
 
 #[tonic::async_trait]
 impl lock_server::Lock for Lock {
     async fn lock(&self, request: Request<pb::LockRequest>) -> Result<Response<pb::LockResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let pb::LockRequest { name, lease } = request.into_inner();
         let owner = claim(&service, name, lease, Default::default()).await?;
         Ok(Response::new(pb::LockResponse { header: header(service.header(owner.token)), key: owner.key }))
@@ -35,7 +35,7 @@ impl lock_server::Lock for Lock {
 
     /// Deletes the key, even if it isn't a lock's.
     async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Result<Response<pb::UnlockResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let pb::UnlockRequest { key } = request.into_inner();
         if key.is_empty() {
             return Err(Status::unknown(Status::from(EMPTY_KEY).message()));

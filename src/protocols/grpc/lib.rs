@@ -20,7 +20,7 @@ pub mod convert_request;
 pub mod election;
 pub mod errors;
 #[cfg(not(madsim))]
-pub mod inlets;
+pub mod fuzzing;
 pub mod kv;
 mod limits;
 pub mod lock;
@@ -33,3 +33,8 @@ pub mod session;
 mod tests;
 pub mod transport;
 pub mod watch;
+
+// Names from earlier releases.
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub use fuzzing as inlets;

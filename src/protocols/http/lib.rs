@@ -17,8 +17,8 @@
 
 pub mod api;
 mod browse;
+pub mod fuzzing;
 pub mod guard;
-pub mod inlets;
 pub mod monitoring;
 mod neighbours;
 pub mod overview;
@@ -27,6 +27,12 @@ pub mod problem;
 pub mod sagas;
 mod shapes;
 
-pub use api::Door;
+pub use api::Frontend;
 pub use guard::Guard;
 pub use problem::Problem;
+
+// Names from earlier releases.
+#[doc(hidden)]
+pub use api::Frontend as Door;
+#[doc(hidden)]
+pub use fuzzing as inlets;

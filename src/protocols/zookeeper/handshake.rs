@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     client::Client,
-    door::Door,
+    frontend::Frontend,
     limits::{BUFFER_BYTES_FREE, GREETING_BYTES_MAX, GREETING_TIMEOUT, READ_ONLY_AFTER},
     socket::Socket,
     words,
@@ -58,11 +58,16 @@ impl From<ServiceError> for Denied {
 }
 
 /// Reads the first message, and puts its answer, if any, into the socket's output.
-pub async fn greet(door: &Door, service: &Service, socket: &mut Socket, address: SocketAddr) -> Option<Admitted> {
-    let request = match timeout(GREETING_TIMEOUT, read_greeting(door, socket, address)).await.ok()?? {
+pub async fn greet(
+    frontend: &Frontend,
+    service: &Service,
+    socket: &mut Socket,
+    address: SocketAddr,
+) -> Option<Admitted> {
+    let request = match timeout(GREETING_TIMEOUT, read_greeting(frontend, socket, address)).await.ok()?? {
         Greeting::Connect(request) => request,
         Greeting::Word(word) => {
-            socket.output.extend_from_slice(words::answer(&word, door, service).await.as_bytes());
+            socket.output.extend_from_slice(words::answer(&word, frontend, service).await.as_bytes());
             return None;
         }
     };
@@ -75,7 +80,7 @@ pub async fn greet(door: &Door, service: &Service, socket: &mut Socket, address:
         // Stop if the client has left. A late attach would take the session away from the client's
         // next connection.
         () = client_left(socket) => return None,
-        admitted = admit(door, service, &request, &password, address) => admitted,
+        admitted = admit(frontend, service, &request, &password, address) => admitted,
     };
     let (timeout_ms, session, password, read_only) = match &admitted {
         Ok(Admitted { client, .. }) => {
@@ -84,7 +89,7 @@ pub async fn greet(door: &Door, service: &Service, socket: &mut Socket, address:
         Err(Denied::Expired) => (0, 0, Bytes::from_static(&[0; PASSWORD_BYTES]), false),
         Err(Denied::Unavailable) => return None,
         Err(Denied::Because(why)) => {
-            door.log.closing(address, why);
+            frontend.log.closing(address, why);
             return None;
         }
     };
@@ -93,7 +98,7 @@ pub async fn greet(door: &Door, service: &Service, socket: &mut Socket, address:
     admitted.ok()
 }
 
-async fn read_greeting(door: &Door, socket: &mut Socket, address: SocketAddr) -> Option<Greeting> {
+async fn read_greeting(frontend: &Frontend, socket: &mut Socket, address: SocketAddr) -> Option<Greeting> {
     loop {
         socket.receive().await.ok()?;
         if let Some(word) = socket.input.get(..4).filter(|word| word.iter().all(u8::is_ascii_alphabetic)) {
@@ -101,7 +106,7 @@ async fn read_greeting(door: &Door, socket: &mut Socket, address: SocketAddr) ->
         }
         let Some(body) = peek_frame(&socket.input, GREETING_BYTES_MAX).transpose() else { continue };
         let Ok((request, bytes)) = body.and_then(|body| Ok((ConnectRequest::decode(body)?, body.len()))) else {
-            door.log.closing(address, "its first message isn't ZooKeeper's; TLS clients need zookeeper_tls_listen");
+            frontend.log.closing(address, "its first message isn't ZooKeeper's; TLS clients need zookeeper_tls_listen");
             return None;
         };
         socket.input.advance(4 + bytes);
@@ -119,14 +124,15 @@ async fn client_left(socket: &mut Socket) {
 }
 
 async fn admit(
-    door: &Door,
+    frontend: &Frontend,
     service: &Service,
     request: &ConnectRequest,
     password: &[u8],
     address: SocketAddr,
 ) -> Result<Admitted, Denied> {
     let asked_ms = u64::try_from(request.timeout_ms).unwrap_or(0);
-    let ttl = Duration::from_millis(asked_ms.max(door.settings.timeout_ms_min).min(door.settings.timeout_ms_max));
+    let ttl =
+        Duration::from_millis(asked_ms.max(frontend.settings.timeout_ms_min).min(frontend.settings.timeout_ms_max));
     let accepts_read_only = request.read_only == Some(true);
     let patience = if accepts_read_only { READ_ONLY_AFTER.min(ttl / 4) } else { ttl / 3 };
     let read_only = !matches!(timeout(patience, service.catch_up()).await, Ok(Ok(())));
@@ -141,10 +147,10 @@ async fn admit(
         mailbox: Default::default(),
         waker: Default::default(),
     };
-    let is_ahead = request.last_zxid > door.replica.revision().cast_signed();
+    let is_ahead = request.last_zxid > frontend.replica.revision().cast_signed();
     let (renewed, mut sequence) = (Instant::now(), 1);
     if read_only {
-        if !accepts_read_only || is_ahead || door.replica.read(&NodeCount) == Ok(0) {
+        if !accepts_read_only || is_ahead || frontend.replica.read(&NodeCount) == Ok(0) {
             return Err(Denied::Unavailable);
         }
         // A quarantined member's state is wrong, not merely old.
@@ -152,7 +158,7 @@ async fn admit(
     } else {
         // This member has caught up, so a session that it doesn't know is gone. Report the expiry
         // before checking the zxid, or clients of a replaced cluster would retry forever.
-        if request.session != 0 && door.replica.state().1.session_ref(client.session).is_none() {
+        if request.session != 0 && frontend.replica.state().1.session_ref(client.session).is_none() {
             return Err(Denied::Expired);
         }
         if is_ahead {
@@ -170,12 +176,12 @@ async fn admit(
         service.catch_up().await?;
     }
     let client = Arc::new(client);
-    door.replica.between_entries(|state, _| {
+    frontend.replica.between_entries(|state, _| {
         let has_session = state.session_ref(client.session).is_some_and(|it| it.connection() == client.connection);
         if !has_session && !read_only {
             return Err(Denied::Unavailable);
         }
-        door.watches.0.lock().join(client.clone());
+        frontend.watches.0.lock().join(client.clone());
         Ok(Admitted { client, sequence, seen: request.last_zxid.try_into().unwrap_or(0), renewed })
     })
 }

@@ -16,7 +16,7 @@
 //! |---|---|
 //! | `acl`, `reads`, `writes` | translate between the protocol and the core |
 //! | `login`, `sasl` | turn credentials into identities |
-//! | `client`, `watches`, `quotas`, `ancestors`, `door` | the state that connections share |
+//! | `client`, `watches`, `quotas`, `ancestors`, `frontend` | the state that connections share |
 //! | `limits`, `refusals`, `log` | the limits, and what the operator reads about them |
 //! | `socket`, `handshake`, `lease`, `connection` | one connection |
 //! | `words`, `traffic` | four-letter words and metrics |
@@ -25,9 +25,9 @@ mod acl;
 mod ancestors;
 mod client;
 mod connection;
-mod door;
+mod frontend;
+pub mod fuzzing;
 mod handshake;
-pub mod inlets;
 mod lease;
 mod limits;
 mod log;
@@ -43,7 +43,13 @@ mod words;
 mod writes;
 
 pub use connection::serve;
-pub use door::{Door, Settings};
+pub use frontend::{Frontend, Settings};
 pub use limits::{REQUEST_BYTES_DEFAULT, REQUEST_BYTES_MAX};
 pub use login::{Certificate, Logins};
 pub use sasl::SaslUsers;
+
+// Names from earlier releases.
+#[doc(hidden)]
+pub use frontend::Frontend as Door;
+#[doc(hidden)]
+pub use fuzzing as inlets;

@@ -10,7 +10,7 @@ use ringfence_service::{
 };
 use tokio::time::timeout;
 
-use crate::{client::Client, door::Door, limits::READ_ONLY_AFTER, traffic::LastReply};
+use crate::{client::Client, frontend::Frontend, limits::READ_ONLY_AFTER, traffic::LastReply};
 
 /// The release whose behaviour clients can expect. Some clients need the date to parse the line.
 const VERSION: &str = "3.8.4-ringfence, built on 01/01/1970 00:00 UTC";
@@ -19,17 +19,19 @@ const VERSION: &str = "3.8.4-ringfence, built on 01/01/1970 00:00 UTC";
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// Returns the answer to a word in lower case.
-pub async fn answer(word: &str, door: &Door, service: &Service) -> String {
+pub async fn answer(word: &str, frontend: &Frontend, service: &Service) -> String {
     let has_majority = async || matches!(timeout(READ_ONLY_AFTER, service.catch_up()).await, Ok(Ok(())));
     match word {
         "ruok" => "imok".to_owned(),
         "isro" => if has_majority().await { "rw" } else { "ro" }.to_owned(),
-        "srvr" | "stat" | "mntr" if door.readiness.check().is_err() || !has_majority().await => NOT_SERVING.to_owned(),
-        "srvr" => summary(door, ""),
-        "stat" => summary(door, &format!("Clients:\n{}", clients(door, service, false))),
-        "cons" => clients(door, service, true),
-        "mntr" => monitor(door, service).await,
-        "conf" => configuration(door, service),
+        "srvr" | "stat" | "mntr" if frontend.readiness.check().is_err() || !has_majority().await => {
+            NOT_SERVING.to_owned()
+        }
+        "srvr" => summary(frontend, ""),
+        "stat" => summary(frontend, &format!("Clients:\n{}", clients(frontend, service, false))),
+        "cons" => clients(frontend, service, true),
+        "mntr" => monitor(frontend, service).await,
+        "conf" => configuration(frontend, service),
         "envi" => format!(
             "Environment:\nzookeeper.version={VERSION}\nringfence.version={}\nos.name={}\nos.arch={}\n",
             env!("CARGO_PKG_VERSION"),
@@ -37,19 +39,19 @@ pub async fn answer(word: &str, door: &Door, service: &Service) -> String {
             std::env::consts::ARCH
         ),
         "wchs" => {
-            let (clients, paths, watches) = door.watches.0.lock().counts();
+            let (clients, paths, watches) = frontend.watches.0.lock().counts();
             format!("{clients} connections watching {paths} paths\nTotal watches:{watches}\n")
         }
         _ => format!("{word} is not executed because it is not in the whitelist.\n"),
     }
 }
 
-fn mode(door: &Door) -> &'static str {
-    if door.members.all().len() == 1 {
+fn mode(frontend: &Frontend) -> &'static str {
+    if frontend.members.all().len() == 1 {
         "standalone"
-    } else if door.members.leadership().is_me {
+    } else if frontend.members.leadership().is_me {
         "leader"
-    } else if door.members.own_status().member.is_some_and(|member| member.voter) {
+    } else if frontend.members.own_status().member.is_some_and(|member| member.voter) {
         "follower"
     } else {
         "observer"
@@ -58,13 +60,13 @@ fn mode(door: &Door) -> &'static str {
 
 /// Counts the nodes that a client would find. That is at least four, since the first connection
 /// creates the tree with four nodes.
-fn node_count(door: &Door) -> u64 {
-    door.replica.read(&NodeCount).unwrap_or_default().max(4)
+fn node_count(frontend: &Frontend) -> u64 {
+    frontend.replica.read(&NodeCount).unwrap_or_default().max(4)
 }
 
-fn summary(door: &Door, clients: &str) -> String {
-    let (zxid, mode, nodes) = (door.replica.revision(), mode(door), node_count(door));
-    let table = door.watches.0.lock();
+fn summary(frontend: &Frontend, clients: &str) -> String {
+    let (zxid, mode, nodes) = (frontend.replica.revision(), mode(frontend), node_count(frontend));
+    let table = frontend.watches.0.lock();
     let (traffic, connections) = (table.traffic(), table.clients().len());
     let (min, mean, max) = traffic.latency_ms();
     format!(
@@ -75,7 +77,7 @@ fn summary(door: &Door, clients: &str) -> String {
 }
 
 /// Lists the connections, if the caller's roles let it read the whole tree.
-fn clients(door: &Door, service: &Service, with_sessions: bool) -> String {
+fn clients(frontend: &Frontend, service: &Service, with_sessions: bool) -> String {
     let line = |client: &Client| {
         let traffic = *client.traffic.lock();
         let mut fields = format!("queued={},recved={},sent={}", traffic.queued, traffic.received, traffic.sent);
@@ -92,14 +94,14 @@ fn clients(door: &Door, service: &Service, with_sessions: bool) -> String {
         format!(" /{}[1]({fields})\n", client.address)
     };
     let is_allowed = service.is_allowed(&Children(b"/"));
-    let clients: Vec<_> = door.watches.0.lock().clients().filter(|_| is_allowed).cloned().collect();
+    let clients: Vec<_> = frontend.watches.0.lock().clients().filter(|_| is_allowed).cloned().collect();
     clients.iter().map(|client| line(client)).collect::<String>() + "\n"
 }
 
-async fn monitor(door: &Door, service: &Service) -> String {
-    let (status, mode) = (door.members.own_status(), mode(door));
+async fn monitor(frontend: &Frontend, service: &Service) -> String {
+    let (status, mode) = (frontend.members.own_status(), mode(frontend));
     let (traffic, connections, (_, _, watches)) = {
-        let table = door.watches.0.lock();
+        let table = frontend.watches.0.lock();
         (table.traffic(), table.clients().len(), table.counts())
     };
     let (min, mean, max) = traffic.latency_ms();
@@ -119,15 +121,15 @@ async fn monitor(door: &Door, service: &Service) -> String {
         ("packets_sent", traffic.sent.to_string()),
         ("num_alive_connections", connections.to_string()),
         ("outstanding_requests", traffic.queued.to_string()),
-        ("znode_count", node_count(door).to_string()),
+        ("znode_count", node_count(frontend).to_string()),
         ("watch_count", watches.to_string()),
         ("approximate_data_size", status.state_bytes.to_string()),
         ("uptime", status.uptime_ms.to_string()),
     ];
-    let replica = door.replica.clone();
+    let replica = frontend.replica.clone();
     lines.extend(service.read_long(move || slow_figures(&replica.state().1)).await.unwrap_or_default());
     if mode == "leader" {
-        let others = door.members.other_statuses().await;
+        let others = frontend.members.other_statuses().await;
         let voters = others.iter().filter(|other| other.member.as_ref().is_some_and(|member| member.voter));
         let followers = voters.filter(|other| other.reachable);
         lines.push(("followers", followers.clone().count().to_string()));
@@ -153,8 +155,8 @@ fn slow_figures(state: &State) -> Vec<(&'static str, String)> {
     figures
 }
 
-fn configuration(door: &Door, service: &Service) -> String {
-    let settings = &door.settings;
+fn configuration(frontend: &Frontend, service: &Service) -> String {
+    let settings = &frontend.settings;
     let [plain, tls] = [settings.listen, settings.tls_listen].map(|at| at.map_or(-1, |at| i32::from(at.port())));
     let (min, max, id) = (settings.timeout_ms_min, settings.timeout_ms_max, service.header(0).member);
     format!(

@@ -10,14 +10,16 @@ use crate::port::Backend;
 use crate::{callers::identify, measured};
 
 /// The parts of the native API and of etcd's that all connections share.
-fn protocols(Backend { callers, members, settings, stopping, .. }: &Backend<'_>) -> (Cluster, ringfence_etcd::Door) {
+fn protocols(
+    Backend { callers, members, settings, stopping, .. }: &Backend<'_>,
+) -> (Cluster, ringfence_etcd::Frontend) {
     let identity = ringfence_etcd::Identity {
         cluster_name: settings.cluster.clone(),
         client_tls: settings.client_tls.is_some(),
         peer_tls: settings.node.peer_tls.is_some(),
     };
     let (service, backups) = (callers.anonymous(), Backups::new(settings.cluster.clone(), stopping.clone()));
-    let etcd = ringfence_etcd::Door::new(service.clone(), members.clone(), identity);
+    let etcd = ringfence_etcd::Frontend::new(service.clone(), members.clone(), identity);
     (Cluster::new(service.clone(), members.clone(), backups), etcd)
 }
 
@@ -68,10 +70,10 @@ fn lasts(path: &str) -> bool {
 
 /// The routes of all requests that aren't gRPC, behind the guard against foreign pages.
 #[cfg(not(madsim))]
-fn requests(Backend { callers, members, settings, .. }: &Backend<'_>, etcd: &ringfence_etcd::Door) -> axum::Router {
+fn requests(Backend { callers, members, settings, .. }: &Backend<'_>, etcd: &ringfence_etcd::Frontend) -> axum::Router {
     let (service, callers) = (callers.anonymous().clone(), callers.clone());
     let temporary = settings.data_dir().is_none_or(|path| crate::config::dev_data::is_temporary(path));
-    let http = ringfence_http::Door::new(service.clone(), members.clone(), temporary);
+    let http = ringfence_http::Frontend::new(service.clone(), members.clone(), temporary);
     let routes = http.routes().merge(ringfence_etcd::gateway::routes(etcd));
     let routes = routes.fallback(ringfence_http::problem::no_such_path);
     let identified =

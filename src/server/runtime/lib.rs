@@ -14,7 +14,7 @@ mod callers;
 mod client_port;
 pub mod config;
 #[cfg(not(madsim))]
-pub mod inlets;
+pub mod fuzzing;
 #[cfg(not(madsim))]
 mod measured;
 pub mod port;
@@ -23,3 +23,8 @@ pub mod server;
 mod zookeeper_port;
 
 pub use server::{Server, StartError};
+
+// Names from earlier releases.
+#[cfg(not(madsim))]
+#[doc(hidden)]
+pub use fuzzing as inlets;

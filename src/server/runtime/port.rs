@@ -47,7 +47,7 @@ pub struct Backend<'a> {
     /// The cluster's members.
     pub members: Members,
     /// The state that ZooKeeper's ports share.
-    pub zookeeper: Arc<ringfence_zookeeper::Door>,
+    pub zookeeper: Arc<ringfence_zookeeper::Frontend>,
     /// The state that Redis' ports share.
     pub redis: Arc<ringfence_redis::Shared>,
     /// Whether this member is ready.

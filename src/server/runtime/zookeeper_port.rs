@@ -12,7 +12,7 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
     use futures::StreamExt as _;
     use ringfence_zookeeper::Certificate;
 
-    let (door, callers) = (backend.zookeeper.clone(), backend.callers.clone());
+    let (frontend, callers) = (backend.zookeeper.clone(), backend.callers.clone());
     let accept = move |connection: std::io::Result<ringfence_listen::Connection>| {
         if let Ok(connection) = connection
             && let Ok(address) = connection.tcp().peer_addr()
@@ -22,7 +22,13 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
             let subject = connection.certificate_subject();
             let certificate = subject.map(|subject| Certificate { subject, name: name.unwrap_or_default().to_owned() });
             let service = callers.identify(None, name, None);
-            tokio::spawn(ringfence_zookeeper::serve(door.clone(), service, connection, address, certificate.as_ref()));
+            tokio::spawn(ringfence_zookeeper::serve(
+                frontend.clone(),
+                service,
+                connection,
+                address,
+                certificate.as_ref(),
+            ));
         }
         std::future::ready(())
     };
@@ -32,9 +38,9 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
 /// Serves the port until `closing`. Simulated connections have no address and no certificate.
 #[cfg(madsim)]
 pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
-    let (door, service) = (backend.zookeeper.clone(), backend.callers.anonymous().clone());
+    let (frontend, service) = (backend.zookeeper.clone(), backend.callers.anonymous().clone());
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
     let serve =
-        move |connection, _| ringfence_zookeeper::serve(door.clone(), service.clone(), connection, address, None);
+        move |connection, _| ringfence_zookeeper::serve(frontend.clone(), service.clone(), connection, address, None);
     incoming.serve(serve, closing).boxed()
 }

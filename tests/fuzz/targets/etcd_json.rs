@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| ringfence_server::inlets::etcd_json(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| ringfence_server::fuzzing::etcd_json(bytes));

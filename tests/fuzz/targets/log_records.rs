@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| ringfence_server::inlets::log_records(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| ringfence_server::fuzzing::log_records(bytes));

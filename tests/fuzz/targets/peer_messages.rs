@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| ringfence_server::inlets::peer_messages(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| ringfence_server::fuzzing::peer_messages(bytes));

@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| ringfence_server::inlets::snapshots(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| ringfence_server::fuzzing::snapshots(bytes));

@@ -12,7 +12,7 @@ use ringfence_bolt::{Database, Layout};
 use ringfence_core::{
     Command, KeyVersion, Mode, Revision, SessionId, SessionKind, State,
     access::{Role, User},
-    levels::{LEVEL_DOORS, file_format},
+    levels::{LEVEL_ETCD, file_format},
     limits,
     snapshot::{self, Claim, Header, Record, Session, Trailer},
 };
@@ -131,7 +131,7 @@ impl Keys {
     /// Refuses the snapshot if a key exceeds Ringfence's limits, since a restore must not drop
     /// data.
     fn check(&self) -> io::Result<()> {
-        let value_bytes_max = limits::at(LEVEL_DOORS).value_bytes_max;
+        let value_bytes_max = limits::at(LEVEL_ETCD).value_bytes_max;
         let what_is_wrong = |stored: &KeyValue| match (stored.key.len(), stored.value.len()) {
             (bytes, _) if bytes > limits::KEY_BYTES_MAX => {
                 Some(format!("it has {bytes} bytes, and a key has {} at most", limits::KEY_BYTES_MAX))
@@ -157,7 +157,7 @@ impl Keys {
             let Some(slash) = stored.key.iter().rposition(|byte| *byte == b'/') else { continue };
             let name = stored.key.slice(..slash);
             let is_name = || {
-                Command::ForceRelease { name: name.clone(), token: 1, reason: String::new() }.check(LEVEL_DOORS).is_ok()
+                Command::ForceRelease { name: name.clone(), token: 1, reason: String::new() }.check(LEVEL_ETCD).is_ok()
             };
             if stored.key[slash + 1..] == *format!("{:x}", stored.lease).as_bytes() && is_name() {
                 // Claims on one name need distinct revisions. A duplicate stays an ordinary key.
@@ -220,7 +220,7 @@ fn of_etcd(database: &mut Database<impl Read + Seek>, mut keys: Keys) -> io::Res
         clock_ms: 0,
         sequential: 0,
         hash: 0,
-        level: LEVEL_DOORS,
+        level: LEVEL_ETCD,
         rules: access.revision,
         enforced: access.enforced,
     };
@@ -228,7 +228,7 @@ fn of_etcd(database: &mut Database<impl Read + Seek>, mut keys: Keys) -> io::Res
     records.extend(sessions);
     records.extend(keys.claims(wall_ms));
     records.extend(access.records);
-    let header = BackupHeader { format: file_format(LEVEL_DOORS), revision: keys.revision, ..BackupHeader::default() };
+    let header = BackupHeader { format: file_format(LEVEL_ETCD), revision: keys.revision, ..BackupHeader::default() };
     let state = keys.with(records, wall_ms)?;
     Ok(Restored { header, state, without_password: access.without_password })
 }

@@ -6,7 +6,7 @@ use ringfence_core::{
     Claim, Command, Delete, Entry, KeyVersion, Mode, Op, OpenSession, Put, Request, SessionId, SessionKind, Span,
     State, Txn,
     access::{Access, AccessChange, Allowed, Rights, Role, Rule, User},
-    levels::LEVEL_DOORS,
+    levels::LEVEL_ETCD,
     query::{Queue, Range, Select, Stats},
 };
 use ringfence_proto::backup::inspect;
@@ -39,7 +39,7 @@ fn txn(then: Vec<Op>) -> Command {
 /// Builds a state with every kind of content.
 fn state() -> State {
     let mut state = State::default();
-    applied(&mut state, vec![Command::RaiseLevel { level: LEVEL_DOORS }]);
+    applied(&mut state, vec![Command::RaiseLevel { level: LEVEL_ETCD }]);
     let open = |id, kind| Command::OpenSession(OpenSession { kind, ..OpenSession::new(SessionId(id), 10_000, "test") });
     let claim = |id, mode| {
         let (name, suffix, value) = ("lock".into(), "x".into(), "holder".into());
@@ -158,7 +158,7 @@ fn a_corrupt_database_with_a_valid_digest_causes_no_panic() {
         for at in (0..file.len()).step_by(1999) {
             let mut changed = file.to_vec();
             changed[at] ^= 1 << (at % 8);
-            crate::inlets::backups(&changed);
+            crate::fuzzing::backups(&changed);
         }
     }
 }

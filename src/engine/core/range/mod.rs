@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::command::{Revision, Span};
 use crate::keyspace::{Keyspace, PackedVersion, PastVersion, after};
-use crate::levels::{LEVEL_DOORS, LEVEL_LARGE_TREE, LEVEL_TREE};
+use crate::levels::{LEVEL_ETCD, LEVEL_LARGE_TREE, LEVEL_TREE};
 use crate::limits::{RANGE_BYTES_MAX, RANGE_ENTRIES_MAX};
 use crate::query::{Filter, LargerThan, Page, Query, Range, RangeAnswer, Select, Sort, WholeRange};
 use crate::refusal::Refusal;
@@ -120,7 +120,7 @@ fn revision(keyspace: &Keyspace, requested: Revision) -> Result<Option<Revision>
 /// # Errors
 /// As for [`fill`].
 pub(crate) fn read(state: &State, range: &Range, counts: bool, budget: &mut Budget) -> Result<RangeAnswer, Refusal> {
-    let ties = if state.level > LEVEL_DOORS { Ties::Ascending } else { Ties::Descending };
+    let ties = if state.level > LEVEL_ETCD { Ties::Ascending } else { Ties::Descending };
     fill(state, range, counts, budget, ties)
 }
 

@@ -9,7 +9,7 @@ use crate::check::{
 };
 use crate::claims::split_claim_key;
 use crate::command::{Compare, Delete, Op, Put, PutClaim, PutEnd, SetEnd, Span, Target, Txn};
-use crate::levels::LEVEL_DOORS;
+use crate::levels::LEVEL_ETCD;
 use crate::limits::{self, KEY_BYTES_MAX, REQUEST_BYTES_MAX, TXN_DEPTH_MAX, TXN_NESTED_MAX, TXN_OPS_MAX};
 use crate::query::Select;
 use crate::refusal::Refusal;
@@ -48,7 +48,7 @@ impl Checking {
             for op in list {
                 self.op(op, depth)?;
             }
-            if self.level < LEVEL_DOORS {
+            if self.level < LEVEL_ETCD {
                 check_distinct(list)?;
             } else if depth == 1 && (list.len() > 1 || matches!(list[..], [Op::Txn(_)])) {
                 // This also covers the writes of nested transactions.

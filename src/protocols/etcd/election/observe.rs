@@ -19,7 +19,7 @@ use ringfence_service::{
 use tonic::Status;
 
 use crate::{
-    door::{header, key_value},
+    frontend::{header, key_value},
     proto::v3electionpb as pb,
     queue::status,
 };

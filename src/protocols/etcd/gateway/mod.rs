@@ -31,7 +31,7 @@ use serde_json::json;
 use tonic::{Code, Status, client::Grpc, metadata::MetadataMap, service::Routes};
 
 use self::codec::{Codec, from_json, to_json};
-use crate::{Door, beside::beside, transport};
+use crate::{Frontend, beside::beside, transport};
 
 /// Maximum bytes of a JSON request. Base64 makes it a third larger than the message.
 const REQUEST_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
@@ -43,13 +43,13 @@ const METADATA: &str = "grpc-metadata-";
 /// The state that all routes share.
 #[derive(Clone)]
 struct Gateway {
-    door: Door,
+    frontend: Frontend,
     calls: Routes,
 }
 
 /// Returns all HTTP routes of etcd's API.
-pub fn routes(door: &Door) -> Router {
-    let gateway = Gateway { door: door.clone(), calls: transport::add(Routes::default(), door).prepare() };
+pub fn routes(frontend: &Frontend) -> Router {
+    let gateway = Gateway { frontend: frontend.clone(), calls: transport::add(Routes::default(), frontend).prepare() };
     Router::new()
         .route("/v3/{*path}", post(answer))
         .route("/v2/{*path}", any(version_2))

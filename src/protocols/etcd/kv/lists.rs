@@ -9,8 +9,8 @@ use ringfence_service::{
 use tonic::{Response, Status};
 
 use crate::{
-    door::{header, key_value, signed},
     errors::status,
+    frontend::{header, key_value, signed},
     proto::etcdserverpb as pb,
 };
 

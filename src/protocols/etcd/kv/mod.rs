@@ -29,9 +29,9 @@ pub(crate) use self::requests::{as_prefix, span};
 #[cfg(not(madsim))]
 use crate::beside::Beside;
 use crate::{
-    Door,
-    door::{header, key_value, signed},
+    Frontend,
     errors::{self, status},
+    frontend::{header, key_value, signed},
     proto::etcdserverpb::{self as pb, kv_server},
 };
 
@@ -43,12 +43,12 @@ const KEYS_MANY: usize = 10_000;
 
 /// etcd's `KV` service.
 pub struct Kv {
-    door: Door,
+    frontend: Frontend,
 }
 
 impl Kv {
-    pub fn new(door: Door) -> Self {
-        Self { door }
+    pub fn new(frontend: Frontend) -> Self {
+        Self { frontend }
     }
 }
 
@@ -89,7 +89,7 @@ impl Kv {
 #[tonic::async_trait]
 impl kv_server::Kv for Kv {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let request = request.into_inner();
         let freshness = freshness(request.serializable);
         read(&service, requests::range(request)?, freshness).await
@@ -101,7 +101,7 @@ impl kv_server::Kv for Kv {
         &self,
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let request = request.into_inner();
         let freshness = freshness(request.serializable);
         let range = requests::range(request)?;
@@ -118,7 +118,7 @@ impl kv_server::Kv for Kv {
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let id = once::request_id(&request, request.get_ref().lease)?;
         let put = requests::put(request.into_inner(), &[])?;
         let Written { prev, revision, .. } = service.write(put, id).await.map_err(status)?;
@@ -129,7 +129,7 @@ impl kv_server::Kv for Kv {
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let id = once::request_id(&request, 0)?;
         let delete = requests::delete(request.into_inner())?;
         let Deleted { deleted, prev, revision } = service.write(delete, id).await.map_err(status)?;
@@ -138,7 +138,7 @@ impl kv_server::Kv for Kv {
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let id = once::request_id(&request, 0)?;
         let request = request.into_inner();
         let freshness = freshness(requests::is_serializable(&request));
@@ -157,7 +157,7 @@ impl kv_server::Kv for Kv {
         &self,
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let revision = u64::try_from(request.into_inner().revision).unwrap_or_default();
         if revision == 0 {
             return Err(errors::COMPACTED.into());

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ringfence_core::{
     Command, Compare, Delete, Op, Put, PutClaim, Relation, Revision, SessionId, Span, Target, Txn,
-    levels::LEVEL_DOORS,
+    levels::LEVEL_ETCD,
     limits::TXN_OPS_MAX,
     query::{Filter, Range, Select, Sort},
 };
@@ -139,7 +139,7 @@ fn takes_lock(put: &pb::PutRequest, compare: &[pb::Compare]) -> bool {
 /// Whether this is a valid lock name. If not, its keys stay ordinary keys, on which etcd clients
 /// can still queue by themselves.
 fn is_name(name: Bytes) -> bool {
-    Command::ForceRelease { name, token: 1, reason: String::new() }.check(LEVEL_DOORS).is_ok()
+    Command::ForceRelease { name, token: 1, reason: String::new() }.check(LEVEL_ETCD).is_ok()
 }
 
 /// Converts a deletion. It releases the locks whose keys it deletes.

@@ -4,7 +4,7 @@ use ringfence_core::{OpReply, TxnReply, query::RangeAnswer};
 use tonic::Response;
 
 use crate::{
-    door::{key_value, signed},
+    frontend::{key_value, signed},
     proto::etcdserverpb::{self as pb, ResponseHeader, response_op},
 };
 

@@ -18,10 +18,10 @@ use tonic::{Code, Request, Response, Status};
 
 use self::snapshot::Snapshots;
 use crate::{
-    Door,
+    Frontend,
     cluster::administer,
-    door::{header, signed},
     errors::{self, own, refused, status, unserved},
+    frontend::{header, signed},
     proto::etcdserverpb::{self as pb, AlarmType, alarm_request::AlarmAction, maintenance_server},
 };
 
@@ -32,7 +32,7 @@ pub const CLUSTER_VERSION: &str = "3.6.0";
 
 /// etcd's `Maintenance` service.
 pub struct Maintenance {
-    door: Door,
+    frontend: Frontend,
     snapshots: Snapshots,
     /// The alarms that clients raised on this member, each with the member that it concerns, or 0.
     /// They can be listed, but have no effect.
@@ -40,8 +40,8 @@ pub struct Maintenance {
 }
 
 impl Maintenance {
-    pub fn new(door: Door) -> Self {
-        Self { snapshots: Snapshots::new(door.clone()), alarms: Mutex::default(), door }
+    pub fn new(frontend: Frontend) -> Self {
+        Self { snapshots: Snapshots::new(frontend.clone()), alarms: Mutex::default(), frontend }
     }
 
     /// Lists, activates or deactivates alarms, and returns the affected ones.
@@ -56,7 +56,7 @@ impl Maintenance {
                 alarms.iter().filter(|(_, alarm)| kind == AlarmType::None || *alarm == asked.alarm).copied().collect()
             }
             AlarmAction::Activate => {
-                let is_member = |id| id == 0 || self.door.members.all().iter().any(|member| member.id == id);
+                let is_member = |id| id == 0 || self.frontend.members.all().iter().any(|member| member.id == id);
                 if !is_member(asked.member_id) {
                     return Err(errors::MEMBER_NOT_FOUND.into());
                 }
@@ -74,14 +74,14 @@ impl Maintenance {
 #[tonic::async_trait]
 impl maintenance_server::Maintenance for Maintenance {
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let asked = request.into_inner();
         if asked.action != i32::from(AlarmAction::Get) {
             service.administer().await.map_err(status)?;
         }
         let mut alarms = self.alarm(&asked)?;
         if asked.action() == AlarmAction::Get && matches!(asked.alarm(), AlarmType::None | AlarmType::Corrupt) {
-            let statuses = self.door.members.statuses().await;
+            let statuses = self.frontend.members.statuses().await;
             let corrupt = statuses.iter().filter(|status| differs(status));
             alarms.extend(corrupt.map(|it| pb::AlarmMember { member_id: id_of(it), alarm: AlarmType::Corrupt.into() }));
         }
@@ -89,8 +89,8 @@ impl maintenance_server::Maintenance for Maintenance {
     }
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
-        let service = self.door.service(&request)?;
-        let own = self.door.members.own_status();
+        let service = self.frontend.service(&request)?;
+        let own = self.frontend.members.own_status();
         // Keep both sizes above 0, because clients divide by them. The state may take more memory
         // than disk space.
         let in_use = own.state_memory_bytes.max(1);
@@ -117,20 +117,20 @@ impl maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<pb::DefragmentRequest>,
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
-        self.door.service(&request)?;
+        self.frontend.service(&request)?;
         Ok(Response::new(pb::DefragmentResponse::default()))
     }
 
     async fn hash(&self, request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         service.administer().await.map_err(status)?;
-        let own = self.door.members.own_status();
+        let own = self.frontend.members.own_status();
         let hash = hash::folded(own.state_hash);
         Ok(Response::new(pb::HashResponse { header: header(service.header_at(own.revision)), hash }))
     }
 
     async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Result<Response<pb::HashKvResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let (state, head) = service.whole_state().await.map_err(status)?;
         let revision = match u64::try_from(request.into_inner().revision) {
             Ok(0) | Err(_) => head.revision,
@@ -149,7 +149,7 @@ impl maintenance_server::Maintenance for Maintenance {
     type SnapshotStream = BoxStream<'static, Result<pb::SnapshotResponse, Status>>;
 
     async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         self.snapshots.begin(&service).await.map(Response::new)
     }
 
@@ -157,12 +157,12 @@ impl maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<pb::MoveLeaderRequest>,
     ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
-        let service = self.door.service(&request)?;
+        let service = self.frontend.service(&request)?;
         let id = request.into_inner().target_id;
-        if !self.door.members.all().iter().any(|member| member.id == id) {
+        if !self.frontend.members.all().iter().any(|member| member.id == id) {
             return Err(errors::BAD_TRANSFEREE.into());
         }
-        administer(&self.door, &service, Admin::TransferLeader { id }).await?;
+        administer(&self.frontend, &service, Admin::TransferLeader { id }).await?;
         Ok(Response::new(pb::MoveLeaderResponse { header: header(service.header(0)) }))
     }
 
@@ -170,7 +170,7 @@ impl maintenance_server::Maintenance for Maintenance {
         &self,
         request: Request<pb::DowngradeRequest>,
     ) -> Result<Response<pb::DowngradeResponse>, Status> {
-        self.door.service(&request)?;
+        self.frontend.service(&request)?;
         Err(unserved("members are downgraded one by one, as long as the cluster's feature level allows it"))
     }
 }

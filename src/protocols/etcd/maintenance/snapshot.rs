@@ -19,7 +19,7 @@ use tonic::{Code, Status};
 
 use super::CLUSTER_VERSION;
 use crate::{
-    Door,
+    Frontend,
     errors::{self, own, status},
     proto::etcdserverpb::SnapshotResponse,
 };
@@ -39,13 +39,13 @@ const FRESH_WITHIN: Duration = Duration::from_secs(2);
 
 /// Serves snapshot requests.
 pub struct Snapshots {
-    door: Door,
+    frontend: Frontend,
     running: Arc<Semaphore>,
 }
 
 impl Snapshots {
-    pub fn new(door: Door) -> Self {
-        Self { door, running: Arc::new(Semaphore::new(SNAPSHOTS_MAX)) }
+    pub fn new(frontend: Frontend) -> Self {
+        Self { frontend, running: Arc::new(Semaphore::new(SNAPSHOTS_MAX)) }
     }
 
     /// Starts a snapshot of the newest state that this member can get.
@@ -65,7 +65,7 @@ impl Snapshots {
             Ok(answer) => answer,
         }
         .map_err(status)?;
-        let cluster_name = self.door.identity.cluster_name.clone();
+        let cluster_name = self.frontend.identity.cluster_name.clone();
         let origin = Origin { cluster: head.cluster, cluster_name, node: head.member, taken_wall_ms: wall_ms() };
         // Use a blocking thread, because this sorts all keys.
         let snapshot =

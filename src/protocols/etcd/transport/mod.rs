@@ -21,7 +21,7 @@ use tonic::transport::server::Router as Routes;
 use tonic::{body::Body, service::Routes};
 
 use crate::{
-    Door,
+    Frontend,
     cluster::Cluster,
     election::Election,
     kv::Kv,
@@ -64,13 +64,14 @@ pub fn is_served(path: &str) -> bool {
 /// Returns the handler for all of etcd's gRPC calls on a port.
 #[cfg(not(madsim))]
 pub fn calls(
-    door: &Door,
+    frontend: &Frontend,
 ) -> impl Fn(Request<RequestBody>) -> BoxFuture<'static, Answer> + Clone + Send + Sync + 'static + use<> {
-    let (door, routes, unary) = (door.clone(), add(Routes::default(), door).prepare(), Arc::new(unary::methods()));
+    let (frontend, routes, unary) =
+        (frontend.clone(), add(Routes::default(), frontend).prepare(), Arc::new(unary::methods()));
     move |request| match unary.method(&request) {
-        Some(method) => {
-            method(door.clone(), request).map(|outcome| Answer::Unary(outcome.map_err(errors::of_transport))).boxed()
-        }
+        Some(method) => method(frontend.clone(), request)
+            .map(|outcome| Answer::Unary(outcome.map_err(errors::of_transport)))
+            .boxed(),
         None => {
             let answer = tower::Service::call(&mut routes.clone(), request.map(Body::new));
             answer.map(|Ok(response)| Answer::Response(response)).boxed()
@@ -79,24 +80,28 @@ pub fn calls(
 }
 
 /// Adds all of etcd's services to these routes.
-pub fn add(routes: Routes, door: &Door) -> Routes {
+pub fn add(routes: Routes, frontend: &Frontend) -> Routes {
     // The simulation has no passwords.
     #[cfg(not(madsim))]
     let routes =
-        routes.add_service(AuthServer::new(Auth::new(door.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX));
+        routes.add_service(AuthServer::new(Auth::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX));
     routes
-        .add_service(served(KvServer::new(Kv::new(door.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX)))
-        .add_service(served(WatchServer::new(Watch::new(door.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX)))
-        .add_service(served(LeaseServer::new(Lease::new(door.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX)))
+        .add_service(served(KvServer::new(Kv::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX)))
         .add_service(served(
-            ClusterServer::new(Cluster::new(door.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),
+            WatchServer::new(Watch::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),
         ))
         .add_service(served(
-            MaintenanceServer::new(Maintenance::new(door.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),
+            LeaseServer::new(Lease::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),
         ))
-        .add_service(served(LockServer::new(Lock::new(door.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX)))
         .add_service(served(
-            ElectionServer::new(Election::new(door.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),
+            ClusterServer::new(Cluster::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),
+        ))
+        .add_service(served(
+            MaintenanceServer::new(Maintenance::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),
+        ))
+        .add_service(served(LockServer::new(Lock::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX)))
+        .add_service(served(
+            ElectionServer::new(Election::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),
         ))
 }
 

@@ -3,7 +3,7 @@
 use ringfence_listen::http::unary::Unary;
 
 use crate::{
-    Door,
+    Frontend,
     election::Election,
     kv::Kv,
     lease::Lease,
@@ -15,18 +15,28 @@ use crate::{
     },
 };
 
-pub fn methods() -> Unary<Door> {
+pub fn methods() -> Unary<Frontend> {
     Unary::default()
-        .with("/etcdserverpb.KV/Range", |door, request| async { Kv::new(door).range(request).await })
-        .with("/etcdserverpb.KV/Put", |door, request| async { Kv::new(door).put(request).await })
-        .with("/etcdserverpb.KV/DeleteRange", |door, request| async { Kv::new(door).delete_range(request).await })
-        .with("/etcdserverpb.KV/Txn", |door, request| async { Kv::new(door).txn(request).await })
-        .with("/etcdserverpb.Lease/LeaseGrant", |door, request| async { Lease::new(door).lease_grant(request).await })
-        .with("/etcdserverpb.Lease/LeaseRevoke", |door, request| async { Lease::new(door).lease_revoke(request).await })
-        .with("/v3lockpb.Lock/Lock", |door, request| async { Lock::new(door).lock(request).await })
-        .with("/v3lockpb.Lock/Unlock", |door, request| async { Lock::new(door).unlock(request).await })
-        .with("/v3electionpb.Election/Campaign", |door, request| async { Election::new(door).campaign(request).await })
-        .with("/v3electionpb.Election/Resign", |door, request| async { Election::new(door).resign(request).await })
+        .with("/etcdserverpb.KV/Range", |frontend, request| async { Kv::new(frontend).range(request).await })
+        .with("/etcdserverpb.KV/Put", |frontend, request| async { Kv::new(frontend).put(request).await })
+        .with("/etcdserverpb.KV/DeleteRange", |frontend, request| async {
+            Kv::new(frontend).delete_range(request).await
+        })
+        .with("/etcdserverpb.KV/Txn", |frontend, request| async { Kv::new(frontend).txn(request).await })
+        .with("/etcdserverpb.Lease/LeaseGrant", |frontend, request| async {
+            Lease::new(frontend).lease_grant(request).await
+        })
+        .with("/etcdserverpb.Lease/LeaseRevoke", |frontend, request| async {
+            Lease::new(frontend).lease_revoke(request).await
+        })
+        .with("/v3lockpb.Lock/Lock", |frontend, request| async { Lock::new(frontend).lock(request).await })
+        .with("/v3lockpb.Lock/Unlock", |frontend, request| async { Lock::new(frontend).unlock(request).await })
+        .with("/v3electionpb.Election/Campaign", |frontend, request| async {
+            Election::new(frontend).campaign(request).await
+        })
+        .with("/v3electionpb.Election/Resign", |frontend, request| async {
+            Election::new(frontend).resign(request).await
+        })
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use ringfence_core::{Event, KeyVersion, Span};
 use ringfence_service::watch;
 
 use crate::{
-    door::key_value,
+    frontend::key_value,
     kv,
     proto::mvccpb::{self, event::EventType},
 };

@@ -16,20 +16,20 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use self::watches::Watches;
 use crate::{
-    Door,
-    door::{needs_leader, until},
+    Frontend,
     errors::{NO_LEADER, own},
+    frontend::{needs_leader, until},
     proto::etcdserverpb::{self as pb, watch_server},
 };
 
 /// etcd's `Watch` service.
 pub struct Watch {
-    door: Door,
+    frontend: Frontend,
 }
 
 impl Watch {
-    pub fn new(door: Door) -> Self {
-        Self { door }
+    pub fn new(frontend: Frontend) -> Self {
+        Self { frontend }
     }
 }
 
@@ -40,8 +40,8 @@ impl watch_server::Watch for Watch {
     type WatchStream = Responses;
 
     async fn watch(&self, request: Request<Streaming<pb::WatchRequest>>) -> Result<Response<Responses>, Status> {
-        let service = self.door.service(&request)?;
-        let (ends, leaving) = (self.door.ends(&request), service.leaving());
+        let service = self.frontend.service(&request)?;
+        let (ends, leaving) = (self.frontend.ends(&request), service.leaving());
         // The Go client cancels the application's watches only for the text "no leader". After any
         // other text it silently reopens them on another member.
         let lost = if needs_leader(&request) { NO_LEADER.into() } else { own(Code::Unavailable, "unhealthy cluster") };

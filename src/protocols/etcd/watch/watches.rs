@@ -14,8 +14,8 @@ use tonic::{Code, Status};
 
 use super::convert::{Wording, change, span};
 use crate::{
-    door::{header, signed},
     errors::{self, COMPACTED, Known, TOO_LARGE, TOO_MANY_REQUESTS},
+    frontend::{header, signed},
     proto::{
         etcdserverpb::{self as pb, watch_create_request::FilterType, watch_request::RequestUnion as Asked},
         mvccpb,

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    Door,
+    Frontend,
     params::{Kind, Param, Params},
     path,
 };
@@ -53,7 +53,7 @@ pub type Answer = Result<Response, Problem>;
 /// A parsed request.
 pub struct Ask {
     /// The parts that all routes share.
-    pub door: Door,
+    pub frontend: Frontend,
     /// The service, for this request's caller.
     pub service: Service,
     /// The path and the parameters as they were written.

@@ -77,24 +77,24 @@ struct Pulse {
 }
 
 async fn pulse(ask: Ask) -> Answer {
-    let (members, leader) = (ask.service.roster().members, ask.door.members.own_status().leader);
+    let (members, leader) = (ask.service.roster().members, ask.frontend.members.own_status().leader);
     let up = members.values().filter(|member| member.status.reachable).count();
     let (node, leader) = (ask.service.header(0).member, (leader > 0).then_some(leader));
     ask.found(&Pulse { node, leader, members: members.len(), up })
 }
 
 async fn status(ask: Ask) -> Answer {
-    ask.found(&overview::cluster(&ask.service, &ask.door.members).await.0)
+    ask.found(&overview::cluster(&ask.service, &ask.frontend.members).await.0)
 }
 
 async fn look(ask: Ask) -> Answer {
-    ask.found(&ask.door.overview.view(&ask.service).await)
+    ask.found(&ask.frontend.overview.view(&ask.service).await)
 }
 
 async fn transfer(ask: Ask) -> Answer {
     let id = ask.params.number(&NODE).unwrap_or(0);
-    let right = ask.door.members.right(&ask.service).await?;
-    let done_by = ask.door.members.admin(right, Admin::TransferLeader { id }).await?;
+    let right = ask.frontend.members.right(&ask.service).await?;
+    let done_by = ask.frontend.members.admin(right, Admin::TransferLeader { id }).await?;
     let leader = done_by.leader.unwrap_or(id);
     ask.note("leadership was handed over", &format!("node {leader}"), ask.params.text(&REASON));
     done(&Leads { leader })

@@ -71,7 +71,7 @@ enum Subject {
 
 /// Watches these keys.
 pub async fn watch(ask: Ask, span: Span) -> Answer {
-    let own = ask.door.members.own_status();
+    let own = ask.frontend.members.own_status();
     let (begin, sent) = beginning(&ask)?;
     // Changes made before the client reconnects must not be lost.
     let seen = (begin == Begin::Next && own.caught_up()).then_some(own.revision);

@@ -1,5 +1,5 @@
-//! The API under `/v1/`. Each file has a table of its [routes](Route); [`Door::routes`] serves them
-//! all.
+//! The API under `/v1/`. Each file has a table of its [routes](Route); [`Frontend::routes`] serves
+//! them all.
 
 mod accept;
 mod access;
@@ -41,14 +41,14 @@ use serde_json::Value;
 use self::params::Params;
 pub use self::{
     ask::{Answer, Ask},
-    parts::Door,
+    parts::Frontend,
     route::Route,
 };
 use crate::{Problem, overview::Overview, page};
 
 static DESCRIPTION: LazyLock<Value> = LazyLock::new(|| openapi::description(all()));
 
-impl Door {
+impl Frontend {
     /// Creates the HTTP API. Call it within the runtime. `temporary` means that this member's data
     /// is lost when its process ends.
     pub fn new(service: Service, members: Members, temporary: bool) -> Self {
@@ -87,12 +87,12 @@ pub fn read(method: &Method, uri: &Uri) -> Result<(&'static Route, Bytes, Params
     Ok((route, path::name(name)?, Params::read(uri.query().unwrap_or_default(), route.params)?))
 }
 
-async fn respond(State(door): State<Door>, request: Request) -> Response {
+async fn respond(State(frontend): State<Frontend>, request: Request) -> Response {
     let is_head = request.method() == Method::HEAD;
     let (request, body) = request.into_parts();
     let response = match read(&request.method, &request.uri) {
         Ok((route, name, params)) => {
-            let ask = ask(door, name, params, request, body);
+            let ask = ask(frontend, name, params, request, body);
             let mut response = (route.handler)(ask).await.unwrap_or_else(IntoResponse::into_response);
             // The metrics read the route from the response.
             response.extensions_mut().insert(route);
@@ -113,10 +113,10 @@ async fn respond(State(door): State<Door>, request: Request) -> Response {
     response
 }
 
-fn ask(door: Door, name: Bytes, params: Params, request: Parts, body: Body) -> Ask {
+fn ask(frontend: Frontend, name: Bytes, params: Params, request: Parts, body: Body) -> Ask {
     Ask {
-        service: door.service.for_request(request.extensions.get()),
-        door,
+        service: frontend.service.for_request(request.extensions.get()),
+        frontend,
         name,
         params,
         uri: (request.uri.path().to_owned(), request.uri.query().unwrap_or_default().to_owned()),

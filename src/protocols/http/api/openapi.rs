@@ -31,7 +31,7 @@ const KNOWN: Param = Param::new(
 );
 
 async fn describe(ask: Ask) -> Answer {
-    ask.found(&**ask.door.description)
+    ask.found(&**ask.frontend.description)
 }
 
 /// Describes these routes.

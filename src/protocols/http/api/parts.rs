@@ -9,7 +9,7 @@ use crate::overview::Overview;
 
 /// The parts that all routes share. Clones share their state.
 #[derive(Clone)]
-pub struct Door {
+pub struct Frontend {
     pub(super) service: Service,
     pub(super) members: Members,
     pub(super) overview: Arc<Overview>,

@@ -88,7 +88,7 @@ impl Connection<'_> {
 
     /// Returns the applied revision. All events up to it are in the mailbox.
     fn observed(&self) -> Revision {
-        self.door.replica.between_entries(|_, revision| revision)
+        self.frontend.replica.between_entries(|_, revision| revision)
     }
 
     pub(super) fn view<'a>(&'a self, state: &'a State) -> View<'a> {
@@ -100,14 +100,14 @@ impl Connection<'_> {
         let Some(Slot { stage: Stage::Read(request), number, op, .. }) = self.queue.slots().front() else {
             return Ok(());
         };
-        let (service, log, address) = (self.service, &self.door.log, self.client.address);
+        let (service, log, address) = (self.service, &self.frontend.log, self.client.address);
         if matches!(request, Request::Auth { .. } | Request::Sasl { .. }) {
             return self.log_in(&request.clone());
         }
         // The caller may have a new permission that this member hasn't applied yet. So the member
         // catches up before it refuses.
         let needs_sync =
-            *op == op::SYNC || self.door.settings.linearizable_reads || !service.is_allowed(&Read(request));
+            *op == op::SYNC || self.frontend.settings.linearizable_reads || !service.is_allowed(&Read(request));
         if needs_sync && *number > self.synced && !self.client.read_only {
             let newest = self.queue.newest;
             self.wait = Some(Box::pin(async move { service.catch_up().await.map(|()| Waited::Synced(newest)) }));
@@ -117,7 +117,7 @@ impl Connection<'_> {
         // Clients ignore the reply to `setWatches`. So even if it is refused, the server restores
         // the watches that the client's roles allow.
         let restores = matches!((request, &admitted), (Request::SetWatches(_), Err(ServiceError::Forbidden { .. })));
-        let (changed, state, revision) = self.door.replica.between_entries(|state, revision| {
+        let (changed, state, revision) = self.frontend.replica.between_entries(|state, revision| {
             let changed =
                 if admitted.is_ok() || restores { self.change_watches(request, &state, revision) } else { Ok(()) };
             (changed, state, revision)
@@ -155,7 +155,7 @@ impl Connection<'_> {
 
     /// Answers the `addAuth` or the step of a SASL login at the head of the queue.
     fn log_in(&mut self, request: &Request) -> Result<(), Closed> {
-        let (settings, log, address) = (&self.door.settings.logins, &self.door.log, self.client.address);
+        let (settings, log, address) = (&self.frontend.settings.logins, &self.frontend.log, self.client.address);
         let answer = match request {
             // Close without a reply, so that the client tries its other hosts.
             Request::Auth { scheme, credentials } if scheme == "ensemble" && !settings.is_ensemble(credentials) => {
@@ -197,7 +197,7 @@ impl Connection<'_> {
         if op == op::MULTI_READ
             && matches!(&result, Ok(Response::Multi(parts)) if parts.last() == Some(&Err(code::SYSTEM)))
         {
-            self.door.log.limit(self.client.address, &Limit::MultiReadBytes);
+            self.frontend.log.limit(self.client.address, &Limit::MultiReadBytes);
         }
         let zxid = self.seen.cast_signed();
         match result {

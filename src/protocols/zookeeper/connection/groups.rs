@@ -22,13 +22,14 @@ impl Connection<'_> {
         if count == 0 {
             return Ok(false);
         }
-        let (door, service, session) = (self.door, self.service, self.client.session);
-        let mut writer = Writer::new(session, &self.login.ids, door.replica.level(), door.settings.container_ms);
-        let mut quotas = Check::new(door);
+        let (frontend, service, session) = (self.frontend, self.service, self.client.session);
+        let mut writer =
+            Writer::new(session, &self.login.ids, frontend.replica.level(), frontend.settings.container_ms);
+        let mut quotas = Check::new(frontend);
         let commands = self.queue.next_group(count, &mut writer, &mut quotas);
-        writer.exceeded.iter().for_each(|limit| door.log.limit(self.client.address, limit));
+        writer.exceeded.iter().for_each(|limit| frontend.log.limit(self.client.address, limit));
         self.counting = quotas.uncounted.map(|counter| {
-            let replica = door.replica.clone();
+            let replica = frontend.replica.clone();
             service.read_long(move || counter.count(&replica)).boxed()
         });
         let closes = matches!(commands[..], [Command::CloseSession { .. }]);
@@ -41,7 +42,7 @@ impl Connection<'_> {
                 let done = written.await?;
                 service.catch_up().await?;
                 if done.replies.iter().all(Result::is_ok) {
-                    session_ends(&door.replica, session).await;
+                    session_ends(&frontend.replica, session).await;
                 }
                 Ok(done)
             })
@@ -56,7 +57,7 @@ impl Connection<'_> {
         let InOrder { replies, next } = done.map_err(unavailable)?;
         (self.group, self.sequence) = (None, next);
         for error in replies.iter().filter_map(|reply| reply.as_ref().err()) {
-            self.door.log.failed_write(self.client.address, error);
+            self.frontend.log.failed_write(self.client.address, error);
         }
         self.queue.finish_group(replies);
         Ok(())

@@ -32,7 +32,7 @@ use tokio::{
 use self::{answers::Waited, queue::Queue};
 use crate::{
     client::{Client, Closed},
-    door::Door,
+    frontend::Frontend,
     handshake::{self, Admitted},
     lease::Lease,
     limits::{BUFFER_BYTES_FREE, BUFFER_BYTES_SHARED, OUTPUT_BYTES_MAX, QUEUE_REQUESTS_MAX, REQUEST_BYTES_EXTRA},
@@ -48,29 +48,30 @@ const MAJORITY_CHECK_EVERY: Duration = Duration::from_millis(500);
 /// Serves a client at `address` with the permissions of `service`, until either side closes the
 /// connection or the member stops.
 pub fn serve(
-    door: Arc<Door>,
+    frontend: Arc<Frontend>,
     service: Service,
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     address: SocketAddr,
     certificate: Option<&Certificate>,
 ) -> BoxFuture<'static, ()> {
     let stopping = service.stopping();
-    let (socket, login) = (Socket::new(Box::new(stream)), Login::new(address.ip(), certificate, &door.settings.logins));
-    futures::future::select(stopping, run(door, service, socket, address, login)).map(drop).boxed()
+    let (socket, login) =
+        (Socket::new(Box::new(stream)), Login::new(address.ip(), certificate, &frontend.settings.logins));
+    futures::future::select(stopping, run(frontend, service, socket, address, login)).map(drop).boxed()
 }
 
 fn run(
-    door: Arc<Door>,
+    frontend: Arc<Frontend>,
     service: Service,
     mut socket: Socket,
     address: SocketAddr,
     login: Login,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let Some(admitted) = Box::pin(handshake::greet(&door, &service, &mut socket, address)).await else {
+        let Some(admitted) = Box::pin(handshake::greet(&frontend, &service, &mut socket, address)).await else {
             return socket.finish().await;
         };
-        let mut connection = Connection::new(&door, &service, &mut socket, admitted, login);
+        let mut connection = Connection::new(&frontend, &service, &mut socket, admitted, login);
         let why = poll_fn(|context| connection.turn(context).err().map_or(Poll::Pending, Poll::Ready)).await;
         connection.report(why);
         let keeps_session = !connection.closes_session && !matches!(why, Closed::SessionGone | Closed::Silent);
@@ -85,7 +86,7 @@ fn run(
 }
 
 struct Connection<'a> {
-    door: &'a Door,
+    frontend: &'a Frontend,
     service: &'a Service,
     socket: &'a mut Socket,
     client: Arc<Client>,
@@ -111,20 +112,26 @@ struct Connection<'a> {
     /// No more requests are read. The connection closes once the queue is answered.
     input_ended: bool,
     closes_session: bool,
-    /// This connection's share of `Door::buffered`.
+    /// This connection's share of `Frontend::buffered`.
     buffered: usize,
     traffic: Traffic,
 }
 
 impl<'a> Connection<'a> {
-    fn new(door: &'a Door, service: &'a Service, socket: &'a mut Socket, admitted: Admitted, login: Login) -> Self {
+    fn new(
+        frontend: &'a Frontend,
+        service: &'a Service,
+        socket: &'a mut Socket,
+        admitted: Admitted,
+        login: Login,
+    ) -> Self {
         let Admitted { client, sequence, seen, renewed } = admitted;
         let contact = match client.read_only {
             true => majority_returns(service).boxed(),
             false => service.leaving().map(|_| Closed::Unavailable).boxed(),
         };
         Self {
-            door,
+            frontend,
             service,
             socket,
             login,
@@ -153,9 +160,11 @@ impl<'a> Connection<'a> {
         }
         let now = Instant::now();
         if let Err(malformed) = self.receive(context, now) {
-            let (log, address) = (&self.door.log, self.client.address);
+            let (log, address) = (&self.frontend.log, self.client.address);
             match malformed {
-                Malformed::TOO_LONG => log.limit(address, &Limit::RequestBytes(self.door.settings.request_bytes_max)),
+                Malformed::TOO_LONG => {
+                    log.limit(address, &Limit::RequestBytes(self.frontend.settings.request_bytes_max))
+                }
                 _ => log.closing(address, malformed),
             }
             self.input_ended = true;
@@ -196,7 +205,7 @@ impl<'a> Connection<'a> {
 
     /// Reads requests until the socket has no more or the queue is full.
     fn receive(&mut self, context: &mut Context<'_>, now: Instant) -> Result<(), Malformed> {
-        let bytes_max = self.door.settings.request_bytes_max as usize + REQUEST_BYTES_EXTRA;
+        let bytes_max = self.frontend.settings.request_bytes_max as usize + REQUEST_BYTES_EXTRA;
         while !self.input_ended && !self.is_input_full() {
             let Some(body) = peek_frame(&self.socket.input, bytes_max)? else {
                 let Poll::Ready(received) = self.socket.poll_receive(context) else { break };
@@ -211,7 +220,7 @@ impl<'a> Connection<'a> {
                 Ok(Request::CloseSession) => (self.closes_session, self.input_ended) = (true, true),
                 // As ZooKeeper does, the server answers an unknown operation and closes.
                 Ok(Request::Unknown { op }) if op != op::RECONFIG => {
-                    self.door.log.closing(self.client.address, format_args!("its operation {op} is unknown"));
+                    self.frontend.log.closing(self.client.address, format_args!("its operation {op} is unknown"));
                     self.input_ended = true;
                 }
                 _ => {}
@@ -232,9 +241,9 @@ impl<'a> Connection<'a> {
         let bytes = (bytes + self.client.notice_bytes()?).saturating_sub(BUFFER_BYTES_FREE);
         let before = std::mem::replace(&mut self.buffered, bytes);
         if bytes < before {
-            self.door.buffered.fetch_sub(before - bytes, Ordering::Relaxed);
+            self.frontend.buffered.fetch_sub(before - bytes, Ordering::Relaxed);
         } else if bytes > before
-            && self.door.buffered.fetch_add(bytes - before, Ordering::Relaxed) > BUFFER_BYTES_SHARED
+            && self.frontend.buffered.fetch_add(bytes - before, Ordering::Relaxed) > BUFFER_BYTES_SHARED
         {
             return Err(Closed::Overflow);
         }
@@ -246,7 +255,7 @@ impl<'a> Connection<'a> {
         tracing::debug!(client = %self.client.address, ?why, "a ZooKeeper connection has closed");
         if why == Closed::Overflow {
             let why = "its watches, or its unread replies and events, are over a limit that no setting changes";
-            self.door.log.closing(self.client.address, why);
+            self.frontend.log.closing(self.client.address, why);
         }
         let outcome = if why == Closed::ByClient { Outcome::Cancelled } else { Outcome::Failed };
         for slot in self.queue.slots() {
@@ -257,8 +266,8 @@ impl<'a> Connection<'a> {
 
 impl Drop for Connection<'_> {
     fn drop(&mut self) {
-        self.door.buffered.fetch_sub(self.buffered, Ordering::Relaxed);
-        self.door.watches.leave(&self.client);
+        self.frontend.buffered.fetch_sub(self.buffered, Ordering::Relaxed);
+        self.frontend.watches.leave(&self.client);
     }
 }
 

@@ -39,7 +39,7 @@ impl Connection<'_> {
             Request::SetWatches(watches) => self.restore(watches, state, revision),
             Request::CheckWatches { path, kind } | Request::RemoveWatches { path, kind } => {
                 let (kinds, path, connection) = (kinds_of(*kind)?, path.as_bytes(), self.client.connection);
-                let mut table = self.door.watches.0.lock();
+                let mut table = self.frontend.watches.0.lock();
                 if !kinds.iter().any(|kind| table.has(connection, *kind, path)) {
                     return Err(code::NO_WATCHER.into());
                 }
@@ -56,7 +56,7 @@ impl Connection<'_> {
         if path.len() > PATH_BYTES_MAX {
             return Err(Limit::PathBytes(PATH_BYTES_MAX).into());
         }
-        self.door.watches.0.lock().add(self.client.connection, kind, path.as_bytes(), self.service)
+        self.frontend.watches.0.lock().add(self.client.connection, kind, path.as_bytes(), self.service)
     }
 
     /// Fires the watches whose events the client has missed, and sets the others again. Leaves out

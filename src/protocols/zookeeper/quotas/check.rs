@@ -6,7 +6,7 @@ use ringfence_core::{State, tree::key_of};
 use ringfence_zookeeper_wire::{Create, Request};
 
 use super::{Counter, Limits, ROOT, Usage};
-use crate::{ancestors::nearest, door::Door, refusals::Limit, writes};
+use crate::{ancestors::nearest, frontend::Frontend, refusals::Limit, writes};
 
 /// The result of checking a write against the quotas.
 pub enum Verdict {
@@ -22,7 +22,7 @@ type Growth = BTreeMap<Arc<[u8]>, Usage>;
 
 /// The check of one group.
 pub struct Check<'a> {
-    door: &'a Door,
+    frontend: &'a Frontend,
     /// The applied state, or `None` if there are no quotas.
     state: Option<State>,
     /// The most that the earlier writes of the group add. Any of them may fail.
@@ -35,11 +35,12 @@ pub struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    pub fn new(door: &'a Door) -> Self {
+    pub fn new(frontend: &'a Frontend) -> Self {
         // Read between two entries, so that the quotas include every write answered on this
         // connection.
-        let state = door.replica.between_entries(|state, _| (!door.quotas.0.lock().is_empty()).then_some(state));
-        Self { door, state, earlier: Growth::new(), is_first: true, follows_change: false, uncounted: None }
+        let state =
+            frontend.replica.between_entries(|state, _| (!frontend.quotas.0.lock().is_empty()).then_some(state));
+        Self { frontend, state, earlier: Growth::new(), is_first: true, follows_change: false, uncounted: None }
     }
 
     /// Checks the group's next write.
@@ -60,7 +61,7 @@ impl<'a> Check<'a> {
         for (index, op) in ops.iter().enumerate() {
             let Some(path) = path(op) else { continue };
             // Hold the lock for only one operation, because it blocks entries from being applied.
-            let quotas = self.door.quotas.0.lock();
+            let quotas = self.frontend.quotas.0.lock();
             let Some(quota) = nearest(&quotas, path.as_bytes()) else { continue };
             let (soft, hard, counter) = (quota.soft, quota.hard, quota.counter.clone());
             drop(quotas);
@@ -75,7 +76,7 @@ impl<'a> Check<'a> {
                 return Verdict::Later;
             };
             let usage = stored + *own + self.earlier.get(&counter.path).copied().unwrap_or_default();
-            match passed(hard, usage, added).filter(|_| self.door.settings.hard_quotas) {
+            match passed(hard, usage, added).filter(|_| self.frontend.settings.hard_quotas) {
                 Some(_) if !self.is_first => return Verdict::Later,
                 Some(limit) => return Verdict::Exceeds(index, Limit::Quota(counter.name().into_owned(), limit)),
                 None => counter.report(usage, [soft, hard].iter().any(|it| passed(*it, usage, usage).is_some())),

@@ -3,7 +3,7 @@
 use ringfence_proto::v1::{self, range_request::Sort, txn_op::Op};
 
 /// The feature level that added nested transactions and the other fields checked below.
-pub(super) const LEVEL_DOORS: u32 = 2;
+pub(super) const LEVEL_ETCD: u32 = 2;
 /// The level of ZooKeeper's tree, and of reasons for forced releases.
 pub(super) const LEVEL_TREE: u32 = 3;
 
@@ -14,7 +14,7 @@ pub(super) trait NeedsLevel {
 
     /// The lowest feature level that the request needs.
     fn level(&self) -> u32 {
-        if self.is_new() { LEVEL_DOORS } else { 0 }
+        if self.is_new() { LEVEL_ETCD } else { 0 }
     }
 }
 

@@ -6,7 +6,7 @@ use ringfence_proto::v1;
 use super::{
     convert::{claim, claim_in},
     keys::copy,
-    level::{LEVEL_DOORS, LEVEL_TREE},
+    level::{LEVEL_ETCD, LEVEL_TREE},
     types::{Claim, LockDescription, LockSummary, Page, Validation},
 };
 use crate::{
@@ -141,7 +141,7 @@ impl Locks {
             let message = "a semaphore has at least one permit; `None` lets claims say how many".to_owned();
             return Err(Error::InvalidArgument { message });
         }
-        self.client.require_level(LEVEL_DOORS, v1::Consistency::Linearizable.into()).await?;
+        self.client.require_level(LEVEL_ETCD, v1::Consistency::Linearizable.into()).await?;
         let request = v1::LockSetPermitsRequest { name: copy(name), permits: permits.unwrap_or(0) };
         self.client.call(self.client.write("set permits", Safety::Once), request).await?;
         Ok(())

@@ -274,7 +274,7 @@ impl Server {
             ringfence_service::identity::Identities::new(jwt, settings.data_dir()),
         );
         let members = Members::new(account);
-        let zookeeper = ringfence_zookeeper::Door::new(
+        let zookeeper = ringfence_zookeeper::Frontend::new(
             settings.zookeeper.clone(),
             replica.clone(),
             members.clone(),

@@ -17,7 +17,7 @@ use crate::{
 
 pub async fn metrics(State(gateway): State<Gateway>) -> impl IntoResponse {
     let mut text = Text::of_full_names();
-    write_figures(&mut text, &gateway.door.members);
+    write_figures(&mut text, &gateway.frontend.members);
     write_disk(&mut text);
     write_calls(&mut text);
     process::write(&mut text);

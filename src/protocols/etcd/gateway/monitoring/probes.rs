@@ -58,14 +58,14 @@ impl Check {
 
     async fn run(self, gateway: &Gateway) -> Result<(), Status> {
         match self {
-            Self::DataCorruption if alarms::differs(&gateway.door.members.own_status()) => {
+            Self::DataCorruption if alarms::differs(&gateway.frontend.members.own_status()) => {
                 Err(Status::data_loss("alarm activated: CORRUPT"))
             }
             Self::DataCorruption => Ok(()),
             Self::SerializableRead => serializable_read(gateway),
             Self::LinearizableRead => linearizable_read(gateway).await,
             Self::NonLearner => {
-                let is_voter = gateway.door.members.own_status().member.is_some_and(|member| member.voter);
+                let is_voter = gateway.frontend.members.own_status().member.is_some_and(|member| member.voter);
                 if is_voter { Ok(()) } else { Err(Status::unavailable("not supported for learner")) }
             }
         }

@@ -1,7 +1,7 @@
-//! Fuzz targets for clients' input; see [`ringfence_codec::inlets`].
+//! Fuzz targets for clients' input; see [`ringfence_codec::fuzzing`].
 
 use prost::Message;
-use ringfence_codec::inlets::{apply, survives_a_snapshot};
+use ringfence_codec::fuzzing::{apply, survives_a_snapshot};
 use ringfence_core::{Command, Entry, Request, RequestId, State, levels::LEVEL_NEWEST};
 use ringfence_listen::limits::MESSAGE_BYTES_MAX;
 use ringfence_proto::v1;

@@ -3,21 +3,25 @@
 
 use std::path::Path;
 
-pub use ringfence_codec::inlets::{backups, log_entries};
+pub use ringfence_codec::fuzzing::{backups, log_entries};
 pub use ringfence_etcd::fuzzing::{etcd_json, etcd_requests};
-pub use ringfence_grpc::inlets::{client_requests, links};
-pub use ringfence_http::inlets::http_requests;
-pub use ringfence_raft::inlets::{log_records, peer_messages, snapshots};
+pub use ringfence_grpc::fuzzing::{client_requests, links};
+pub use ringfence_http::fuzzing::http_requests;
+pub use ringfence_raft::fuzzing::{log_records, peer_messages, snapshots};
 pub use ringfence_redis::fuzzing::{redis_requests, redis_scripts};
-pub use ringfence_zookeeper::inlets::zookeeper_requests;
+pub use ringfence_zookeeper::fuzzing::zookeeper_requests;
 
 use crate::config::{Settings, Values};
 
 /// A fuzz target with its name.
-pub type Inlet = (&'static str, fn(&[u8]));
+pub type Target = (&'static str, fn(&[u8]));
+
+/// The name of [`Target`] in earlier releases.
+#[doc(hidden)]
+pub type Inlet = Target;
 
 /// All fuzz targets.
-pub const ALL: &[Inlet] = &[
+pub const ALL: &[Target] = &[
     ("client_requests", client_requests),
     ("configuration", configuration),
     ("etcd_json", etcd_json),
@@ -53,11 +57,11 @@ mod tests {
     #[test]
     fn nothing_that_fuzzers_kept_does_harm() {
         let corpora = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fuzz/corpus"));
-        for (name, inlet) in ALL {
+        for (name, target) in ALL {
             let files = fs::read_dir(corpora.join(name)).unwrap_or_else(|error| panic!("corpus of {name}: {error}"));
             let mut tried = 0;
             for file in files {
-                inlet(&fs::read(file.unwrap().path()).unwrap());
+                target(&fs::read(file.unwrap().path()).unwrap());
                 tried += 1;
             }
             assert!(tried > 0, "{name} has a corpus");
@@ -100,7 +104,7 @@ mod tests {
             let name = directory.unwrap().file_name().into_string().unwrap();
             // The gateway's own tests replay these two.
             let is_gateways = ["gateway_paths", "gateway_routes"].contains(&name.as_str());
-            assert!(is_gateways || ALL.iter().any(|(inlet, _)| *inlet == name), "nothing takes {name}");
+            assert!(is_gateways || ALL.iter().any(|(target, _)| *target == name), "nothing takes {name}");
         }
     }
 }

@@ -51,7 +51,7 @@ impl Default for Settings {
 }
 
 /// The state that all ZooKeeper connections of a member share.
-pub struct Door {
+pub struct Frontend {
     pub(crate) settings: Settings,
     pub(crate) replica: Arc<Replica>,
     pub(crate) members: Members,
@@ -63,7 +63,7 @@ pub struct Door {
     pub(crate) log: Log,
 }
 
-impl Door {
+impl Frontend {
     /// Observes the replica if a port is configured. Nothing is written until a client connects.
     pub fn new(settings: Settings, replica: Arc<Replica>, members: Members, readiness: Readiness) -> Arc<Self> {
         let (watches, quotas) = (Arc::new(Watches::default()), Arc::new(Quotas::default()));

@@ -28,7 +28,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// The state that etcd's services share. Cheap to clone.
 #[derive(Clone)]
-pub struct Door {
+pub struct Frontend {
     service: Service,
     /// The cluster's members.
     pub(crate) members: Members,
@@ -46,7 +46,7 @@ pub struct Identity {
     pub peer_tls: bool,
 }
 
-impl Door {
+impl Frontend {
     pub fn new(service: Service, members: Members, identity: Identity) -> Self {
         Self { service, members, identity: Arc::new(identity) }
     }

@@ -1,9 +1,9 @@
 //! Fuzz targets: feed arbitrary bytes to the decoders for disk data and peer messages. See
-//! [`ringfence_codec::inlets`].
+//! [`ringfence_codec::fuzzing`].
 
 use bytes::Bytes;
 use prost::Message;
-use ringfence_codec::inlets::{framed, messages, survives_a_snapshot};
+use ringfence_codec::fuzzing::{framed, messages, survives_a_snapshot};
 use ringfence_proto::{peer, storage as pb};
 
 use crate::{codec, log_store::record, network::convert, snapshots::format};
