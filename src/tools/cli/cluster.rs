@@ -5,6 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use ringfence_client::{Alarm, ClusterStatus, Member, MemberStatus, Members};
 
 use crate::args::cluster::ClusterCommand;
+use crate::cluster_status::{reachable, was_removed};
 use crate::context::{Context, Done};
 use crate::exit;
 use crate::output::{Object, Table, aligned, duration, escape, size, wall_time};
@@ -156,12 +157,6 @@ fn differs(member: &MemberStatus) -> bool {
     is_quarantined(member) || member.alarms.iter().any(|alarm| alarm.kind == "differs")
 }
 
-/// How many members answer.
-pub fn reachable(status: &ClusterStatus) -> String {
-    let reachable = status.members.iter().filter(|member| member.reachable).count();
-    format!("{reachable} of {} members reachable", status.members.len())
-}
-
 /// The titles of [`member_row`].
 const STATUS_HEADER: &[&str] = &[
     "ID", "ROLE", "ADDRESS", "TERM", "APPLIED", "REVISION", "KEYS", "SESSIONS", "DISK", "VERSION", "UPTIME", "COMMIT",
@@ -210,11 +205,6 @@ fn status_lines(status: &ClusterStatus) -> String {
         }
     }
     lines.trim_end().to_owned()
-}
-
-/// Whether the cluster has removed the member that answered.
-pub fn was_removed(status: &ClusterStatus) -> bool {
-    status.members.iter().any(|member| member.removed && member.member.id == status.answered_by)
 }
 
 /// Lists a member's alarms, why it doesn't serve, and the running members that it can't reach.

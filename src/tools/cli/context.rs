@@ -8,7 +8,7 @@ use ringfence_client::environment::{Settings, SettingsError, endpoints::Endpoint
 use ringfence_client::{Client, ClientBuilder, ClusterStatus, Credentials, Error, Freshness};
 
 use crate::args::{Global, ReadArgs, tls::TlsArgs};
-use crate::cluster::{reachable, was_removed};
+use crate::cluster_status::{reachable, was_removed};
 use crate::exit;
 use crate::failure::Failure;
 use crate::next_step::next_step;

@@ -25,6 +25,7 @@ mod become_command;
 mod bench;
 mod claim_request;
 mod cluster;
+mod cluster_status;
 mod context;
 mod elect;
 mod exit;

@@ -3,6 +3,7 @@
 //! `scripts/bench`; nothing else needs it.
 
 mod etcd;
+mod load;
 mod zookeeper;
 
 use std::time::Duration;
@@ -10,6 +11,8 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
 use ringfence_bench::{Plan, Progress, Workload, workload};
+
+use crate::load::Load;
 
 /// Runs a workload on another system; prints a JSON object each second, and then the result.
 #[derive(Debug, Parser)]
@@ -51,25 +54,6 @@ enum System {
     Zookeeper,
 }
 
-/// The sizes of a workload.
-#[derive(Debug, Clone)]
-pub(crate) struct Load {
-    pub keys: u64,
-    pub value: Vec<u8>,
-    pub clients: usize,
-    /// The writers of the watched keys.
-    pub writers: usize,
-    /// Don't delete the written keys at the end.
-    pub keep: bool,
-}
-
-impl Load {
-    /// One of the keys.
-    pub fn key(&self, number: u64) -> String {
-        workload::key(workload::PREFIX, number, self.keys)
-    }
-}
-
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
@@ -86,11 +70,11 @@ async fn main() -> Result<()> {
     let report = match arguments.system {
         System::Etcd => {
             let field = etcd::Field::connect(&arguments.endpoints, connections, load).await?;
-            etcd::run(&plan, arguments.workload, &field, tell).await?
+            etcd::run(&plan, arguments.workload, &field, print_progress).await?
         }
         System::Zookeeper => {
             let field = zookeeper::Field::connect(&arguments.endpoints, connections, load).await?;
-            zookeeper::run(&plan, arguments.workload, &field, tell).await?
+            zookeeper::run(&plan, arguments.workload, &field, print_progress).await?
         }
     };
     let mut line = serde_json::to_value(report)?;
@@ -102,7 +86,7 @@ async fn main() -> Result<()> {
 }
 
 /// Prints progress in the format of `ringfence bench --json`.
-fn tell(progress: &Progress) {
+fn print_progress(progress: &Progress) {
     let (at, ops, errors) = (progress.at.as_secs(), progress.since_last, progress.errors);
     println!("{}", serde_json::json!({ "at_s": at, "ops_per_s": ops, "errors": errors }));
 }

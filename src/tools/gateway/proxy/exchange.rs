@@ -16,7 +16,7 @@ use ringfence_patterns::Address;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{access_log::AccessLog, headers, metrics::RouteMetrics, refusal::Reason, routing::Active};
+use super::{access_log::AccessLog, headers, refusal::Reason, route_metrics::RouteMetrics, routing::Active};
 use crate::outgoing::{Body, BoxError};
 
 /// The status of a request whose client left before the response, as in nginx.

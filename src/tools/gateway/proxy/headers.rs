@@ -5,19 +5,12 @@ use std::{collections::BTreeMap, net::IpAddr};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header, uri::Authority};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::{refusal::Refusal, routing::RouteRecord};
+use super::{
+    header_names::{HOP_BY_HOP, SUBJECT, is_read_as},
+    refusal::Refusal,
+    routing::RouteRecord,
+};
 
-const HOP_BY_HOP: [&str; 8] = [
-    "connection",
-    "keep-alive",
-    "proxy-authenticate",
-    "proxy-authorization",
-    "proxy-connection",
-    "te",
-    "transfer-encoding",
-    "upgrade",
-];
-const SUBJECT: &str = "ringfence-subject";
 /// Headers that are never forwarded. A service may read the last two instead of the path, and
 /// trailers are dropped.
 const NEVER_FORWARDED: [&str; 6] = [SUBJECT, "host", "expect", "trailer", "x-original-url", "x-rewrite-url"];
@@ -48,17 +41,6 @@ impl Caller {
     pub fn used_https(&self, headers: &HeaderMap) -> bool {
         self.uses_tls || (self.is_proxy && items(headers, "x-forwarded-proto").any(|scheme| scheme == b"https"))
     }
-}
-
-/// Whether a service may read a header as `known`. CGI and similar interfaces read `_` as `-`.
-pub(super) fn is_read_as(name: &HeaderName, known: &str) -> bool {
-    let plain = |byte: u8| if byte == b'_' { b'-' } else { byte.to_ascii_lowercase() };
-    name.as_str().len() == known.len() && name.as_str().bytes().map(plain).eq(known.bytes().map(plain))
-}
-
-/// Whether a route must leave this header alone, because it frames the message or names the user.
-pub(super) fn is_reserved(name: &HeaderName) -> bool {
-    HOP_BY_HOP.iter().chain(&[SUBJECT, "content-length"]).any(|known| is_read_as(name, known))
 }
 
 /// Applies a route's rules. A header that is set replaces all values that were there.

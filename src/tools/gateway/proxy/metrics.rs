@@ -2,19 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use parking_lot::Mutex;
-use ringfence_metrics::{Counter, Histogram, Text};
+use ringfence_metrics::Text;
 use ringfence_patterns::Breaker;
 
 use super::Gateway;
-
-#[derive(Default)]
-pub(crate) struct RouteMetrics {
-    /// By status and by the gateway's own error, which is empty for a service's response.
-    pub requests: Mutex<BTreeMap<(u16, &'static str), u64>>,
-    pub duration: Histogram,
-    pub cache_hits: Counter,
-}
 
 pub(super) fn text(gateway: &Gateway) -> String {
     let (table, mut text) = (gateway.table(), Text::default());

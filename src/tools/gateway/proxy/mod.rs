@@ -4,9 +4,10 @@
 //! `tokens`, `consumers` and the `cache`. `forward` has the upstream admit the call, and sends it
 //! with new `headers`; `upload` and `bodies` stream both ways, and `redirects` corrects the answer.
 //! `refusal` words the gateway's own answers. An `exchange` feeds the `metrics` and the
-//! `access_log`, and `lists` serves the second port.
+//! `access_log`, and `admin` serves the second port.
 
 mod access_log;
+mod admin;
 mod admission;
 mod bodies;
 mod cache;
@@ -14,13 +15,15 @@ mod consumers;
 mod cors;
 mod exchange;
 mod forward;
+mod header_names;
 mod headers;
 pub(crate) mod listen;
-mod lists;
 mod metrics;
 mod redirects;
 mod refusal;
+mod route_metrics;
 mod routing;
+mod serve;
 mod tokens;
 mod upload;
 
@@ -34,25 +37,20 @@ use std::{
     time::Duration,
 };
 
-use futures::future::{OptionFuture, join5};
-use http::{Request, Uri};
-use hyper::body::Incoming;
+use http::Uri;
 use parking_lot::RwLock;
 use ringfence_client::Client;
 use ringfence_jwt::Issuer;
 use ringfence_patterns::{Error, Result, View};
 use ringfence_tls::Acceptor;
-use tokio::{
-    net::TcpListener,
-    time::{sleep, timeout},
-};
+use tokio::time::timeout;
 
 pub use self::routing::{Route, RouteRecord, Routes, fuzzing};
 use self::{
     access_log::AccessLog,
     cache::Cache,
     consumers::Consumers,
-    metrics::RouteMetrics,
+    route_metrics::RouteMetrics,
     routing::{Stored, Table},
     tokens::KeyUrl,
 };
@@ -144,43 +142,6 @@ impl Gateway {
     pub fn with_drain(mut self, drain: Duration) -> Self {
         self.drain = drain;
         self
-    }
-
-    /// Serves requests on `listener`, and health, metrics and lists on `admin`, until `stop` is
-    /// ready. It passes each new problem, such as an unreadable route, to `warn`.
-    pub async fn serve(
-        self,
-        listener: TcpListener,
-        admin: Option<TcpListener>,
-        warn: impl Fn(&str),
-        stop: impl Future<Output = ()>,
-    ) {
-        let gateway = Arc::new(self);
-        let GatewayOptions { tls, grace, issuer, .. } = &gateway.options;
-        let (proxy, lister) = (gateway.clone(), gateway.clone());
-        let answer = move |request, peer| proxy.clone().answer(request, peer);
-        let list = move |request: Request<Incoming>, _| std::future::ready(lists::answer(&request, &lister));
-        let lists = admin.map(|admin| listen::serve(admin, None, list, std::future::pending(), *grace));
-        let keys = gateway.key_url.as_ref().zip(issuer.as_ref()).map(|(url, issuer)| url.follow(issuer));
-        let beside = join5(
-            gateway.follow_routes(warn),
-            gateway.consumers.maintain(),
-            OptionFuture::from(keys),
-            OptionFuture::from(lists),
-            OptionFuture::from(tls.clone().map(Acceptor::keep)),
-        );
-        let drained = async {
-            stop.await;
-            gateway.is_stopping.store(true, Ordering::Relaxed);
-            sleep(gateway.drain).await;
-        };
-        tokio::select! {
-            biased;
-            _ = beside => {}
-            () = listen::serve(listener, tls.clone(), answer, drained, *grace) => {}
-        }
-        gateway.table().close().await;
-        OptionFuture::from(gateway.log.as_ref().map(AccessLog::flush)).await;
     }
 
     fn table(&self) -> Arc<Table> {

@@ -11,7 +11,7 @@ use ringfence_bench::{
 };
 use tokio::{task::JoinHandle, time::Instant};
 
-use super::Field;
+use super::pool::Field;
 
 /// The interval of background renewals.
 const RENEWED_EVERY: Duration = Duration::from_millis(TTL.as_millis() as u64 / 3);

@@ -2,49 +2,18 @@
 
 mod claims;
 mod leases;
+mod pool;
 mod watching;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use etcd_client::{Client, DeleteOptions, GetOptions};
-use futures::stream::{self, StreamExt, TryStreamExt};
 use ringfence_bench::{
     Meter, Plan, Progress, Report, Workload, drive,
-    workload::{CALLS_AT_ONCE, PREFIX, walk},
+    workload::{PREFIX, walk},
 };
 
-use crate::Load;
-
-/// The connections, spread over the nodes.
-pub struct Field {
-    connections: Vec<Client>,
-    load: Load,
-}
-
-impl Field {
-    /// Connects to the nodes in turn.
-    pub async fn connect(endpoints: &[String], connections: usize, load: Load) -> Result<Self> {
-        let mut clients = Vec::new();
-        for number in 0..connections {
-            let endpoint = &endpoints[number % endpoints.len()];
-            clients.push(Client::connect([endpoint], None).await.with_context(|| format!("connect to {endpoint}"))?);
-        }
-        Ok(Self { connections: clients, load })
-    }
-
-    fn client(&self, number: usize) -> Client {
-        self.connections[number % self.connections.len()].clone()
-    }
-
-    async fn prepare(&self, workload: Workload) -> Result<()> {
-        let client = self.client(0);
-        let puts = stream::iter(0..if workload.reads() { self.load.keys } else { 1 }).map(|number| {
-            let mut client = client.clone();
-            async move { client.put(self.load.key(number), self.load.value.clone(), None).await }
-        });
-        puts.buffer_unordered(CALLS_AT_ONCE).try_for_each(async |_| Ok(())).await?;
-        Ok(())
-    }
-}
+pub use self::pool::Field;
+use crate::load::Load;
 
 /// Runs a workload, and deletes what it has written.
 pub async fn run(plan: &Plan, workload: Workload, field: &Field, show: impl FnMut(&Progress)) -> Result<Report> {

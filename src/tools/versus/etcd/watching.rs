@@ -9,8 +9,8 @@ use ringfence_bench::{
 };
 use tokio::time::Instant;
 
-use super::Field;
-use crate::Load;
+use super::pool::Field;
+use crate::load::Load;
 
 /// All clients watch, while the load's writers write over the same connections.
 pub async fn run(plan: &Plan, field: &Field, show: impl FnMut(&Progress)) -> Result<Report> {

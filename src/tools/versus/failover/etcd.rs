@@ -7,8 +7,8 @@ use etcd_client::{Client, ConnectOptions, Error, LockOptions, PutOptions, WatchO
 use tokio::{task::JoinSet, time::timeout};
 
 use crate::{
-    CALL, CLIENTS, KEYS, PAUSE, TTL,
     board::{Board, Kind},
+    settings::{CALL, CLIENTS, KEYS, PAUSE, TTL},
 };
 
 pub async fn begin(endpoints: &[String], board: &Board, clients: &mut JoinSet<()>) -> Result<()> {

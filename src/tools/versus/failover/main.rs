@@ -8,29 +8,15 @@
 
 mod board;
 mod etcd;
+mod settings;
 mod zookeeper;
 
-use std::{
-    io::{BufRead, Write},
-    time::Duration,
-};
+use std::io::{BufRead, Write};
 
 use anyhow::Result;
 use board::Board;
 use clap::{Parser, ValueEnum};
 use tokio::{sync::oneshot, task::JoinSet};
-
-/// The number of writers, and also of clients that take their own locks.
-const CLIENTS: usize = 8;
-/// The pause between a client's calls, so that the CPU isn't the bottleneck.
-const PAUSE: Duration = Duration::from_millis(5);
-/// The TTL of sessions and leases, which is longer than any failover.
-const TTL: Duration = Duration::from_secs(30);
-/// The timeout after which a call is retried. It is short, because a call to a dead leader could
-/// otherwise wait for seconds.
-const CALL: Duration = Duration::from_millis(300);
-/// The prefix of the written and watched keys.
-const KEYS: &str = "failover/";
 
 #[derive(Debug, Parser)]
 struct Arguments {

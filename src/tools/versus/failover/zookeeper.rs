@@ -5,8 +5,8 @@ use tokio::task::JoinSet;
 use zookeeper_client::{Acls, AddWatchMode, Client, CreateMode, CreateOptions, Error, EventType, SessionState};
 
 use crate::{
-    CLIENTS, KEYS, PAUSE, TTL,
     board::{Board, Kind},
+    settings::{CLIENTS, KEYS, PAUSE, TTL},
 };
 
 const STAYS: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls::anyone_all());

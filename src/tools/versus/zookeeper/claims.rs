@@ -5,7 +5,7 @@ use ringfence_bench::{Meter, workload::PREFIX};
 use tokio::time::Instant;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error};
 
-use super::path;
+use super::paths::path;
 
 /// Options for a node in the queue, which is deleted with its session.
 const STANDS: CreateOptions<'static> = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());

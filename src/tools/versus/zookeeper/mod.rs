@@ -2,97 +2,17 @@
 //! keeps alive.
 
 mod claims;
+mod paths;
+mod pool;
 mod watching;
 
-use anyhow::{Context, Result, bail};
-use futures::stream::{self, StreamExt, TryStreamExt};
-use ringfence_bench::{
-    Meter, Plan, Progress, Report, Workload, drive,
-    workload::{CALLS_AT_ONCE, PREFIX, TTL, walk},
-};
-use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error};
+use anyhow::{Result, bail};
+use ringfence_bench::{Meter, Plan, Progress, Report, Workload, drive, workload::walk};
+use zookeeper_client::Client;
 
-use crate::Load;
-
-/// Options for a persistent node.
-const STAYS: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls::anyone_all());
-
-/// The connections, spread over the nodes.
-pub struct Field {
-    connections: Vec<Client>,
-    load: Load,
-}
-
-/// A path below the prefix. It begins with a slash, and doesn't end with one.
-fn path(below: &str) -> String {
-    format!("/{PREFIX}{below}").trim_end_matches('/').to_owned()
-}
-
-/// The path of one of the keys.
-fn key(load: &Load, number: u64) -> String {
-    format!("/{}", load.key(number))
-}
-
-impl Field {
-    /// Connects to the nodes in turn.
-    pub async fn connect(endpoints: &[String], connections: usize, load: Load) -> Result<Self> {
-        let mut clients = Vec::new();
-        for number in 0..connections {
-            let endpoint = &endpoints[number % endpoints.len()];
-            let client = Client::connector().with_session_timeout(TTL).connect(endpoint).await;
-            clients.push(client.with_context(|| format!("connect to {endpoint}"))?);
-        }
-        Ok(Self { connections: clients, load })
-    }
-
-    fn client(&self, number: usize) -> Client {
-        self.connections[number % self.connections.len()].clone()
-    }
-
-    /// Creates the nodes and their parents, because ZooKeeper can write only to an existing node.
-    async fn prepare(&self, workload: Workload) -> Result<()> {
-        let client = self.client(0);
-        for directory in ["keys", "locks", "lock", "semaphore", "election"] {
-            client.mkdir(&path(directory), &STAYS).await?;
-        }
-        let (own, keys) = match workload {
-            Workload::Lock => (self.load.clients, 0),
-            Workload::Handoff | Workload::Semaphore | Workload::Elect => (0, 0),
-            _ => (0, self.load.keys),
-        };
-        let parents = (0..own).map(|number| (path(&format!("locks/{number}")), Vec::new()));
-        let keys = (0..keys).map(|number| (key(&self.load, number), self.load.value.clone()));
-        let create = |(path, value): (String, Vec<u8>)| {
-            let client = &client;
-            async move { client.create(&path, &value, &STAYS).await.map(drop) }
-        };
-        let created = stream::iter(parents.chain(keys)).map(create).buffer_unordered(CALLS_AT_ONCE);
-        created.try_for_each(async |()| Ok(())).await?;
-        Ok(())
-    }
-
-    /// Deletes everything.
-    async fn clear(&self) -> Result<()> {
-        let client = &self.client(0);
-        for directory in ["keys", "locks", "lock", "semaphore", "election", ""] {
-            let directory = path(directory);
-            for child in client.list_children(&directory).await? {
-                // The uncontended locks have left only their empty parent nodes.
-                absent(client.delete(&format!("{directory}/{child}"), None).await)?;
-            }
-            absent(client.delete(&directory, None).await)?;
-        }
-        Ok(())
-    }
-}
-
-/// Treats the deletion of a missing node as a success.
-fn absent(deleted: Result<(), Error>) -> Result<(), Error> {
-    match deleted {
-        Err(Error::NoNode) => Ok(()),
-        other => other,
-    }
-}
+use self::paths::{key, path};
+pub use self::pool::Field;
+use crate::load::Load;
 
 /// Runs a workload, and deletes what it has written.
 pub async fn run(plan: &Plan, workload: Workload, field: &Field, show: impl FnMut(&Progress)) -> Result<Report> {

@@ -9,8 +9,11 @@ use ringfence_bench::{
 use tokio::time::Instant;
 use zookeeper_client::{AddWatchMode, Client, EventType, PersistentWatcher};
 
-use super::{Field, key, path};
-use crate::Load;
+use super::{
+    paths::{key, path},
+    pool::Field,
+};
+use crate::load::Load;
 
 /// All clients watch, while the load's writers write over the same connections.
 pub async fn run(plan: &Plan, field: &Field, show: impl FnMut(&Progress)) -> Result<Report> {

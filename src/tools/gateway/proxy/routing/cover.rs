@@ -75,6 +75,16 @@ impl Cover {
     }
 }
 
+impl RouteRecord {
+    /// Whether both routes claim some request, and neither is more specific.
+    pub(super) fn collides_with(&self, other: &Self) -> bool {
+        let (own, others) = (Cover::of(self), Cover::of(other));
+        let is_shared = |method: &String| other.methods.iter().any(|known| known.eq_ignore_ascii_case(method));
+        (own.host, own.names) == (others.host, others.names)
+            && (self.methods.iter().any(is_shared) || (self.methods.is_empty() && other.methods.is_empty()))
+    }
+}
+
 /// Returns the hosts of a record, if it is JSON and they are beyond doubt.
 fn hosts_in(text: &str) -> Option<Vec<String>> {
     #[derive(Deserialize)]

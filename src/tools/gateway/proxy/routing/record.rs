@@ -7,8 +7,8 @@ use ringfence_patterns::{check_address, check_name};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{cover::Cover, paths};
-use crate::proxy::headers;
+use super::paths;
+use crate::proxy::header_names;
 
 const RECORD_BYTES_MAX: usize = 64 << 10;
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
@@ -192,7 +192,7 @@ impl RouteRecord {
     fn check_headers(&self) -> Result<(), Mistake> {
         let check_name = |field, name: &str| match name.parse::<HeaderName>() {
             Err(_) => Err((field, format!("{name:?} is not the name of a header"))),
-            Ok(header) if headers::is_reserved(&header) => {
+            Ok(header) if header_names::is_reserved(&header) => {
                 Err((field, format!("the gateway manages the header {name:?} itself; leave it out")))
             }
             Ok(_) => Ok(()),
@@ -226,14 +226,6 @@ impl RouteRecord {
 
     pub(crate) fn idle(&self) -> Duration {
         Duration::from_millis(self.idle_ms.unwrap_or(IDLE_MS_DEFAULT))
-    }
-
-    /// Whether both routes claim some request, and neither is more specific.
-    pub(super) fn collides_with(&self, other: &Self) -> bool {
-        let (own, others) = (Cover::of(self), Cover::of(other));
-        let is_shared = |method: &String| other.methods.iter().any(|known| known.eq_ignore_ascii_case(method));
-        (own.host, own.names) == (others.host, others.names)
-            && (self.methods.iter().any(is_shared) || (self.methods.is_empty() && other.methods.is_empty()))
     }
 
     /// Whether both routes admit the same requests.

@@ -18,7 +18,7 @@ use super::{
     record::RouteRecord,
     route::Limits,
 };
-use crate::proxy::{cors, headers, metrics::RouteMetrics, refusal::Refusal};
+use crate::proxy::{cors, header_names, headers, refusal::Refusal, route_metrics::RouteMetrics};
 
 /// A failed call counts among the gateway's problems for this long.
 const FAILURE_SHOWN: Duration = Duration::from_secs(10);
@@ -158,7 +158,7 @@ impl Table {
         let active = find(request.method().as_str()).map_err(|miss| self.refusal(miss))?;
         for (name, value) in request.headers() {
             let is_same = |method: &str| find(method.trim()).is_ok_and(|other| Arc::ptr_eq(other, active));
-            if METHOD_OVERRIDES.iter().any(|known| headers::is_read_as(name, known))
+            if METHOD_OVERRIDES.iter().any(|known| header_names::is_read_as(name, known))
                 && !String::from_utf8_lossy(value.as_bytes()).split(',').all(is_same)
             {
                 return Err(Refusal::bad_request(format!("{name} names a method that this route doesn't take")));

@@ -1,0 +1,14 @@
+//! Facts about a cluster's status that both `cluster status` and error messages report.
+
+use ringfence_client::ClusterStatus;
+
+/// How many members answer.
+pub fn reachable(status: &ClusterStatus) -> String {
+    let reachable = status.members.iter().filter(|member| member.reachable).count();
+    format!("{reachable} of {} members reachable", status.members.len())
+}
+
+/// Whether the cluster has removed the member that answered.
+pub fn was_removed(status: &ClusterStatus) -> bool {
+    status.members.iter().any(|member| member.removed && member.member.id == status.answered_by)
+}

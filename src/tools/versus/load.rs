@@ -1,0 +1,22 @@
+//! The size of a workload: its keys, value and clients.
+
+use ringfence_bench::workload;
+
+/// The sizes of a workload.
+#[derive(Debug, Clone)]
+pub(crate) struct Load {
+    pub keys: u64,
+    pub value: Vec<u8>,
+    pub clients: usize,
+    /// The writers of the watched keys.
+    pub writers: usize,
+    /// Don't delete the written keys at the end.
+    pub keep: bool,
+}
+
+impl Load {
+    /// One of the keys.
+    pub fn key(&self, number: u64) -> String {
+        workload::key(workload::PREFIX, number, self.keys)
+    }
+}
