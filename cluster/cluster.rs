@@ -58,7 +58,7 @@ impl Cluster {
     }
 
     /// A cluster whose processes keep running when this value is dropped.
-    pub(crate) fn lasting(nodes: Vec<Node>, directory: PathBuf) -> Self {
+    pub(crate) fn persistent(nodes: Vec<Node>, directory: PathBuf) -> Self {
         let last_id = last(&nodes);
         Self { nodes, directory, temporary: None, reserved: Vec::new(), owned: false, last_id }
     }

@@ -66,7 +66,7 @@ impl Place {
             let settings = NodeSettings::load(&config)?;
             nodes.push(Node::new(settings, config, &own, binary.clone(), Vec::new(), Keeping::OnTheirOwn));
         }
-        Ok(Cluster::lasting(nodes, self.directory.clone()))
+        Ok(Cluster::persistent(nodes, self.directory.clone()))
     }
 
     /// Opens the existing cluster, or creates one with these options. Starts nothing.

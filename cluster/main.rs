@@ -125,7 +125,7 @@ async fn run(arguments: Arguments) -> Result<(), ClusterError> {
             eprintln!("Starting {} nodes …", cluster.nodes().len());
             cluster.start().await?;
             show(&cluster, false).await;
-            tell_environment(&cluster);
+            print_environment(&cluster);
         }
         Task::Certs { certs, nodes, hosts, days, expired } => {
             let validity = if expired { Validity::Expired } else { Validity::Days(days) };
@@ -160,7 +160,7 @@ async fn run(arguments: Arguments) -> Result<(), ClusterError> {
         Task::Roll { json } => {
             let cluster = place.open()?;
             place.note_programs()?;
-            roll(&cluster, |step| tell_step(step, json)).await?;
+            roll(&cluster, |step| print_step(step, json)).await?;
             if !json {
                 println!("All nodes were restarted; no acknowledged write was lost, and a lock was held all the time.");
             }
@@ -174,7 +174,7 @@ async fn run(arguments: Arguments) -> Result<(), ClusterError> {
     Ok(())
 }
 
-fn tell_step(step: &Step, json: bool) {
+fn print_step(step: &Step, json: bool) {
     let ms = |time: Duration| (time.as_secs_f64() * 1e6).round() / 1e3;
     let (p50, p99, max) = (ms(step.within(500)), ms(step.within(990)), ms(step.within(1000)));
     if json {
@@ -202,7 +202,7 @@ fn seen_by_caller(named: PathBuf) -> PathBuf {
 }
 
 /// Prints the `export` line with which `ringfence` reaches this cluster from any directory.
-fn tell_environment(cluster: &Cluster) {
+fn print_environment(cluster: &Cluster) {
     let mut line = format!("export RINGFENCE_ENDPOINTS={}", cluster.endpoints().join(","));
     let certs = std::path::absolute(cluster.certs()).unwrap_or_else(|_| cluster.certs());
     let client = certs::of_name(&certs, "client");

@@ -51,13 +51,13 @@ impl Step {
     }
 }
 
-/// Restarts every node, and calls `told` after each restart.
+/// Restarts every node, and calls `on_step` after each restart.
 ///
 /// # Errors
 /// [`ClusterError::NotWhole`], before anything is done, if a node isn't well; as
 /// [`Cluster::restart`]; [`ClusterError::Client`] if the client can't work at all;
 /// [`ClusterError::Broken`] if a promise was broken meanwhile.
-pub async fn roll(cluster: &Cluster, mut told: impl FnMut(&Step)) -> Result<(), ClusterError> {
+pub async fn roll(cluster: &Cluster, mut on_step: impl FnMut(&Step)) -> Result<(), ClusterError> {
     await_whole(cluster).await?;
     let client = cluster.client_builder().build().map_err(failed)?;
     let session = client.open_session(SessionOptions::new().ttl(TTL)).await.map_err(failed)?;
@@ -76,7 +76,7 @@ pub async fn roll(cluster: &Cluster, mut told: impl FnMut(&Step)) -> Result<(), 
         cluster.until("all nodes have all that is committed", cluster.nodes(), || whole(cluster)).await?;
         let away = begun.elapsed();
         tokio::time::sleep(SETTLES).await;
-        told(&Step { node, led: node == leader, away, writes: writer.turn() });
+        on_step(&Step { node, led: node == leader, away, writes: writer.turn() });
     }
     writer.check(&client).await?;
     let validation = client.locks().validate(LOCK, guard.token()).await.map_err(failed)?;

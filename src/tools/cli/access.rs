@@ -18,8 +18,8 @@ use crate::tokens::{self, Token};
 /// The role that `access on` grants to its caller.
 const ADMIN: &str = "admin";
 /// Shortest interval between checks whether a token needs renewal.
-const RENEWAL_LOOK_MIN: Duration = Duration::from_millis(100);
-const RENEWAL_LOOK_MAX: Duration = Duration::from_secs(60);
+const RENEWAL_POLL_MIN: Duration = Duration::from_millis(100);
+const RENEWAL_POLL_MAX: Duration = Duration::from_secs(60);
 /// Maximum size of a password file. A longer file can't be a password.
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
@@ -264,16 +264,16 @@ pub async fn login(context: &Context, args: LoginArgs) -> Done {
         let life = current.left();
         // Tokens expire by the wall clock, but timers pause while the machine is suspended. So the
         // loop polls the clock instead of sleeping once.
-        let look = (life / 20).clamp(RENEWAL_LOOK_MIN, RENEWAL_LOOK_MAX);
+        let poll_period = (life / 20).clamp(RENEWAL_POLL_MIN, RENEWAL_POLL_MAX);
         while current.left() > life / 3 {
-            tokio::time::sleep(look).await;
+            tokio::time::sleep(poll_period).await;
         }
         token = loop {
             match log_in(context, &args).await {
                 Ok(next) => break next,
                 Err(failure) => context.output.warn(&format!("no new token yet: {}", failure.message)),
             }
-            tokio::time::sleep(look).await;
+            tokio::time::sleep(poll_period).await;
         };
     }
 }

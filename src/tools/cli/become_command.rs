@@ -101,13 +101,13 @@ mod tests {
 
     #[test]
     fn a_command_that_was_not_found_is_named_without_what_may_be_secret() {
-        for (typed, told) in [
+        for (typed, expected) in [
             ("no-such-program", "`no-such-program`"),
             ("./job.sh --password=hunter2", "`./job.sh …`"),
             ("PASSWORD=hunter2", "`PASSWORD=…`"),
         ] {
             let message = not_found(OsStr::new(typed)).message;
-            assert!(message.contains(told) && !message.contains("hunter2"), "{message}");
+            assert!(message.contains(expected) && !message.contains("hunter2"), "{message}");
         }
     }
 }

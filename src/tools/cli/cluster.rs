@@ -43,7 +43,7 @@ pub async fn run(context: &Context, command: ClusterCommand) -> Done {
 /// Warns if a founder of the grown cluster could found a second cluster. The membership change is
 /// already done, so a failure to read the status is ignored.
 async fn warn_of_unsafe_founders(context: &Context) {
-    let Ok(status) = context.soon().cluster().status(false).await else { return };
+    let Ok(status) = context.impatient().cluster().status(false).await else { return };
     for member in &status.members {
         for alarm in member.alarms.iter().filter(|alarm| alarm.kind == "unsafe_founding") {
             context.output.warn(&format!("node {}: {}", member.member.id, escape(alarm.message.as_bytes())));

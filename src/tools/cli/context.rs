@@ -20,7 +20,7 @@ pub type Done = Result<u8, Failure>;
 
 /// Timeout for the status request that explains why a cluster didn't answer. A member takes a
 /// second to ask the others.
-const LOOK_TIME_MAX: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const NO_LEADER_STEP: &str = "bring a majority of the members back: `ringfence cluster status` shows which are missing; \
                               reads with --stale are answered meanwhile";
 
@@ -79,7 +79,7 @@ impl Context {
 
     /// Whether any member answers, or has before.
     pub async fn is_answered(&self) -> bool {
-        if !self.answered.load(Ordering::Relaxed) && self.soon().cluster().status(true).await.is_ok() {
+        if !self.answered.load(Ordering::Relaxed) && self.impatient().cluster().status(true).await.is_ok() {
             self.note_answer();
         }
         self.answered.load(Ordering::Relaxed)
@@ -96,8 +96,8 @@ impl Context {
     }
 
     /// Returns a client with a short deadline, for requests that aren't worth a long wait.
-    pub fn soon(&self) -> Client {
-        self.client.with_deadline(self.timeout.min(LOOK_TIME_MAX))
+    pub fn impatient(&self) -> Client {
+        self.client.with_deadline(self.timeout.min(STATUS_TIMEOUT))
     }
 
     /// Returns a client whose reads have the requested freshness. Key reads set it in their own
@@ -116,7 +116,7 @@ impl Context {
         if !matches!(failure.code, exit::UNAVAILABLE | exit::UNKNOWN) || failure.reason == "UNTRUSTED" {
             return failure;
         }
-        match self.soon().cluster().status(false).await {
+        match self.impatient().cluster().status(false).await {
             Ok(status) if was_removed(&status) => {
                 failure.message += &format!(" (node {} was removed from the cluster)", status.answered_by);
                 failure.next = "name the cluster's present members in --endpoints".to_owned();

@@ -233,8 +233,8 @@ mod tests {
     #[test]
     fn a_negative_value_is_told_with_its_option() {
         let arguments = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        let told = negative_value(&arguments("lock run x --wait -1s")).expect("there is one");
-        assert!(told.contains("'-1s' for '--wait'"), "{told}");
+        let message = negative_value(&arguments("lock run x --wait -1s")).expect("there is one");
+        assert!(message.contains("'-1s' for '--wait'"), "{message}");
         assert_eq!(negative_value(&arguments("lock run x --wait 1s -x")), None);
     }
 

@@ -67,13 +67,13 @@ async fn begin(
     let once = context.client.once(&args.name).keep(args.keep);
     // Check first whether the run has finished, which needs no lock. In an outage, go on to wait
     // for the lock.
-    let soon = context.soon().once(&args.name);
-    let looked = tokio::select! {
+    let impatient = context.impatient().once(&args.name);
+    let finished = tokio::select! {
         biased;
         signal = signals.next_end() => return Err(request.interrupted(signal)),
-        looked = soon.finished() => looked,
+        finished = impatient.finished() => finished,
     };
-    match looked {
+    match finished {
         Ok(Some(run)) => return finished_before(context, args, &run).map(|()| None),
         Ok(None) | Err(Error::Unavailable { .. } | Error::Timeout { .. }) => {}
         Err(error) => return Err(error.into()),

@@ -35,8 +35,8 @@ pub fn forget(command: Pid) {
 
 /// Reaps the orphans that have exited.
 pub fn collect() {
-    let look = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-    while let Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, ..)) = waitid(Id::All, look) {
+    let peek = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
+    while let Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, ..)) = waitid(Id::All, peek) {
         // An exited command hides later zombies only until `run` takes its status, which it does at
         // once.
         if commands().contains(&pid) || waitpid(pid, Some(WaitPidFlag::WNOHANG)).is_err() {

@@ -73,7 +73,7 @@ pub async fn run_with_deadline<L>(
     }
     let (mut asked_to_end, mut resumed) = (false, false);
     let loss = loop {
-        let look = if resumed { RESUME_DELAY } else { TERMINAL_POLL };
+        let poll_delay = if resumed { RESUME_DELAY } else { TERMINAL_POLL };
         tokio::select! {
             biased;
             _ = child.wait() => break None,
@@ -90,7 +90,7 @@ pub async fn run_with_deadline<L>(
                 Stop::Resumed => resumed = true,
                 _ => {}
             },
-            () = tokio::time::sleep(look), if terminal.as_ref().is_some_and(Terminal::is_awaited) => {
+            () = tokio::time::sleep(poll_delay), if terminal.as_ref().is_some_and(Terminal::is_awaited) => {
                 if let Some(terminal) = &mut terminal {
                     terminal.offer(group.0);
                 }

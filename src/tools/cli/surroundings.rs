@@ -93,13 +93,13 @@ fn around(environment: Environment<'_>, name: &str) -> Result<Vec<SessionAndToke
         value.map_err(|error| Failure::usage(format!("the variable {name} can't be read: {error}")))
     };
     let claims = outer(environment);
-    let told = |claim: &Surrounding| (session_id(&claim.session).ok(), Some(claim.token));
-    let mut around: Vec<_> = claims.iter().filter(|claim| claim.name == name).map(told).collect();
+    let session_and_token = |claim: &Surrounding| (session_id(&claim.session).ok(), Some(claim.token));
+    let mut around: Vec<_> = claims.iter().filter(|claim| claim.name == name).map(session_and_token).collect();
     let names: Vec<_> = [LOCK, ELECTION].into_iter().filter_map(variable).collect();
     // Variables that were set by hand apply if they name no claim, or this one.
     if names.is_empty() || names.iter().any(|known| known == name) {
         let innermost = (read(SESSION, session_id)?, read(TOKEN, any_number)?);
-        if claims.last().is_none_or(|last| told(last) != innermost) {
+        if claims.last().is_none_or(|last| session_and_token(last) != innermost) {
             around.push(innermost);
         }
     }

@@ -30,7 +30,7 @@ enum Miss {
     Unreachable(Error),
     /// The claim is gone: its session wasn't renewed in time, or the cluster was restored.
     Lapsed(Error),
-    Final(Failure),
+    Fatal(Failure),
 }
 
 /// A wait, which may take several attempts.
@@ -38,7 +38,7 @@ struct Wait<'a> {
     context: &'a Context,
     request: &'a Request<'a>,
     began: Instant,
-    told: bool,
+    outage_reported: bool,
 }
 
 /// Waits until the claim is granted.
@@ -47,19 +47,19 @@ pub async fn granted(
     signals: &mut Signals,
     request: &Request<'_>,
 ) -> Result<(Session, LockGuard), Failure> {
-    let mut wait = Wait { context, request, began: Instant::now(), told: false };
+    let mut wait = Wait { context, request, began: Instant::now(), outage_reported: false };
     loop {
         let (error, failure) = match wait.attempt(signals).await {
             Ok(granted) => return Ok(granted),
             Err(Miss::Signal(signal)) => return Err(request.interrupted(signal)),
-            Err(Miss::Final(failure)) => return Err(failure),
+            Err(Miss::Fatal(failure)) => return Err(failure),
             Err(Miss::Unreachable(error)) => (error.to_string(), error.into()),
             Err(Miss::Lapsed(error)) => (error.to_string(), wait.lapsed(error)),
         };
         if !wait.goes_on().await {
             return Err(failure);
         }
-        wait.tell_outage(&error);
+        wait.report_outage(&error);
     }
 }
 
@@ -87,7 +87,7 @@ impl Wait<'_> {
         let pending = self.open(signals).await;
         if matches!(
             &pending,
-            Err(Miss::Signal(_) | Miss::Final(Failure { code: exit::NOT_GRANTED | exit::REFUSED, .. }))
+            Err(Miss::Signal(_) | Miss::Fatal(Failure { code: exit::NOT_GRANTED | exit::REFUSED, .. }))
         ) {
             // The cluster may have opened the session, which the client closes in the background.
             let _ = tokio::time::timeout(CLOSE_TIME_MAX, self.context.client.flush()).await;
@@ -129,7 +129,7 @@ impl Wait<'_> {
         };
         opened.map_err(|error| match error {
             Error::Unavailable { .. } | Error::Timeout { .. } => Miss::Unreachable(error),
-            other => Miss::Final(self.not_granted(other)),
+            other => Miss::Fatal(self.not_granted(other)),
         })
     }
 
@@ -147,7 +147,7 @@ impl Wait<'_> {
         };
         let telling = async {
             tokio::time::sleep(PATIENCE).await;
-            self.tell_queue(session).await;
+            self.report_queue(session).await;
             std::future::pending().await
         };
         let granted = tokio::select! {
@@ -167,7 +167,7 @@ impl Wait<'_> {
         if is_gone && (is_candidate || is_restored || (!session.is_valid() && session.lost().await == Loss::Lapsed)) {
             return Err(Miss::Lapsed(error));
         }
-        Err(Miss::Final(self.not_granted(error)))
+        Err(Miss::Fatal(self.not_granted(error)))
     }
 
     /// The failure of a wait whose time was over before the claim could be made anew.
@@ -179,15 +179,15 @@ impl Wait<'_> {
         Error::Unavailable { message: format!("{what} wasn't granted: {error}") }.into()
     }
 
-    fn tell_outage(&mut self, error: &str) {
-        if !std::mem::replace(&mut self.told, true) {
+    fn report_outage(&mut self, error: &str) {
+        if !std::mem::replace(&mut self.outage_reported, true) {
             let what = self.request.words();
             self.context.output.warn(&format!("the wait for {what} goes on: {error}"));
         }
     }
 
     /// Names the owner of the first lock that the session waits for.
-    async fn tell_queue(&self, session: &Session) {
+    async fn report_queue(&self, session: &Session) {
         let what = self.request.words();
         let mut line = format!("waiting for {what}");
         for name in self.request.names() {
@@ -214,17 +214,17 @@ impl Wait<'_> {
 
     fn not_granted(&self, error: Error) -> Failure {
         let what = self.request.words();
-        let look = "`ringfence lock show NAME` shows its owners and waiters; --wait waits longer";
+        let hint = "`ringfence lock show NAME` shows its owners and waiters; --wait waits longer";
         match (error, self.request.wait) {
             (Error::Timeout { .. } | Error::LockHeld { .. }, Some(wait)) if !wait.is_zero() => {
                 let wait = humantime::format_duration(wait);
                 Failure::new(exit::NOT_GRANTED, "WAIT_TIMEOUT", format!("{what} was not granted within {wait}"))
-                    .next(look)
+                    .next(hint)
             }
             (Error::LockHeld { message }, _) => {
                 let name = format!("{:?}: ", self.request.names().collect::<Vec<_>>().join(" + "));
                 let why = message.strip_prefix(&name).unwrap_or(&message);
-                Failure::new(exit::NOT_GRANTED, "LOCK_HELD", format!("{what} is not free: {why}")).next(look)
+                Failure::new(exit::NOT_GRANTED, "LOCK_HELD", format!("{what} is not free: {why}")).next(hint)
             }
             (error @ (Error::SessionLost { .. } | Error::NotHeld { .. }), _) => {
                 let message = format!("the claim to {what} was lost while it waited: {error}");

@@ -69,12 +69,12 @@ async fn main() -> Result<()> {
     let connections = arguments.connections.unwrap_or(arguments.clients.min(workload::CONNECTIONS_MAX)) as usize;
     let report = match arguments.system {
         System::Etcd => {
-            let field = etcd::Field::connect(&arguments.endpoints, connections, load).await?;
-            etcd::run(&plan, arguments.workload, &field, print_progress).await?
+            let pool = etcd::Pool::connect(&arguments.endpoints, connections, load).await?;
+            etcd::run(&plan, arguments.workload, &pool, print_progress).await?
         }
         System::Zookeeper => {
-            let field = zookeeper::Field::connect(&arguments.endpoints, connections, load).await?;
-            zookeeper::run(&plan, arguments.workload, &field, print_progress).await?
+            let pool = zookeeper::Pool::connect(&arguments.endpoints, connections, load).await?;
+            zookeeper::run(&plan, arguments.workload, &pool, print_progress).await?
         }
     };
     let mut line = serde_json::to_value(report)?;

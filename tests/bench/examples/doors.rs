@@ -45,7 +45,7 @@ const PAGE_PAUSE: Duration = Duration::from_secs(2);
 const VALUE: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
+enum Variant {
     Grpc,
     Http,
     Etcd,
@@ -62,15 +62,15 @@ enum Way {
 }
 
 /// Each variant with its title and its baseline.
-const WAYS: [(Way, &str, Way); 8] = [
-    (Way::Grpc, "gRPC", Way::Grpc),
-    (Way::Http, "HTTP", Way::Grpc),
-    (Way::Etcd, "etcd's API", Way::Grpc),
-    (Way::EtcdReads, "etcd's API, each read again", Way::Etcd),
-    (Way::Pages, "gRPC, a hundred pages open", Way::Grpc),
-    (Way::Traced, "gRPC, each in a trace", Way::Grpc),
-    (Way::Links, "links", Way::Links),
-    (Way::Rules, "links, rules enforced", Way::Links),
+const WAYS: [(Variant, &str, Variant); 8] = [
+    (Variant::Grpc, "gRPC", Variant::Grpc),
+    (Variant::Http, "HTTP", Variant::Grpc),
+    (Variant::Etcd, "etcd's API", Variant::Grpc),
+    (Variant::EtcdReads, "etcd's API, each read again", Variant::Etcd),
+    (Variant::Pages, "gRPC, a hundred pages open", Variant::Grpc),
+    (Variant::Traced, "gRPC, each in a trace", Variant::Grpc),
+    (Variant::Links, "links", Variant::Links),
+    (Variant::Rules, "links, rules enforced", Variant::Links),
 ];
 
 #[tokio::main]
@@ -78,8 +78,10 @@ async fn main() -> Result<()> {
     let (numbers, names): (Vec<String>, Vec<String>) =
         std::env::args().skip(1).partition(|argument| argument.parse::<usize>().is_ok());
     let rounds = numbers.first().and_then(|number| number.parse().ok()).unwrap_or(ROUNDS);
-    let named = |way: &Way| names.is_empty() || names.iter().any(|name| format!("{way:?}").eq_ignore_ascii_case(name));
-    let ways = WAYS.into_iter().filter(|(way, ..)| named(way)).collect::<Vec<_>>();
+    let named = |variant: &Variant| {
+        names.is_empty() || names.iter().any(|name| format!("{variant:?}").eq_ignore_ascii_case(name))
+    };
+    let variants = WAYS.into_iter().filter(|(variant, ..)| named(variant)).collect::<Vec<_>>();
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let endpoint = format!("http://{}", listener.local_addr()?);
     let collector = Server::builder().add_service(TraceServiceServer::new(Taken));
@@ -90,24 +92,24 @@ async fn main() -> Result<()> {
     let ruled = Cluster::builder().nodes(3).start().await?;
     enforce_rules(&ruled).await?;
 
-    let mut costs = vec![Vec::new(); ways.len()];
+    let mut costs = vec![Vec::new(); variants.len()];
     for round in 0..=rounds {
-        let mut order: Vec<usize> = (0..ways.len()).collect();
+        let mut order: Vec<usize> = (0..variants.len()).collect();
         if round % 2 == 1 {
             order.reverse();
         }
         for index in order {
-            let (way, ..) = ways[index];
-            let cluster = if way == Way::Rules { &ruled } else { &cluster };
+            let (variant, ..) = variants[index];
+            let cluster = if variant == Variant::Rules { &ruled } else { &cluster };
             let address = cluster.node(cluster.leader().await?)?.client_address().to_owned();
             let mut pages = JoinSet::new();
-            if way == Way::Pages {
-                (0..PAGES).for_each(|page| drop(pages.spawn(look(address.clone(), page))));
+            if variant == Variant::Pages {
+                (0..PAGES).for_each(|page| drop(pages.spawn(poll_page(address.clone(), page))));
             }
             let before = processor_ms(cluster)?;
-            let puts = match way {
-                Way::Links | Way::Rules => turn_of_links(cluster).await?,
-                _ => turn(way, &address).await?,
+            let puts = match variant {
+                Variant::Links | Variant::Rules => turn_of_links(cluster).await?,
+                _ => turn(variant, &address).await?,
             };
             // The first round warms up.
             if round > 0 {
@@ -117,14 +119,14 @@ async fn main() -> Result<()> {
     }
     println!("{CLIENTS} clients, {rounds} turns of each way");
     println!("{:<30}{:>14}{:>14}{:>24}", "", "µs a put", "compared", "middle half of turns");
-    for ((_, name, base), way) in ways.iter().zip(&costs) {
-        let base = ways
+    for ((_, name, base), variant) in variants.iter().zip(&costs) {
+        let base = variants
             .iter()
-            .position(|(way, ..)| way == base)
+            .position(|(variant, ..)| variant == base)
             .with_context(|| format!("{name} is compared with {base:?}: name both"))?;
-        let compared = sorted(way.iter().zip(&costs[base]).map(|(way, base)| way / base));
+        let compared = sorted(variant.iter().zip(&costs[base]).map(|(variant, base)| variant / base));
         let at = |share: f64| compared[((compared.len() - 1) as f64 * share).round() as usize];
-        let cost = sorted(way.iter().copied())[rounds / 2];
+        let cost = sorted(variant.iter().copied())[rounds / 2];
         println!("{name:<30}{cost:>14.1}{:>14.3}{:>14.3} to {:.3}", at(0.5), at(0.25), at(0.75));
     }
     cluster.stop().await?;
@@ -180,26 +182,26 @@ fn take(left: &AtomicU64) -> bool {
 }
 
 /// Runs one turn, and returns the number of puts.
-async fn turn(way: Way, address: &str) -> Result<u64> {
+async fn turn(variant: Variant, address: &str) -> Result<u64> {
     let left = Arc::new(AtomicU64::new(PUTS));
     let mut clients = JoinSet::new();
     for client in 0..CLIENTS {
         let (left, address) = (left.clone(), address.to_owned());
         clients.spawn(async move {
             let key = format!("doors/{client}");
-            if way == Way::Http {
+            if variant == Variant::Http {
                 let mut connection = Connection::open(&address).await?;
                 while take(&left) {
                     connection.ask("PUT", &format!("/v1/kv/{key}"), VALUE).await?;
                 }
                 return anyhow::Ok(());
             }
-            if matches!(way, Way::Etcd | Way::EtcdReads) {
+            if matches!(variant, Variant::Etcd | Variant::EtcdReads) {
                 let mut kv = KvClient::connect(format!("http://{address}")).await?;
                 while take(&left) {
                     let put = PutRequest { key: key.clone().into(), value: VALUE.into(), ..PutRequest::default() };
                     kv.put(put).await?;
-                    if way == Way::EtcdReads {
+                    if variant == Variant::EtcdReads {
                         kv.range(RangeRequest { key: key.clone().into(), ..RangeRequest::default() }).await?;
                     }
                 }
@@ -211,7 +213,7 @@ async fn turn(way: Way, address: &str) -> Result<u64> {
                     break;
                 }
                 let mut request = Request::new(put(&key, VALUE));
-                if way == Way::Traced {
+                if variant == Variant::Traced {
                     let trace = format!("00-{:016x}{number:016x}-{number:016x}-01", client + 1);
                     request.metadata_mut().insert("traceparent", trace.parse()?);
                 }
@@ -227,7 +229,7 @@ async fn turn(way: Way, address: &str) -> Result<u64> {
 }
 
 /// Sends the requests of an open page, at its pace.
-async fn look(address: String, page: usize) -> Result<()> {
+async fn poll_page(address: String, page: usize) -> Result<()> {
     tokio::time::sleep(PAGE_PAUSE * u32::try_from(page)? / u32::try_from(PAGES)?).await;
     let mut connection = Connection::open(&address).await?;
     loop {

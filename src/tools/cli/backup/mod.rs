@@ -84,7 +84,8 @@ async fn write_file(context: &Context, file: &Path, force: bool, stale: bool) ->
 async fn pass(context: &Context, mut backup: Backup, out: File, name: &Path) -> Result<BackupSummary, Failure> {
     let (parts, taken) = channel(PARTS_WAITING);
     // Write on another thread, so that a full pipe doesn't block the connection.
-    let written = tokio::task::spawn_blocking(move || inspect_backup(Passing { taken, part: Vec::new(), at: 0, out }));
+    let written =
+        tokio::task::spawn_blocking(move || inspect_backup(TeeReader { taken, part: Vec::new(), at: 0, out }));
     let (mut bytes, mut shown) = (0_u64, Instant::now());
     while let Some(part) = backup.next().await? {
         bytes += part.len() as u64;
@@ -105,14 +106,14 @@ async fn pass(context: &Context, mut backup: Backup, out: File, name: &Path) -> 
 }
 
 /// A reader that yields the backup's parts, and writes each one to `out` first.
-struct Passing {
+struct TeeReader {
     taken: Receiver<Vec<u8>>,
     part: Vec<u8>,
     at: usize,
     out: File,
 }
 
-impl Read for Passing {
+impl Read for TeeReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.at == self.part.len() {
             let Some(part) = self.taken.blocking_recv() else { return Ok(0) };

@@ -4,7 +4,7 @@ use ringfence_bench::workload::TTL;
 use ringfence_client::{Client, Error, LockMode, Session, SessionOptions};
 use tokio::time::Instant;
 
-use super::{Field, Meter, Workload};
+use super::{Dataset, Meter, Workload};
 
 /// How locks are taken.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,13 +30,13 @@ impl Locking {
 
 /// Acquires and releases a lock in a loop. The latency includes the release for a client's own
 /// lock, but only the wait for a contended one.
-pub async fn lock(client: Client, field: Field, meter: Meter, number: usize, locking: Locking) {
+pub async fn lock(client: Client, dataset: Dataset, meter: Meter, number: usize, locking: Locking) {
     let name = match locking {
-        Locking::Own => field.name(&format!("locks/{number}")),
-        Locking::One => field.name("lock"),
-        Locking::Permits => field.name("semaphore"),
+        Locking::Own => dataset.name(&format!("locks/{number}")),
+        Locking::One => dataset.name("lock"),
+        Locking::Permits => dataset.name("semaphore"),
     };
-    let permits = u32::try_from(field.clients / 2).unwrap_or(u32::MAX).max(1);
+    let permits = u32::try_from(dataset.clients / 2).unwrap_or(u32::MAX).max(1);
     let mode = if locking == Locking::Permits { LockMode::Semaphore(permits) } else { LockMode::Exclusive };
     let mut session = None;
     while let Some(begun) = meter.next().await {
@@ -76,9 +76,9 @@ async fn once(
 }
 
 /// Campaigns until it leads, then resigns, in a loop.
-pub async fn elect(client: Client, field: Field, meter: Meter) {
+pub async fn elect(client: Client, dataset: Dataset, meter: Meter) {
     while let Some(begun) = meter.next().await {
-        let latch = client.latch(field.name("election")).ttl(TTL).start();
+        let latch = client.latch(dataset.name("election")).ttl(TTL).start();
         let won = latch.wait_for_leadership().await;
         meter.ended(begun, won.map(drop));
         // If closing fails, the claim expires with its session.

@@ -4,59 +4,59 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use ringfence_bench::workload::{CALLS_AT_ONCE, thousands, walk};
 use ringfence_client::{Client, DeleteOptions, Error, GetOptions};
 
-use super::{Context, Failure, Field, Meter, Workload};
+use super::{Context, Dataset, Failure, Meter, Workload};
 
 /// Concurrent delete requests. Each deletes a thousand keys.
 const DELETES_AT_ONCE: usize = 4;
 
 /// Writes the keys that the workload reads, or a single key if it reads none.
-pub async fn prepare(context: &Context, field: &Field, workload: Workload) -> Result<(), Failure> {
+pub async fn prepare(context: &Context, dataset: &Dataset, workload: Workload) -> Result<(), Failure> {
     let kv = context.client.kv();
-    let count = if workload.reads() { field.keys } else { 1 };
+    let count = if workload.reads() { dataset.keys } else { 1 };
     let puts = stream::iter(0..count).map(|number| {
         if number % 1000 == 0 && count > 1000 {
             context.output.progress_line(&format!("{number} of {count} keys are written"));
         }
-        kv.put(field.key(number), &field.value)
+        kv.put(dataset.key(number), &dataset.value)
     });
     puts.buffer_unordered(CALLS_AT_ONCE).try_for_each(async |_| Ok::<(), Error>(())).await?;
     Ok(())
 }
 
 /// Deletes the benchmark's keys, a thousand per request, because one request has a limit.
-pub async fn clear(context: &Context, field: &Field) -> Result<(), Error> {
+pub async fn clear(context: &Context, dataset: &Dataset) -> Result<(), Error> {
     let kv = context.client.kv();
-    let deletes =
-        stream::iter(thousands(&field.prefix, field.keys)).map(|prefix| kv.delete_with(DeleteOptions::prefix(prefix)));
+    let deletes = stream::iter(thousands(&dataset.prefix, dataset.keys))
+        .map(|prefix| kv.delete_with(DeleteOptions::prefix(prefix)));
     deletes.buffer_unordered(DELETES_AT_ONCE).try_for_each(async |_| Ok(())).await
 }
 
 /// Writes keys in a loop.
-pub async fn put(client: Client, field: Field, meter: Meter, number: usize) {
+pub async fn put(client: Client, dataset: Dataset, meter: Meter, number: usize) {
     for (_, key) in walk(number) {
         let Some(begun) = meter.next().await else { return };
-        meter.ended(begun, client.kv().put(field.key(key), &field.value).await.map(drop));
+        meter.ended(begun, client.kv().put(dataset.key(key), &dataset.value).await.map(drop));
     }
 }
 
 /// Reads keys in a loop.
-pub async fn get(client: Client, field: Field, meter: Meter, number: usize, stale: bool) {
+pub async fn get(client: Client, dataset: Dataset, meter: Meter, number: usize, stale: bool) {
     for (_, key) in walk(number) {
         let Some(begun) = meter.next().await else { return };
-        let options = GetOptions::key(field.key(key));
+        let options = GetOptions::key(dataset.key(key));
         let options = if stale { options.stale() } else { options };
         meter.ended(begun, client.kv().get_with(options).await.map(drop));
     }
 }
 
 /// Reads keys in a loop, with occasional writes.
-pub async fn mixed(client: Client, field: Field, meter: Meter, number: usize) {
+pub async fn mixed(client: Client, dataset: Dataset, meter: Meter, number: usize) {
     for (writes, key) in walk(number) {
         let Some(begun) = meter.next().await else { return };
         let done = if writes {
-            client.kv().put(field.key(key), &field.value).await.map(drop)
+            client.kv().put(dataset.key(key), &dataset.value).await.map(drop)
         } else {
-            client.kv().get(field.key(key)).await.map(drop)
+            client.kv().get(dataset.key(key)).await.map(drop)
         };
         meter.ended(begun, done);
     }

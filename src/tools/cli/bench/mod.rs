@@ -1,7 +1,7 @@
 //! Runs a workload against a cluster, and reports its throughput and latency.
 
 mod claims;
-mod field;
+mod dataset;
 mod keys;
 mod sessions;
 mod watching;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use ringfence_bench::{Meter, Plan, Progress, Report, Workload, drive, workload};
 
-use self::field::Field;
+use self::dataset::Dataset;
 use crate::args::bench::BenchArgs;
 use crate::context::{Context, Done};
 use crate::exit;
@@ -19,7 +19,7 @@ use crate::output::Object;
 
 /// Runs one workload.
 pub async fn run(context: &Context, args: BenchArgs) -> Done {
-    let field = Field {
+    let dataset = Dataset {
         prefix: args.prefix.clone(),
         keys: args.keys.into(),
         value: vec![b'v'; args.value_size as usize],
@@ -30,40 +30,40 @@ pub async fn run(context: &Context, args: BenchArgs) -> Done {
     let lasts = args.seconds.map_or(args.duration, Duration::from_secs);
     let plan = Plan { clients: args.clients as usize, lasts, warmup: args.warmup, rate: args.rate };
     let client = |number: usize| clients.get(number % clients.len()).unwrap_or(&context.client).clone();
-    let show = |progress: &Progress| tell(context, args.workload, &plan, progress);
+    let show = |progress: &Progress| print_progress(context, args.workload, &plan, progress);
     // If the cluster has a problem, this first call reports it before the workload starts.
-    keys::prepare(context, &field, args.workload).await?;
+    keys::prepare(context, &dataset, args.workload).await?;
     let report = match args.workload {
         Workload::Put => {
-            drive(&plan, |number, meter| keys::put(client(number), field.clone(), meter, number), show).await
+            drive(&plan, |number, meter| keys::put(client(number), dataset.clone(), meter, number), show).await
         }
         Workload::Get | Workload::StaleGet => {
             let stale = args.workload == Workload::StaleGet;
-            drive(&plan, |number, meter| keys::get(client(number), field.clone(), meter, number, stale), show).await
+            drive(&plan, |number, meter| keys::get(client(number), dataset.clone(), meter, number, stale), show).await
         }
         Workload::Mixed => {
-            drive(&plan, |number, meter| keys::mixed(client(number), field.clone(), meter, number), show).await
+            drive(&plan, |number, meter| keys::mixed(client(number), dataset.clone(), meter, number), show).await
         }
         Workload::Lock | Workload::Handoff | Workload::Semaphore => {
             let locking = claims::Locking::of(args.workload);
-            drive(&plan, |number, meter| claims::lock(client(number), field.clone(), meter, number, locking), show)
+            drive(&plan, |number, meter| claims::lock(client(number), dataset.clone(), meter, number, locking), show)
                 .await
         }
         Workload::Elect => {
-            drive(&plan, |number, meter| claims::elect(client(number), field.clone(), meter), show).await
+            drive(&plan, |number, meter| claims::elect(client(number), dataset.clone(), meter), show).await
         }
         Workload::Renew | Workload::Hold => sessions::run(&plan, args.workload, client, show).await?,
-        Workload::Watch => watching::run(&plan, args.writers as usize, client, &field, show).await?,
+        Workload::Watch => watching::run(&plan, args.writers as usize, client, &dataset, show).await?,
     };
     context.output.progress_line("");
-    let cleared = if args.keep { Ok(()) } else { keys::clear(context, &field).await };
+    let cleared = if args.keep { Ok(()) } else { keys::clear(context, &dataset).await };
     context.output.either(|| object(args.workload, &report), || lines(args.workload, &report))?;
     cleared?;
     Ok(exit::DONE)
 }
 
 /// Reports progress as a status line, or as an object with `--json`.
-fn tell(context: &Context, workload: Workload, plan: &Plan, progress: &Progress) {
+fn print_progress(context: &Context, workload: Workload, plan: &Plan, progress: &Progress) {
     if context.output.is_json() {
         let object = Object::new()
             .field("at_s", progress.at.as_secs())

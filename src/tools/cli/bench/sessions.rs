@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::{Failure, Meter, Plan, Progress, Report, Workload, drive};
 
 /// Interval between checks of a session that renews itself.
-const LOOK: Duration = Duration::from_secs(1);
+const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Opens a session for each client, has them renewed, and closes them.
 pub async fn run(
@@ -56,16 +56,16 @@ async fn renew(session: &Session, meter: &Meter) {
 /// so that 100 000 clients leave the CPU to the cluster.
 async fn hold(session: &Session, number: usize, meter: &Meter) {
     // Stagger the clients' checks.
-    let mut look = Instant::now() + LOOK.mul_f64((number % 1000) as f64 / 1000.0);
+    let mut sample_at = Instant::now() + SAMPLE_PERIOD.mul_f64((number % 1000) as f64 / 1000.0);
     loop {
-        tokio::time::sleep_until(look).await;
+        tokio::time::sleep_until(sample_at).await;
         let Some(now) = meter.next().await else { return };
         if !session.is_valid() {
             let how = session.lost().await;
             return meter.ended(now, Err(format!("a session is over: {how:?}")));
         }
         meter.lasted(age(session));
-        look += LOOK;
+        sample_at += SAMPLE_PERIOD;
     }
 }
 

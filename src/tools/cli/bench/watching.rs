@@ -8,24 +8,24 @@ use ringfence_bench::{
 use ringfence_client::{Client, Error, WatchItem, WatchOptions, Watcher};
 use tokio::time::Instant;
 
-use super::{Failure, Field, Meter, Plan, Progress, Report};
+use super::{Dataset, Failure, Meter, Plan, Progress, Report};
 
 /// Runs the watch workload: all clients watch, and `writers` more write over the same connections.
 pub async fn run(
     plan: &Plan,
     writers: usize,
     client: impl Fn(usize) -> Client,
-    field: &Field,
+    dataset: &Dataset,
     show: impl FnMut(&Progress),
 ) -> Result<Report, Failure> {
     let begin = |number| {
         let client = client(number);
-        async move { client.watch(WatchOptions::prefix(field.name("keys/"))).await }
+        async move { client.watch(WatchOptions::prefix(dataset.name("keys/"))).await }
     };
     let watchers: Vec<Watcher> = stream::iter(0..plan.clients).map(begin).buffered(CALLS_AT_ONCE).try_collect().await?;
     let begun = Begun::default();
     let watching = |watcher, meter| watch(watcher, begun.clone(), meter);
-    let writing = |writer, numbers, meter| write(client(writer), field.clone(), numbers, begun.clone(), meter);
+    let writing = |writer, numbers, meter| write(client(writer), dataset.clone(), numbers, begun.clone(), meter);
     Ok(fan_out(plan, watchers, writers, watching, writing, show).await)
 }
 
@@ -46,12 +46,12 @@ async fn watch(mut watcher: Watcher, begun: Begun, meter: Meter) {
 }
 
 /// Writes keys, and records only failures. The watchers measure successful writes as they arrive.
-async fn write(client: Client, field: Field, numbers: Numbers, begun: Begun, meter: Meter) {
-    let mut value = field.value.clone();
+async fn write(client: Client, dataset: Dataset, numbers: Numbers, begun: Begun, meter: Meter) {
+    let mut value = dataset.value.clone();
     for number in numbers {
         let Some(moment) = meter.next().await else { return };
         begun.note(number, moment, &mut value);
-        let done: Result<_, Error> = client.kv().put(field.key(number), &value).await;
+        let done: Result<_, Error> = client.kv().put(dataset.key(number), &value).await;
         if let Err(error) = done {
             meter.ended(moment, Err(error));
         }

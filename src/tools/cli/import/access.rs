@@ -7,9 +7,9 @@ use ringfence_etcd_proto::etcdserverpb::{
 };
 use tonic::{Code, Response, Status};
 
+use super::error::ImportError;
 use super::report::Report;
 use super::server::Member;
-use super::trouble::Trouble;
 
 /// The role that may do everything, on both sides.
 const ROOT: &str = "root";
@@ -23,8 +23,8 @@ pub async fn has_users(etcd: &Member) -> bool {
 }
 
 /// Adds roles with their permissions, and users with their roles, to those that the cluster has.
-pub async fn copy(etcd: &Member, cluster: &Member, report: &Report) -> Result<(), Trouble> {
-    let here = |status: Status| Trouble::of("the cluster", &status);
+pub async fn copy(etcd: &Member, cluster: &Member, report: &Report) -> Result<(), ImportError> {
+    let here = |status: Status| ImportError::of("the cluster", &status);
     let roles = etcd.ask(async || etcd.auth().role_list(AuthRoleListRequest {}).await).await?.roles;
     for name in roles.iter().filter(|name| *name != ROOT) {
         let asked = AuthRoleGetRequest { role: name.clone() };

@@ -6,8 +6,8 @@ use std::time::Duration;
 use ringfence_tls::{Connector, Group, Source};
 use tokio::time::sleep;
 
+use super::error::ImportError;
 use super::report::Report;
-use super::trouble::Trouble;
 use crate::exit;
 use crate::failure::Failure;
 
@@ -30,19 +30,19 @@ impl Retries {
     }
 
     /// Pauses before the next attempt. Returns false if another import has taken over.
-    pub async fn again(&mut self, trouble: Trouble, has_begun: bool, report: &Report) -> Result<bool, Failure> {
+    pub async fn again(&mut self, error: ImportError, has_begun: bool, report: &Report) -> Result<bool, Failure> {
         self.failures += 1;
-        match trouble {
-            Trouble::Replaced => {
+        match error {
+            ImportError::Replaced => {
                 report.ends("replaced", "another `ringfence import` has taken over, or ended the import")?;
                 Ok(false)
             }
-            Trouble::Final(failure) => Err(failure),
-            Trouble::Passing(why) if !has_begun || self.is_switch && self.failures == SWITCHES_MAX => {
+            ImportError::Fatal(failure) => Err(failure),
+            ImportError::Transient(why) if !has_begun || self.is_switch && self.failures == SWITCHES_MAX => {
                 let step = "fix the cause and run the command again: it continues where this one stopped";
                 Err(Failure::new(exit::UNAVAILABLE, "UNAVAILABLE", why).next(step))
             }
-            Trouble::Passing(why) => {
+            ImportError::Transient(why) => {
                 if why != self.reported {
                     report.begins_again(&why)?;
                     self.reported = why;

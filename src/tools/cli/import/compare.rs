@@ -9,10 +9,10 @@ use bytes::Bytes;
 use ringfence_etcd_proto::etcdserverpb::RangeRequest;
 use ringfence_etcd_proto::mvccpb::KeyValue;
 
+use super::error::ImportError;
 use super::mark;
 use super::report::Compared;
 use super::server::Member;
-use super::trouble::Trouble;
 use super::writer::{Put, Writer, name_of_claim};
 
 /// Page size: about `PAGE_BYTES`, and at most `PAGE_KEYS_MAX` keys. For each page, etcd counts all
@@ -45,7 +45,7 @@ impl Scope {
     }
 
     /// Returns the number of keys, and the revision at which they were counted.
-    pub async fn count(&self, member: &Member) -> Result<(i64, i64), Trouble> {
+    pub async fn count(&self, member: &Member) -> Result<(i64, i64), ImportError> {
         let range = RangeRequest { count_only: true, ..self.range() };
         let answer = member.ask(async || member.kv().range(range.clone()).await).await?;
         Ok((answer.count, answer.header.map_or(0, |header| header.revision)))
@@ -66,7 +66,7 @@ impl<'a> Keys<'a> {
         Self { member, rest: Some(scope), read: VecDeque::new(), page: FIRST_PAGE_KEYS }
     }
 
-    async fn next(&mut self) -> Result<Option<KeyValue>, Trouble> {
+    async fn next(&mut self) -> Result<Option<KeyValue>, ImportError> {
         while self.read.is_empty() {
             let Some(scope) = self.rest.take() else { return Ok(None) };
             let range = RangeRequest { limit: self.page, ..scope.range() };
@@ -85,7 +85,7 @@ impl<'a> Keys<'a> {
 }
 
 /// Compares all keys once.
-pub async fn compare(etcd: &Member, scope: &Scope, writer: &mut Writer<'_>) -> Result<Compared, Trouble> {
+pub async fn compare(etcd: &Member, scope: &Scope, writer: &mut Writer<'_>) -> Result<Compared, ImportError> {
     let (total, revision) = scope.count(etcd).await?;
     let refused_before = writer.report.refusals();
     let mut done = Compared { revision, ..Compared::default() };
@@ -149,7 +149,7 @@ impl Claims {
 
     /// Writes each lock's claims in queue order. The first claim that is out of place, and all
     /// after it, are recreated.
-    async fn write(self, writer: &mut Writer<'_>) -> Result<u64, Trouble> {
+    async fn write(self, writer: &mut Writer<'_>) -> Result<u64, ImportError> {
         let mut written = 0;
         for mut queue in self.0.into_values() {
             queue.sort_by_key(|(original, _)| original.create_revision);

@@ -10,22 +10,22 @@ use ringfence_etcd_proto::mvccpb::event::EventType;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::compare::Scope;
+use super::error::ImportError;
 use super::mark;
 use super::server::Member;
-use super::trouble::Trouble;
 use super::writer::Writer;
 use crate::exit;
 use crate::failure::Failure;
 
 /// Interval between checks of the watch's progress, and of whether another import has taken over.
-const LOOK_PERIOD: Duration = Duration::from_secs(1);
+const POLL_PERIOD: Duration = Duration::from_secs(1);
 /// Answers of etcd that the import takes before it waits for their changes to be written.
 const ANSWERS_MAX: usize = 1000;
 /// How long etcd's keys must stay unchanged before an import ends.
 const QUIET: Duration = Duration::from_secs(2);
 /// How long an import waits for the keys to stop changing. The leases of stopped clients expire
 /// meanwhile.
-const UNREST_MAX: Duration = Duration::from_secs(10);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// When to stop following.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub enum Until {
 /// How far the copy is.
 struct Progress {
     /// All changes up to this revision are written.
-    told: i64,
+    complete: i64,
     /// etcd's newest revision at the last check, and at the one before.
     newest: i64,
     newest_before: i64,
@@ -50,14 +50,14 @@ struct Progress {
 
 impl Progress {
     /// Whether the import may end. Called at each check.
-    fn is_quiet(&mut self) -> Result<bool, Trouble> {
-        if self.told < self.newest_before {
+    fn is_quiet(&mut self) -> Result<bool, ImportError> {
+        if self.complete < self.newest_before {
             return Ok(false);
         }
         if self.changed.elapsed() >= QUIET {
             return Ok(true);
         }
-        if self.caught_up.get_or_insert_with(Instant::now).elapsed() < UNREST_MAX {
+        if self.caught_up.get_or_insert_with(Instant::now).elapsed() < SETTLE_TIMEOUT {
             return Ok(false);
         }
         let failure = Failure::new(exit::REFUSED, "STILL_WRITTEN", "etcd's keys still change");
@@ -73,7 +73,7 @@ pub async fn follow(
     from: i64,
     writer: &mut Writer<'_>,
     until: Until,
-) -> Result<(), Trouble> {
+) -> Result<(), ImportError> {
     let (asking, asked) = mpsc::unbounded();
     let ask = |what| {
         // Ignore a send error: if the stream has ended, the next receive reports it.
@@ -86,18 +86,18 @@ pub async fn follow(
         fragment: true,
         ..WatchCreateRequest::default()
     }));
-    let failed = |status| Trouble::of("etcd", &status);
+    let failed = |status| ImportError::of("etcd", &status);
     // etcd cancels a watch whose token has expired. This call renews the token first.
     let (_, newest) = scope.count(etcd).await?;
     let mut answers = etcd.watch().watch(asked).await.map_err(failed)?.into_inner();
-    let mut looks = interval(LOOK_PERIOD);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut polls = interval(POLL_PERIOD);
+    polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut progress =
-        Progress { told: from - 1, newest, newest_before: newest, changed: Instant::now(), caught_up: None };
+        Progress { complete: from - 1, newest, newest_before: newest, changed: Instant::now(), caught_up: None };
     loop {
         tokio::select! {
             biased;
-            _ = looks.tick() => {
+            _ = polls.tick() => {
                 writer.mark.check(writer.cluster).await?;
                 if until == Until::Quiet && progress.is_quiet()? {
                     return Ok(());
@@ -118,13 +118,13 @@ pub async fn follow(
                     }
                     writer.flush().await?;
                     let refused = writer.report.refusals() - refusals;
-                    progress.told = progress.told.max(copied.told);
+                    progress.complete = progress.complete.max(copied.complete);
                     if copied.changes > 0 {
                         progress.changed = Instant::now();
                     }
                     writer.report.followed(copied.last, progress.newest, copied.changes.saturating_sub(refused))?;
                 }
-                None => return Err(Trouble::Passing("etcd has ended the watch".to_owned())),
+                None => return Err(ImportError::Transient("etcd has ended the watch".to_owned())),
             },
         }
     }
@@ -133,7 +133,7 @@ pub async fn follow(
 /// The changes in some answers of a watch.
 struct Copied {
     /// The watch has delivered all changes up to this revision.
-    told: i64,
+    complete: i64,
     /// The revision of the last change.
     last: i64,
     changes: u64,
@@ -141,22 +141,26 @@ struct Copied {
 
 impl Copied {
     fn and(self, next: Self) -> Self {
-        Self { told: self.told.max(next.told), last: self.last.max(next.last), changes: self.changes + next.changes }
+        Self {
+            complete: self.complete.max(next.complete),
+            last: self.last.max(next.last),
+            changes: self.changes + next.changes,
+        }
     }
 }
 
-async fn copy(answer: WatchResponse, writer: &mut Writer<'_>) -> Result<Copied, Trouble> {
+async fn copy(answer: WatchResponse, writer: &mut Writer<'_>) -> Result<Copied, ImportError> {
     if answer.compact_revision > 0 {
-        return Err(Trouble::Passing("etcd has compacted the history that was needed next".to_owned()));
+        return Err(ImportError::Transient("etcd has compacted the history that was needed next".to_owned()));
     }
     if answer.canceled {
-        return Err(Trouble::Passing(format!("etcd has ended the watch: {}", answer.cancel_reason)));
+        return Err(ImportError::Transient(format!("etcd has ended the watch: {}", answer.cancel_reason)));
     }
     // Only a progress notification proves that all changes up to the header's revision have
     // arrived. After events, or the watch's creation, earlier changes may still follow.
     let is_progress = answer.events.is_empty() && !answer.created;
-    let told = answer.header.filter(|_| is_progress).map_or(0, |header| header.revision);
-    let mut copied = Copied { told, last: 0, changes: answer.events.len() as u64 };
+    let complete = answer.header.filter(|_| is_progress).map_or(0, |header| header.revision);
+    let mut copied = Copied { complete, last: 0, changes: answer.events.len() as u64 };
     for event in answer.events {
         let kind = event.r#type();
         let Some(kv) = event.kv else { continue };

@@ -12,11 +12,11 @@ use ringfence_etcd_proto::etcdserverpb::{
 use tokio::time::{Instant, sleep};
 use tonic::Code;
 
+use super::error::ImportError;
 use super::server::Member;
-use super::trouble::Trouble;
 
 /// Interval between listings of etcd's leases. The shortest lease lasts two seconds.
-const LOOK_PERIOD: Duration = Duration::from_millis(600);
+const POLL_PERIOD: Duration = Duration::from_millis(600);
 /// Number of leases that are looked up concurrently.
 const ASKED_AT_ONCE: usize = 64;
 
@@ -25,7 +25,7 @@ const ASKED_AT_ONCE: usize = 64;
 pub struct Leases<'a> {
     etcd: &'a Member,
     cluster: &'a Member,
-    known: RefCell<BTreeMap<i64, Known>>,
+    known: RefCell<BTreeMap<i64, LeaseState>>,
 }
 
 /// Whether a key can be bound to a lease.
@@ -38,7 +38,7 @@ pub enum Binding {
 }
 
 #[derive(Clone)]
-enum Known {
+enum LeaseState {
     /// The lease exists in the cluster too. Its next renewal is at `due`.
     Copied { ttl: Duration, due: Instant },
     /// The cluster refused the lease, for this reason.
@@ -52,23 +52,23 @@ impl<'a> Leases<'a> {
 
     /// How many are copied.
     pub fn count(&self) -> usize {
-        self.known.borrow().values().filter(|known| matches!(known, Known::Copied { .. })).count()
+        self.known.borrow().values().filter(|known| matches!(known, LeaseState::Copied { .. })).count()
     }
 
     /// Copies the lease if necessary, so that a key can be bound to it. Id 0 means no lease.
-    pub async fn have(&self, id: i64) -> Result<Binding, Trouble> {
+    pub async fn have(&self, id: i64) -> Result<Binding, ImportError> {
         if id == 0 {
             return Ok(Binding::Possible);
         }
         let known = self.known.borrow().get(&id).cloned();
         match known {
-            Some(Known::Copied { .. }) => Ok(Binding::Possible),
-            Some(Known::Refused(why)) => Ok(Binding::Refused(why)),
+            Some(LeaseState::Copied { .. }) => Ok(Binding::Possible),
+            Some(LeaseState::Refused(why)) => Ok(Binding::Refused(why)),
             None => self.copy(id).await,
         }
     }
 
-    async fn copy(&self, id: i64) -> Result<Binding, Trouble> {
+    async fn copy(&self, id: i64) -> Result<Binding, ImportError> {
         let asked = LeaseTimeToLiveRequest { id, keys: false };
         let ttl = self.etcd.ask(async || self.etcd.lease().lease_time_to_live(asked).await).await?.granted_ttl;
         if ttl <= 0 {
@@ -80,31 +80,31 @@ impl<'a> Leases<'a> {
             Err(status) if matches!(status.code(), Code::InvalidArgument | Code::OutOfRange) => {
                 Some(format!("its lease {id:x} can't be copied: {}", status.message()))
             }
-            Err(status) => return Err(Trouble::of("the cluster", &status)),
+            Err(status) => return Err(ImportError::of("the cluster", &status)),
         };
         let (known, binding) = match refused {
             None => {
                 let ttl = Duration::from_secs(ttl.unsigned_abs());
-                (Known::Copied { ttl, due: Instant::now() }, Binding::Possible)
+                (LeaseState::Copied { ttl, due: Instant::now() }, Binding::Possible)
             }
-            Some(why) => (Known::Refused(why.clone()), Binding::Refused(why)),
+            Some(why) => (LeaseState::Refused(why.clone()), Binding::Refused(why)),
         };
         self.known.borrow_mut().insert(id, known);
         Ok(binding)
     }
 
     /// Copies new leases and renews those that live, until that fails.
-    pub async fn keep(&self) -> Trouble {
+    pub async fn keep(&self) -> ImportError {
         loop {
-            if let Err(trouble) = self.look().await {
-                return trouble;
+            if let Err(error) = self.poll().await {
+                return error;
             }
-            sleep(LOOK_PERIOD).await;
+            sleep(POLL_PERIOD).await;
         }
     }
 
     /// Copies all of etcd's current leases, and renews those that are due.
-    pub async fn look(&self) -> Result<(), Trouble> {
+    pub async fn poll(&self) -> Result<(), ImportError> {
         let living = self.etcd.ask(async || self.etcd.lease().lease_leases(LeaseLeasesRequest {}).await).await?.leases;
         let living: BTreeSet<i64> = living.into_iter().map(|lease| lease.id).collect();
         self.known.borrow_mut().retain(|id, _| living.contains(id));
@@ -117,21 +117,21 @@ impl<'a> Leases<'a> {
     }
 
     /// Renews those that are due, or all.
-    pub async fn renew(&self, all: bool) -> Result<(), Trouble> {
+    pub async fn renew(&self, all: bool) -> Result<(), ImportError> {
         let now = Instant::now();
-        let is_due = |known: &Known| matches!(known, Known::Copied { due, .. } if all || *due <= now);
+        let is_due = |known: &LeaseState| matches!(known, LeaseState::Copied { due, .. } if all || *due <= now);
         let due: Vec<i64> = self.known.borrow().iter().filter(|(_, known)| is_due(known)).map(|(id, _)| *id).collect();
         if due.is_empty() {
             return Ok(());
         }
-        let failed = |status| Trouble::of("the cluster", &status);
+        let failed = |status| ImportError::of("the cluster", &status);
         let asked = stream::iter(due.into_iter().map(|id| LeaseKeepAliveRequest { id }));
         let mut renewed = self.cluster.lease().lease_keep_alive(asked).await.map_err(failed)?.into_inner();
         while let Some(answer) = renewed.message().await.map_err(failed)? {
             if answer.ttl <= 0 {
-                return Err(Trouble::Passing("a lease ended in the cluster before it was renewed".to_owned()));
+                return Err(ImportError::Transient("a lease ended in the cluster before it was renewed".to_owned()));
             }
-            if let Some(Known::Copied { ttl, due }) = self.known.borrow_mut().get_mut(&answer.id) {
+            if let Some(LeaseState::Copied { ttl, due }) = self.known.borrow_mut().get_mut(&answer.id) {
                 *due = now + *ttl / 3;
             }
         }

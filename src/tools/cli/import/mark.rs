@@ -9,8 +9,8 @@ use ringfence_etcd_proto::etcdserverpb::{
 };
 use ringfence_etcd_proto::mvccpb::KeyValue;
 
+use super::error::ImportError;
 use super::server::Member;
-use super::trouble::Trouble;
 
 /// The marker key. It is deleted when the import ends, and never treated as one of etcd's keys.
 pub const KEY: &[u8] = b"ringfence-import";
@@ -21,14 +21,14 @@ pub const KEY: &[u8] = b"ringfence-import";
 pub struct Mark(i64);
 
 impl Mark {
-    pub async fn find(cluster: &Member) -> Result<Option<KeyValue>, Trouble> {
+    pub async fn find(cluster: &Member) -> Result<Option<KeyValue>, ImportError> {
         let range = RangeRequest { key: Bytes::from_static(KEY), ..RangeRequest::default() };
         Ok(cluster.ask(async || cluster.kv().range(range.clone()).await).await?.kvs.pop())
     }
 
     /// Writes the mark, which takes over from any other import. `source` describes what is
     /// imported.
-    pub async fn write(cluster: &Member, source: &str) -> Result<Self, Trouble> {
+    pub async fn write(cluster: &Member, source: &str) -> Result<Self, ImportError> {
         let put = PutRequest {
             key: Bytes::from_static(KEY),
             value: Bytes::copy_from_slice(source.as_bytes()),
@@ -39,9 +39,9 @@ impl Mark {
     }
 
     /// Fails if another import has taken over.
-    pub async fn check(self, cluster: &Member) -> Result<(), Trouble> {
+    pub async fn check(self, cluster: &Member) -> Result<(), ImportError> {
         let found = Self::find(cluster).await?;
-        if found.is_some_and(|mark| mark.mod_revision == self.0) { Ok(()) } else { Err(Trouble::Replaced) }
+        if found.is_some_and(|mark| mark.mod_revision == self.0) { Ok(()) } else { Err(ImportError::Replaced) }
     }
 
     /// Applies the operations in one revision. Returns false if another import has taken over.
@@ -62,12 +62,12 @@ impl Mark {
     }
 
     /// The import is over: from now on the keys belong to the clients that write them.
-    pub async fn remove(self, cluster: &Member) -> Result<(), Trouble> {
+    pub async fn remove(self, cluster: &Member) -> Result<(), ImportError> {
         let delete = DeleteRangeRequest { key: Bytes::from_static(KEY), ..DeleteRangeRequest::default() };
         match self.guard(cluster, vec![Op::RequestDeleteRange(delete)]).await {
             Ok(true) => Ok(()),
-            Ok(false) => Err(Trouble::Replaced),
-            Err(status) => Err(Trouble::of("the cluster", &status)),
+            Ok(false) => Err(ImportError::Replaced),
+            Err(status) => Err(ImportError::of("the cluster", &status)),
         }
     }
 }

@@ -11,13 +11,13 @@
 mod access;
 mod attempts;
 mod compare;
+mod error;
 mod follow;
 mod leases;
 mod mark;
 mod report;
 mod revisions;
 mod server;
-mod trouble;
 mod writer;
 mod zookeeper;
 
@@ -30,12 +30,12 @@ use ringfence_tls::Connector;
 
 use self::attempts::{CONNECT_TIMEOUT, Retries, connector};
 use self::compare::{Scope, compare};
+use self::error::ImportError;
 use self::follow::{Until, follow};
 use self::leases::Leases;
 use self::mark::Mark;
 use self::report::Report;
 use self::server::{Member, Server, Who};
-use self::trouble::Trouble;
 use self::writer::Writer;
 use crate::access::read_password;
 use crate::args::access::PasswordArgs;
@@ -66,8 +66,8 @@ async fn run_etcd(context: &Context, args: EtcdArgs) -> Done {
         args,
     };
     let (mut mark, mut retries) = (None, Retries::new(import.args.switch));
-    while let Err(trouble) = import.go_on(&mut mark).await {
-        if !retries.again(trouble, mark.is_some(), &import.report).await? {
+    while let Err(error) = import.attempt(&mut mark).await {
+        if !retries.again(error, mark.is_some(), &import.report).await? {
             return Ok(exit::DONE);
         }
     }
@@ -89,7 +89,7 @@ struct Import {
 
 impl Import {
     /// Compares and follows. Returns once the import has ended.
-    async fn go_on(&self, mark: &mut Option<Mark>) -> Result<(), Trouble> {
+    async fn attempt(&self, mark: &mut Option<Mark>) -> Result<(), ImportError> {
         let (etcd, cluster) = (self.etcd.connect().await?, self.cluster.connect().await?);
         let mark = match *mark {
             Some(mark) => {
@@ -100,7 +100,7 @@ impl Import {
         };
         revisions::advance(&self.client, &etcd, &cluster, &self.report).await?;
         let leases = Leases::new(&etcd, &cluster);
-        leases.look().await?;
+        leases.poll().await?;
         let mut writer = Writer::new(&cluster, mark, &leases, &self.report);
         let copied = async {
             let compared = compare(&etcd, &self.scope, &mut writer).await?;
@@ -114,12 +114,12 @@ impl Import {
         tokio::select! {
             biased;
             done = copied => done,
-            trouble = leases.keep() => Err(trouble),
+            error = leases.keep() => Err(error),
         }
     }
 
     /// Takes over the cluster's keys, unless they belong to somebody else.
-    async fn begin(&self, etcd: &Member, cluster: &Member) -> Result<Mark, Trouble> {
+    async fn begin(&self, etcd: &Member, cluster: &Member) -> Result<Mark, ImportError> {
         let source = Object::new().field("from", format!("{:016x}", etcd.cluster));
         let source = source.bytes("prefix", self.args.prefix.as_bytes()).to_line();
         let refused = |reason, why: String, step| Failure::new(exit::REFUSED, reason, why).next(step);

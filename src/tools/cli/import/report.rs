@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use super::error::ImportError;
 use super::server::Member;
-use super::trouble::Trouble;
 use crate::failure::Failure;
 use crate::output::{Object, Output, escape};
 
@@ -122,7 +122,7 @@ impl Report {
 
     /// Reports copied changes, the last of them at `revision`. `newest` is etcd's last known
     /// revision.
-    pub fn followed(&self, revision: i64, newest: i64, changes: u64) -> Result<(), Trouble> {
+    pub fn followed(&self, revision: i64, newest: i64, changes: u64) -> Result<(), ImportError> {
         let mut state = self.state.borrow_mut();
         state.changes += changes;
         if state.changes == 0 {
@@ -142,11 +142,11 @@ impl Report {
     }
 
     /// Reports, once, that the cluster refuses this key.
-    pub fn refused(&self, key: &[u8], why: &str) -> Result<(), Trouble> {
+    pub fn refused(&self, key: &[u8], why: &str) -> Result<(), ImportError> {
         let state = &mut *self.state.borrow_mut();
         state.refusals += 1;
         let refused = &mut state.refused;
-        if refused.get(key).is_some_and(|told| told == why) {
+        if refused.get(key).is_some_and(|reported| reported == why) {
             return Ok(());
         }
         if refused.len() < REFUSED_MAX {

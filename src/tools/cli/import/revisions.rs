@@ -6,9 +6,9 @@
 
 use ringfence_client::{Client, Error};
 
+use super::error::ImportError;
 use super::report::Report;
 use super::server::Member;
-use super::trouble::Trouble;
 
 /// The cluster's lead in revisions when an import begins. At a thousand changes a second, etcd
 /// needs ten days to catch up.
@@ -17,14 +17,14 @@ const AHEAD: i64 = 1_000_000_000;
 const AHEAD_MIN: i64 = AHEAD / 2;
 
 /// Advances the cluster, unless it is far enough ahead.
-pub async fn advance(client: &Client, etcd: &Member, cluster: &Member, report: &Report) -> Result<(), Trouble> {
+pub async fn advance(client: &Client, etcd: &Member, cluster: &Member, report: &Report) -> Result<(), ImportError> {
     let (theirs, ours) = (etcd.revision().await?, cluster.revision().await?);
     let least = theirs.saturating_add(AHEAD_MIN);
     let revision = if ours < least { theirs.saturating_add(AHEAD) } else { least };
     match client.kv().advance(revision.unsigned_abs()).await {
         Ok(_) => Ok(()),
         Err(error @ (Error::Unavailable { .. } | Error::Unknown { .. } | Error::Timeout { .. })) => {
-            Err(Trouble::Passing(error.to_string()))
+            Err(ImportError::Transient(error.to_string()))
         }
         Err(error) => Ok(report.left_out(&format!(
             "revisions: this cluster's stay below etcd's ({error}). Restart programs that watch etcd, Kubernetes' among them, or they miss \

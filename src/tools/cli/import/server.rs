@@ -18,7 +18,7 @@ use tonic::service::{Interceptor, interceptor};
 use tonic::transport::{self, Endpoint};
 use tonic::{Code, Request, Response, Status};
 
-use super::trouble::{Trouble, cause};
+use super::error::{ImportError, cause};
 use crate::exit;
 use crate::failure::Failure;
 
@@ -93,17 +93,17 @@ impl Interceptor for Signature {
 impl Member {
     /// Makes a call. If the token is rejected, gets a new one and makes the call again: etcd's
     /// tokens end after minutes, and when users or roles change.
-    pub async fn ask<T>(&self, call: impl AsyncFn() -> Result<Response<T>, Status>) -> Result<T, Trouble> {
+    pub async fn ask<T>(&self, call: impl AsyncFn() -> Result<Response<T>, Status>) -> Result<T, ImportError> {
         let token = self.token.token();
         let mut answer = call().await;
         if answer.as_ref().is_err_and(is_about_token) && self.renew_token(&token).await? {
             answer = call().await;
         }
-        answer.map(Response::into_inner).map_err(|status| Trouble::of(self.side, &status))
+        answer.map(Response::into_inner).map_err(|status| ImportError::of(self.side, &status))
     }
 
     /// Gets a new token unless another call already has. Returns whether it differs from `used`.
-    async fn renew_token(&self, used: &Token) -> Result<bool, Trouble> {
+    async fn renew_token(&self, used: &Token) -> Result<bool, ImportError> {
         let _login = self.login.lock().await;
         if self.token.token() == *used {
             self.token.replace(self.who.token(self.side, &self.connection).await?);
@@ -124,7 +124,7 @@ impl Member {
     }
 
     /// Returns the member's newest revision.
-    pub async fn revision(&self) -> Result<i64, Trouble> {
+    pub async fn revision(&self) -> Result<i64, ImportError> {
         let status = self.ask(async || MaintenanceClient::new(self.channel.clone()).status(StatusRequest {}).await);
         Ok(status.await?.header.map_or(0, |header| header.revision))
     }
@@ -141,33 +141,33 @@ fn is_about_token(status: &Status) -> bool {
 impl Server {
     /// Connects to the first member that answers and knows a leader. If there is none, the error
     /// lists each member's failure.
-    pub async fn connect(&self) -> Result<Member, Trouble> {
+    pub async fn connect(&self) -> Result<Member, ImportError> {
         let mut said = Vec::new();
         for endpoint in &self.endpoints {
             match self.ask(endpoint).await {
                 Ok(member) => return Ok(member),
-                Err(Trouble::Passing(why)) => said.push(format!("{endpoint}: {why}")),
-                Err(trouble) => return Err(trouble),
+                Err(ImportError::Transient(why)) => said.push(format!("{endpoint}: {why}")),
+                Err(error) => return Err(error),
             }
         }
-        Err(Trouble::Passing(format!("no member of {} can be used ({})", self.name, said.join("; "))))
+        Err(ImportError::Transient(format!("no member of {} can be used ({})", self.name, said.join("; "))))
     }
 
-    async fn ask(&self, endpoint: &str) -> Result<Member, Trouble> {
+    async fn ask(&self, endpoint: &str) -> Result<Member, ImportError> {
         let connection = self.dial(endpoint).await?;
         let token = Signature(Arc::new(Mutex::new(self.who.token(self.name, &connection).await?)));
         let channel = interceptor::InterceptedService::new(connection.clone(), token.clone());
         let mut maintenance = MaintenanceClient::new(channel.clone());
         let status = maintenance.status(StatusRequest {}).await.map_err(|status| match status.code() {
-            Code::Unimplemented => Trouble::Passing("it doesn't speak etcd's API, version 3".to_owned()),
+            Code::Unimplemented => ImportError::Transient("it doesn't speak etcd's API, version 3".to_owned()),
             _ if self.tls.is_none() && status.source().is_some() => {
-                Trouble::Passing(format!("{}; it may want TLS, or not be a port for clients", cause(&status)))
+                ImportError::Transient(format!("{}; it may want TLS, or not be a port for clients", cause(&status)))
             }
-            _ => Trouble::of(self.name, &status),
+            _ => ImportError::of(self.name, &status),
         })?;
         let status = status.into_inner();
         if status.leader == 0 {
-            return Err(Trouble::Passing("it knows no leader".to_owned()));
+            return Err(ImportError::Transient("it knows no leader".to_owned()));
         }
         let cluster = status.header.map_or(0, |header| header.cluster_id);
         Ok(Member {
@@ -183,8 +183,8 @@ impl Server {
         })
     }
 
-    async fn dial(&self, endpoint: &str) -> Result<transport::Channel, Trouble> {
-        let wrong = |error: transport::Error| Trouble::Passing(cause(&error));
+    async fn dial(&self, endpoint: &str) -> Result<transport::Channel, ImportError> {
+        let wrong = |error: transport::Error| ImportError::Transient(cause(&error));
         let dialled = Endpoint::from_shared(endpoint.to_owned())
             .map_err(wrong)?
             .connect_timeout(self.connect_timeout)
@@ -199,8 +199,8 @@ impl Server {
 }
 
 impl Who {
-    async fn token(&self, side: &str, connection: &transport::Channel) -> Result<Token, Trouble> {
-        let unfit = || Trouble::Final(Failure::usage("the token has characters that can't be sent"));
+    async fn token(&self, side: &str, connection: &transport::Channel) -> Result<Token, ImportError> {
+        let unfit = || ImportError::Fatal(Failure::usage("the token has characters that can't be sent"));
         match self {
             Self::Unsaid => Ok(None),
             Self::Token(file) => {
@@ -217,9 +217,9 @@ impl Who {
                     Err(status) if status.message().contains("authentication failed") => {
                         let why = format!("{side} doesn't take this password of {user:?}");
                         let step = "look at --from-user and --from-password-file; `etcdctl user list` shows the users";
-                        Err(Trouble::Final(Failure::new(exit::REFUSED, "PASSWORD_WRONG", why).next(step)))
+                        Err(ImportError::Fatal(Failure::new(exit::REFUSED, "PASSWORD_WRONG", why).next(step)))
                     }
-                    Err(status) => Err(Trouble::of(side, &status)),
+                    Err(status) => Err(ImportError::of(side, &status)),
                 }
             }
         }

@@ -11,11 +11,11 @@ use ringfence_etcd_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest
 use ringfence_etcd_proto::mvccpb::KeyValue;
 use tonic::{Code, Status};
 
+use super::error::ImportError;
 use super::leases::{Binding, Leases};
 use super::mark::Mark;
 use super::report::Report;
 use super::server::Member;
-use super::trouble::Trouble;
 
 /// Operations of one transaction, and the bytes after which it takes no more.
 const OPS_MAX: usize = 128;
@@ -36,7 +36,7 @@ pub struct Writer<'a> {
     /// Whether changes of different keys must also be written in order.
     pub keeps_order: bool,
     pending: Pending,
-    underway: FuturesOrdered<LocalBoxFuture<'a, Result<(), Trouble>>>,
+    underway: FuturesOrdered<LocalBoxFuture<'a, Result<(), ImportError>>>,
     /// The keys of each transaction under way.
     keys_underway: VecDeque<BTreeSet<Bytes>>,
 }
@@ -63,7 +63,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Puts a key as etcd has it, with its lease.
-    pub async fn put(&mut self, from: KeyValue) -> Result<Put, Trouble> {
+    pub async fn put(&mut self, from: KeyValue) -> Result<Put, ImportError> {
         if from.key.len() > KEY_BYTES_MAX {
             let why = format!("a key has {KEY_BYTES_MAX} bytes at most, and this one {}", from.key.len());
             self.report.refused(&from.key, &why)?;
@@ -91,13 +91,13 @@ impl<'a> Writer<'a> {
         Ok(Put::Given)
     }
 
-    pub async fn delete(&mut self, key: Bytes) -> Result<(), Trouble> {
+    pub async fn delete(&mut self, key: Bytes) -> Result<(), ImportError> {
         let delete = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
         let bytes = key.len();
         self.add(key, Op::RequestDeleteRange(delete), bytes).await
     }
 
-    async fn add(&mut self, key: Bytes, op: Op, bytes: usize) -> Result<(), Trouble> {
+    async fn add(&mut self, key: Bytes, op: Op, bytes: usize) -> Result<(), ImportError> {
         let pending = &self.pending;
         if pending.keys.contains(&key) || self.keys_underway.iter().any(|keys| keys.contains(&key)) {
             self.flush().await?;
@@ -111,7 +111,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Sends the gathered transaction, beside those that are under way.
-    async fn begin(&mut self) -> Result<(), Trouble> {
+    async fn begin(&mut self) -> Result<(), ImportError> {
         let Pending { ops, keys, .. } = std::mem::take(&mut self.pending);
         if ops.is_empty() {
             return Ok(());
@@ -132,14 +132,14 @@ impl<'a> Writer<'a> {
         }
     }
 
-    async fn end_one(&mut self) -> Result<(), Trouble> {
+    async fn end_one(&mut self) -> Result<(), ImportError> {
         let written = self.underway.next().await;
         self.keys_underway.pop_front();
         written.unwrap_or(Ok(()))
     }
 
     /// Returns when all changes are written.
-    pub async fn flush(&mut self) -> Result<(), Trouble> {
+    pub async fn flush(&mut self) -> Result<(), ImportError> {
         self.begin().await?;
         while !self.underway.is_empty() {
             self.end_one().await?;
@@ -149,11 +149,11 @@ impl<'a> Writer<'a> {
 }
 
 /// Writes these operations in one revision, without those that the cluster refuses.
-async fn write(cluster: &Member, mark: Mark, report: &Report, ops: Vec<Op>) -> Result<(), Trouble> {
+async fn write(cluster: &Member, mark: Mark, report: &Report, ops: Vec<Op>) -> Result<(), ImportError> {
     match mark.guard(cluster, ops.clone()).await {
         Ok(true) => return Ok(()),
-        Ok(false) => return Err(Trouble::Replaced),
-        Err(status) if !is_about_keys(&status) => return Err(Trouble::of("the cluster", &status)),
+        Ok(false) => return Err(ImportError::Replaced),
+        Err(status) if !is_about_keys(&status) => return Err(ImportError::of("the cluster", &status)),
         Err(status) if ops.len() == 1 => {
             return report.refused(&ops.first().map(key).unwrap_or_default(), status.message());
         }
@@ -165,9 +165,9 @@ async fn write(cluster: &Member, mark: Mark, report: &Report, ops: Vec<Op>) -> R
         let key = key(&op);
         match mark.guard(cluster, vec![op]).await {
             Ok(true) => {}
-            Ok(false) => return Err(Trouble::Replaced),
+            Ok(false) => return Err(ImportError::Replaced),
             Err(status) if is_about_keys(&status) => report.refused(&key, status.message())?,
-            Err(status) => return Err(Trouble::of("the cluster", &status)),
+            Err(status) => return Err(ImportError::of("the cluster", &status)),
         }
     }
     Ok(())

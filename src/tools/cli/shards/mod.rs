@@ -33,7 +33,7 @@ const KILL_TIME: Duration = Duration::from_secs(5);
 const REST_MIN: Duration = Duration::from_secs(30);
 const REST_MAX: Duration = Duration::from_secs(600);
 /// Such a machine looks for other processes this often.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+const POLL_PERIOD: Duration = Duration::from_secs(1);
 
 /// Runs a `shards` subcommand.
 pub async fn run(context: &Context, command: ShardsCommand) -> Done {
@@ -80,7 +80,7 @@ async fn rest(context: &Context, args: &ShardsRunArgs, reason: &str) {
         {
             notice = Shards::rest(&session, &args.name, reason).await.ok();
         }
-        sleep(LOOK_PAUSE).await;
+        sleep(POLL_PERIOD).await;
         if Shards::describe(&context.client, &args.name).await.is_ok_and(|info| info.members.is_empty()) {
             return;
         }
@@ -90,7 +90,7 @@ async fn rest(context: &Context, args: &ShardsRunArgs, reason: &str) {
 /// Waits until all commands here keep failing while another process could take their shares.
 async fn broken(context: &Context, name: &str, failures: &Failures) -> String {
     loop {
-        sleep(LOOK_PAUSE).await;
+        sleep(POLL_PERIOD).await;
         if let Some(why) = failures.of_all_shares(Instant::now())
             && Shards::describe(&context.client, name).await.is_ok_and(|info| info.members.len() > 1)
         {

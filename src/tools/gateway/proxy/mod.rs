@@ -179,8 +179,8 @@ impl Gateway {
         let issuer = self.options.issuer.as_ref();
         let mut problems = self.table().problems(issuer.is_some());
         if self.routes.behind().is_some() {
-            let lasting = self.routes.error().filter(|error| !error.is_transient());
-            let why = lasting.map_or("the cluster is unreachable or has no majority".to_owned(), |it| it.to_string());
+            let permanent = self.routes.error().filter(|error| !error.is_transient());
+            let why = permanent.map_or("the cluster is unreachable or has no majority".to_owned(), |it| it.to_string());
             problems.insert(format!("the last known routes stay in use: {why}"));
         }
         if let Some(why) = issuer.and_then(Issuer::trouble).or_else(|| self.key_url.as_ref()?.trouble()) {

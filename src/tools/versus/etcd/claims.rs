@@ -44,7 +44,7 @@ async fn lock(
 pub async fn elect(client: Client, meter: Meter) {
     let mut lease = None;
     while let Some(begun) = meter.next().await {
-        if let Err(error) = stand(client.clone(), &mut lease, begun, &meter).await {
+        if let Err(error) = campaign(client.clone(), &mut lease, begun, &meter).await {
             lease = None;
             meter.ended(begun, Err(error));
         }
@@ -52,7 +52,7 @@ pub async fn elect(client: Client, meter: Meter) {
     Lease::revoke(lease, client).await;
 }
 
-async fn stand(mut client: Client, lease: &mut Option<Lease>, begun: Instant, meter: &Meter) -> Result<(), Error> {
+async fn campaign(mut client: Client, lease: &mut Option<Lease>, begun: Instant, meter: &Meter) -> Result<(), Error> {
     let lease = Lease::of(lease, client.clone()).await?;
     let mut won = client.campaign(format!("{PREFIX}election"), "candidate", lease.id).await?;
     meter.arrived(begun);

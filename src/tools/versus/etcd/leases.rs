@@ -11,12 +11,12 @@ use ringfence_bench::{
 };
 use tokio::{task::JoinHandle, time::Instant};
 
-use super::pool::Field;
+use super::pool::Pool;
 
 /// The interval of background renewals.
 const RENEWED_EVERY: Duration = Duration::from_millis(TTL.as_millis() as u64 / 3);
 /// The interval at which a held lease is measured.
-const LOOK: Duration = Duration::from_secs(1);
+const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// A lease that is renewed as long as this value lives.
 pub struct Lease {
@@ -34,12 +34,12 @@ impl Lease {
     }
 
     async fn grant(client: Client) -> Result<Self, Error> {
-        let mut kept = Kept::grant(client).await?;
-        let id = kept.id;
+        let mut keep_alive = KeepAlive::grant(client).await?;
+        let id = keep_alive.id;
         let renewing = tokio::spawn(async move {
             loop {
                 tokio::time::sleep(RENEWED_EVERY).await;
-                if kept.renew().await.is_err() {
+                if keep_alive.renew().await.is_err() {
                     return;
                 }
             }
@@ -63,13 +63,13 @@ impl Drop for Lease {
 }
 
 /// A lease with the stream that it is renewed on.
-struct Kept {
+struct KeepAlive {
     id: i64,
     keeper: LeaseKeeper,
     answers: LeaseKeepAliveStream,
 }
 
-impl Kept {
+impl KeepAlive {
     async fn grant(mut client: Client) -> Result<Self, Error> {
         let id = client.lease_grant(i64::try_from(TTL.as_secs()).unwrap_or(i64::MAX), None).await?.id();
         let (keeper, answers) = client.lease_keep_alive(id).await?;
@@ -88,9 +88,9 @@ impl Kept {
 }
 
 /// Grants a lease for each client, runs the workload, and revokes the leases.
-pub async fn run(plan: &Plan, workload: Workload, field: &Field, show: impl FnMut(&Progress)) -> Result<Report> {
-    let grant = |number| Kept::grant(field.client(number));
-    let leases: Vec<Kept> = stream::iter(0..plan.clients).map(grant).buffered(CALLS_AT_ONCE).try_collect().await?;
+pub async fn run(plan: &Plan, workload: Workload, pool: &Pool, show: impl FnMut(&Progress)) -> Result<Report> {
+    let grant = |number| KeepAlive::grant(pool.client(number));
+    let leases: Vec<KeepAlive> = stream::iter(0..plan.clients).map(grant).buffered(CALLS_AT_ONCE).try_collect().await?;
     let ids: Vec<i64> = leases.iter().map(|lease| lease.id).collect();
     let mut leases = leases.into_iter();
     let worker = |number, meter: Meter| {
@@ -104,12 +104,12 @@ pub async fn run(plan: &Plan, workload: Workload, field: &Field, show: impl FnMu
         }
     };
     let report = drive(plan, worker, show).await;
-    let revoke = async |(number, id)| drop(field.client(number).lease_revoke(id).await);
+    let revoke = async |(number, id)| drop(pool.client(number).lease_revoke(id).await);
     stream::iter(ids.into_iter().enumerate()).for_each_concurrent(CALLS_AT_ONCE, revoke).await;
     Ok(report)
 }
 
-async fn renew(mut lease: Kept, meter: &Meter) {
+async fn renew(mut lease: KeepAlive, meter: &Meter) {
     while let Some(begun) = meter.next().await {
         let done = lease.renew().await;
         let lost = done.is_err();
@@ -122,18 +122,18 @@ async fn renew(mut lease: Kept, meter: &Meter) {
 
 /// Renews the lease as an application would. Measures, each second, the age of the last
 /// acknowledged renewal.
-async fn hold(mut lease: Kept, number: usize, meter: &Meter) {
+async fn hold(mut lease: KeepAlive, number: usize, meter: &Meter) {
     // Spread the clients over the interval.
-    let mut look = Instant::now() + LOOK.mul_f64((number % 1000) as f64 / 1000.0);
+    let mut sample_at = Instant::now() + SAMPLE_PERIOD.mul_f64((number % 1000) as f64 / 1000.0);
     let mut acknowledged = Instant::now();
     loop {
-        tokio::time::sleep_until(look).await;
+        tokio::time::sleep_until(sample_at).await;
         if meter.next().await.is_none() {
             return;
         }
-        look += LOOK;
+        sample_at += SAMPLE_PERIOD;
         meter.lasted(acknowledged.elapsed());
-        if acknowledged.elapsed() + LOOK > RENEWED_EVERY {
+        if acknowledged.elapsed() + SAMPLE_PERIOD > RENEWED_EVERY {
             let sent = Instant::now();
             if let Err(error) = lease.renew().await {
                 return meter.ended(sent, Err(error));

@@ -12,29 +12,29 @@ use ringfence_bench::{
     workload::{PREFIX, walk},
 };
 
-pub use self::pool::Field;
+pub use self::pool::Pool;
 use crate::load::Load;
 
 /// Runs a workload, and deletes what it has written.
-pub async fn run(plan: &Plan, workload: Workload, field: &Field, show: impl FnMut(&Progress)) -> Result<Report> {
-    field.prepare(workload).await?;
-    let load = &field.load;
+pub async fn run(plan: &Plan, workload: Workload, pool: &Pool, show: impl FnMut(&Progress)) -> Result<Report> {
+    pool.prepare(workload).await?;
+    let load = &pool.load;
     let report = match workload {
         Workload::Put | Workload::Get | Workload::StaleGet | Workload::Mixed => {
-            drive(plan, |number, meter| keys(field.client(number), load.clone(), workload, meter, number), show).await
+            drive(plan, |number, meter| keys(pool.client(number), load.clone(), workload, meter, number), show).await
         }
         Workload::Lock | Workload::Handoff => {
             let own = workload == Workload::Lock;
-            drive(plan, |number, meter| claims::locks(field.client(number), own, meter, number), show).await
+            drive(plan, |number, meter| claims::locks(pool.client(number), own, meter, number), show).await
         }
-        Workload::Elect => drive(plan, |number, meter| claims::elect(field.client(number), meter), show).await,
-        Workload::Watch => watching::run(plan, field, show).await?,
-        Workload::Renew | Workload::Hold => leases::run(plan, workload, field, show).await?,
+        Workload::Elect => drive(plan, |number, meter| claims::elect(pool.client(number), meter), show).await,
+        Workload::Watch => watching::run(plan, pool, show).await?,
+        Workload::Renew | Workload::Hold => leases::run(plan, workload, pool, show).await?,
         Workload::Semaphore => bail!("etcd has no semaphore"),
     };
     if !load.keep {
         let prefix = Some(DeleteOptions::new().with_prefix());
-        field.client(0).delete(PREFIX, prefix).await?;
+        pool.client(0).delete(PREFIX, prefix).await?;
     }
     Ok(report)
 }

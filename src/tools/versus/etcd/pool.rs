@@ -8,12 +8,12 @@ use ringfence_bench::{Workload, workload::CALLS_AT_ONCE};
 use crate::load::Load;
 
 /// The connections, spread over the nodes.
-pub struct Field {
+pub struct Pool {
     connections: Vec<Client>,
     pub load: Load,
 }
 
-impl Field {
+impl Pool {
     /// Connects to the nodes in turn.
     pub async fn connect(endpoints: &[String], connections: usize, load: Load) -> Result<Self> {
         let mut clients = Vec::new();

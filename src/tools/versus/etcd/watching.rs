@@ -9,24 +9,24 @@ use ringfence_bench::{
 };
 use tokio::time::Instant;
 
-use super::pool::Field;
+use super::pool::Pool;
 use crate::load::Load;
 
 /// All clients watch, while the load's writers write over the same connections.
-pub async fn run(plan: &Plan, field: &Field, show: impl FnMut(&Progress)) -> Result<Report> {
+pub async fn run(plan: &Plan, pool: &Pool, show: impl FnMut(&Progress)) -> Result<Report> {
     let begin = |number| {
-        let mut client = field.client(number);
+        let mut client = pool.client(number);
         async move { client.watch(format!("{PREFIX}keys/"), Some(WatchOptions::new().with_prefix())).await }
     };
     let watchers: Vec<WatchStream> =
         stream::iter(0..plan.clients).map(begin).buffered(CALLS_AT_ONCE).try_collect().await?;
-    let (begun, load) = (Begun::default(), &field.load);
-    let watching = |watcher, meter| see(watcher, begun.clone(), meter);
-    let writing = |writer, numbers, meter| write(field.client(writer), load.clone(), numbers, begun.clone(), meter);
+    let (begun, load) = (Begun::default(), &pool.load);
+    let watching = |watcher, meter| receive_events(watcher, begun.clone(), meter);
+    let writing = |writer, numbers, meter| write(pool.client(writer), load.clone(), numbers, begun.clone(), meter);
     Ok(fan_out(plan, watchers, load.writers, watching, writing, show).await)
 }
 
-async fn see(mut events: WatchStream, begun: Begun, meter: Meter) {
+async fn receive_events(mut events: WatchStream, begun: Begun, meter: Meter) {
     loop {
         match events.message().await {
             Ok(Some(message)) => {

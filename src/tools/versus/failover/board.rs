@@ -37,7 +37,7 @@ impl Board {
     }
 
     /// The longest gap between two successes of each kind, in milliseconds.
-    pub fn told(&self) -> serde_json::Value {
+    pub fn longest_gaps(&self) -> serde_json::Value {
         let since = self.since();
         let longest = |kind| {
             let now = Instant::now();

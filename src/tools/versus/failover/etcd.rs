@@ -8,7 +8,7 @@ use tokio::{task::JoinSet, time::timeout};
 
 use crate::{
     board::{Board, Kind},
-    settings::{CALL, CLIENTS, KEYS, PAUSE, TTL},
+    settings::{CALL_TIMEOUT, CLIENTS, KEYS, PAUSE, TTL},
 };
 
 pub async fn begin(endpoints: &[String], board: &Board, clients: &mut JoinSet<()>) -> Result<()> {
@@ -26,7 +26,7 @@ pub async fn begin(endpoints: &[String], board: &Board, clients: &mut JoinSet<()
 
 /// Returns a call's result, or `None` if it failed or timed out.
 async fn done<T>(call: impl Future<Output = Result<T, Error>>) -> Option<T> {
-    timeout(CALL, call).await.ok()?.ok()
+    timeout(CALL_TIMEOUT, call).await.ok()?.ok()
 }
 
 async fn write(mut client: Client, number: usize, board: Board) {

@@ -43,22 +43,22 @@ async fn main() -> Result<()> {
     }
     let (over, ended) = oneshot::channel();
     std::thread::spawn(move || {
-        let obeyed = obey(&board);
-        let _ = over.send(obeyed);
+        let result = run_commands(&board);
+        let _ = over.send(result);
     });
-    let obeyed = ended.await?;
+    let result = ended.await?;
     clients.shutdown().await;
-    obeyed
+    result
 }
 
 /// Runs the commands from standard input until it ends.
-fn obey(board: &Board) -> Result<()> {
+fn run_commands(board: &Board) -> Result<()> {
     for line in std::io::stdin().lock().lines() {
         match line?.trim() {
             "clear" => board.clear(),
             "tell" => {
                 let mut output = std::io::stdout().lock();
-                writeln!(output, "{}", board.told())?;
+                writeln!(output, "{}", board.longest_gaps())?;
                 output.flush()?;
             }
             other => anyhow::bail!("{other:?} is neither clear nor tell"),

@@ -10,6 +10,6 @@ pub const PAUSE: Duration = Duration::from_millis(5);
 pub const TTL: Duration = Duration::from_secs(30);
 /// The timeout after which a call is retried. It is short, because a call to a dead leader could
 /// otherwise wait for seconds.
-pub const CALL: Duration = Duration::from_millis(300);
+pub const CALL_TIMEOUT: Duration = Duration::from_millis(300);
 /// The prefix of the written and watched keys.
 pub const KEYS: &str = "failover/";

@@ -9,8 +9,8 @@ use crate::{
     settings::{CLIENTS, KEYS, PAUSE, TTL},
 };
 
-const STAYS: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls::anyone_all());
-const STANDS: CreateOptions<'static> = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
+const PERSISTENT: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls::anyone_all());
+const EPHEMERAL_SEQUENTIAL: CreateOptions<'static> = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
 
 /// The most attempts to create a parent node.
 const ATTEMPTS: usize = 40;
@@ -34,7 +34,7 @@ pub async fn begin(endpoints: &[String], board: &Board, clients: &mut JoinSet<()
 /// Creates a node. It retries, because servers that have just started may drop a connection.
 async fn make(client: &Client, path: &str) -> Result<(), Error> {
     for _ in 0..ATTEMPTS {
-        match client.mkdir(path, &STAYS).await {
+        match client.mkdir(path, &PERSISTENT).await {
             Err(Error::ConnectionLoss) => tokio::time::sleep(PAUSE * 50).await,
             other => return other,
         }
@@ -67,7 +67,7 @@ async fn take(client: Client, queue: String, board: Board) {
 }
 
 async fn once(client: &Client, queue: &str, board: &Board) -> Result<(), Error> {
-    let (_, sequence) = client.create(&format!("{queue}/claim-"), b"", &STANDS).await?;
+    let (_, sequence) = client.create(&format!("{queue}/claim-"), b"", &EPHEMERAL_SEQUENTIAL).await?;
     let mine = format!("claim-{sequence}");
     if client.list_children(queue).await?.iter().min() != Some(&mine) {
         // A failed attempt has left a node ahead of this one.

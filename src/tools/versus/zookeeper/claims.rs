@@ -8,7 +8,7 @@ use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error};
 use super::paths::path;
 
 /// Options for a node in the queue, which is deleted with its session.
-const STANDS: CreateOptions<'static> = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
+const EPHEMERAL_SEQUENTIAL: CreateOptions<'static> = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
 /// The prefix of those nodes' names.
 const NAME: &str = "claim-";
 
@@ -17,7 +17,7 @@ pub async fn own_lock(client: Client, meter: Meter, number: usize) {
     let queue = path(&format!("locks/{number}"));
     while let Some(begun) = meter.next().await {
         let done = async {
-            let mine = stand(&client, &queue).await?;
+            let mine = enqueue(&client, &queue).await?;
             wait_for_first(&client, &queue, &mine).await?;
             leave(&client, &queue, &mine).await
         };
@@ -29,7 +29,7 @@ pub async fn own_lock(client: Client, meter: Meter, number: usize) {
 pub async fn one_lock(client: Client, queue: String, meter: Meter) {
     while let Some(begun) = meter.next().await {
         let done = async {
-            let mine = stand(&client, &queue).await?;
+            let mine = enqueue(&client, &queue).await?;
             wait_for_first(&client, &queue, &mine).await?;
             meter.arrived(begun);
             leave(&client, &queue, &mine).await
@@ -43,7 +43,7 @@ pub async fn semaphore(client: Client, permits: usize, meter: Meter) {
     let queue = format!("/{PREFIX}semaphore");
     while let Some(begun) = meter.next().await {
         let done = async {
-            let mine = stand(&client, &queue).await?;
+            let mine = enqueue(&client, &queue).await?;
             wait_for_one_of(&client, &queue, &mine, permits).await?;
             meter.arrived(begun);
             leave(&client, &queue, &mine).await
@@ -60,8 +60,8 @@ fn failed(done: Result<(), Error>, begun: Instant, meter: &Meter) {
 }
 
 /// Joins the queue, and returns the new node's name.
-async fn stand(client: &Client, queue: &str) -> Result<String, Error> {
-    let (_, sequence) = client.create(&format!("{queue}/{NAME}"), b"", &STANDS).await?;
+async fn enqueue(client: &Client, queue: &str) -> Result<String, Error> {
+    let (_, sequence) = client.create(&format!("{queue}/{NAME}"), b"", &EPHEMERAL_SEQUENTIAL).await?;
     Ok(format!("{NAME}{sequence}"))
 }
 
@@ -72,8 +72,8 @@ async fn leave(client: &Client, queue: &str, mine: &str) -> Result<(), Error> {
 /// Waits until `mine` is first. It watches only its predecessor, so a release wakes one client.
 async fn wait_for_first(client: &Client, queue: &str, mine: &str) -> Result<(), Error> {
     loop {
-        let row = sorted(client.list_children(queue).await?);
-        let Some(before) = row.iter().take_while(|name| *name != mine).last() else { return Ok(()) };
+        let children = sorted(client.list_children(queue).await?);
+        let Some(before) = children.iter().take_while(|name| *name != mine).last() else { return Ok(()) };
         match client.get_and_watch_data(&format!("{queue}/{before}")).await {
             Ok((_, _, watcher)) => drop(watcher.changed().await),
             Err(Error::NoNode) => {}
@@ -85,15 +85,15 @@ async fn wait_for_first(client: &Client, queue: &str, mine: &str) -> Result<(), 
 /// Waits until `mine` has a permit. It watches the whole queue, since any earlier node may leave.
 async fn wait_for_one_of(client: &Client, queue: &str, mine: &str, permits: usize) -> Result<(), Error> {
     loop {
-        let (row, _, watcher) = client.get_and_watch_children(queue).await?;
-        if sorted(row).iter().take(permits).any(|name| name == mine) {
+        let (children, _, watcher) = client.get_and_watch_children(queue).await?;
+        if sorted(children).iter().take(permits).any(|name| name == mine) {
             return Ok(());
         }
         watcher.changed().await;
     }
 }
 
-fn sorted(mut row: Vec<String>) -> Vec<String> {
-    row.sort_unstable();
-    row
+fn sorted(mut children: Vec<String>) -> Vec<String> {
+    children.sort_unstable();
+    children
 }

@@ -11,33 +11,31 @@ use ringfence_bench::{Meter, Plan, Progress, Report, Workload, drive, workload::
 use zookeeper_client::Client;
 
 use self::paths::{key, path};
-pub use self::pool::Field;
+pub use self::pool::Pool;
 use crate::load::Load;
 
 /// Runs a workload, and deletes what it has written.
-pub async fn run(plan: &Plan, workload: Workload, field: &Field, show: impl FnMut(&Progress)) -> Result<Report> {
-    field.prepare(workload).await?;
-    let load = &field.load;
+pub async fn run(plan: &Plan, workload: Workload, pool: &Pool, show: impl FnMut(&Progress)) -> Result<Report> {
+    pool.prepare(workload).await?;
+    let load = &pool.load;
     let report = match workload {
         Workload::Put | Workload::Get | Workload::StaleGet | Workload::Mixed => {
-            drive(plan, |number, meter| keys(field.client(number), load.clone(), workload, meter, number), show).await
+            drive(plan, |number, meter| keys(pool.client(number), load.clone(), workload, meter, number), show).await
         }
-        Workload::Lock => {
-            drive(plan, |number, meter| claims::own_lock(field.client(number), meter, number), show).await
-        }
+        Workload::Lock => drive(plan, |number, meter| claims::own_lock(pool.client(number), meter, number), show).await,
         Workload::Handoff | Workload::Elect => {
             let queue = path(if workload == Workload::Elect { "election" } else { "lock" });
-            drive(plan, |number, meter| claims::one_lock(field.client(number), queue.clone(), meter), show).await
+            drive(plan, |number, meter| claims::one_lock(pool.client(number), queue.clone(), meter), show).await
         }
         Workload::Semaphore => {
             let permits = (plan.clients / 2).max(1);
-            drive(plan, |number, meter| claims::semaphore(field.client(number), permits, meter), show).await
+            drive(plan, |number, meter| claims::semaphore(pool.client(number), permits, meter), show).await
         }
-        Workload::Watch => watching::run(plan, field, show).await?,
+        Workload::Watch => watching::run(plan, pool, show).await?,
         Workload::Renew | Workload::Hold => bail!("ZooKeeper's client renews its sessions by itself"),
     };
     if !load.keep {
-        field.clear().await?;
+        pool.clear().await?;
     }
     Ok(report)
 }

@@ -12,15 +12,15 @@ use super::paths::{key, path};
 use crate::load::Load;
 
 /// Options for a persistent node.
-const STAYS: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls::anyone_all());
+const PERSISTENT: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls::anyone_all());
 
 /// The connections, spread over the nodes.
-pub struct Field {
+pub struct Pool {
     connections: Vec<Client>,
     pub load: Load,
 }
 
-impl Field {
+impl Pool {
     /// Connects to the nodes in turn.
     pub async fn connect(endpoints: &[String], connections: usize, load: Load) -> Result<Self> {
         let mut clients = Vec::new();
@@ -40,7 +40,7 @@ impl Field {
     pub async fn prepare(&self, workload: Workload) -> Result<()> {
         let client = self.client(0);
         for directory in ["keys", "locks", "lock", "semaphore", "election"] {
-            client.mkdir(&path(directory), &STAYS).await?;
+            client.mkdir(&path(directory), &PERSISTENT).await?;
         }
         let (own, keys) = match workload {
             Workload::Lock => (self.load.clients, 0),
@@ -51,7 +51,7 @@ impl Field {
         let keys = (0..keys).map(|number| (key(&self.load, number), self.load.value.clone()));
         let create = |(path, value): (String, Vec<u8>)| {
             let client = &client;
-            async move { client.create(&path, &value, &STAYS).await.map(drop) }
+            async move { client.create(&path, &value, &PERSISTENT).await.map(drop) }
         };
         let created = stream::iter(parents.chain(keys)).map(create).buffer_unordered(CALLS_AT_ONCE);
         created.try_for_each(async |()| Ok(())).await?;

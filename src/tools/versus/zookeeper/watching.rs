@@ -11,29 +11,29 @@ use zookeeper_client::{AddWatchMode, Client, EventType, PersistentWatcher};
 
 use super::{
     paths::{key, path},
-    pool::Field,
+    pool::Pool,
 };
 use crate::load::Load;
 
 /// All clients watch, while the load's writers write over the same connections.
-pub async fn run(plan: &Plan, field: &Field, show: impl FnMut(&Progress)) -> Result<Report> {
+pub async fn run(plan: &Plan, pool: &Pool, show: impl FnMut(&Progress)) -> Result<Report> {
     let begin = |number| {
-        let client = field.client(number);
+        let client = pool.client(number);
         async move {
             let watcher = client.watch(&path("keys"), AddWatchMode::PersistentRecursive).await;
             watcher.map(|watcher| (client.clone(), watcher))
         }
     };
     let watchers: Vec<_> = stream::iter(0..plan.clients).map(begin).buffered(CALLS_AT_ONCE).try_collect().await?;
-    let (begun, load) = (Begun::default(), &field.load);
-    let watching = |(client, watcher), meter| see(client, watcher, begun.clone(), meter);
-    let writing = |writer, numbers, meter| write(field.client(writer), load.clone(), numbers, begun.clone(), meter);
+    let (begun, load) = (Begun::default(), &pool.load);
+    let watching = |(client, watcher), meter| receive_events(client, watcher, begun.clone(), meter);
+    let writing = |writer, numbers, meter| write(pool.client(writer), load.clone(), numbers, begun.clone(), meter);
     Ok(fan_out(plan, watchers, load.writers, watching, writing, show).await)
 }
 
 /// An event carries no value, so the watcher reads the node, as an application must. Several reads
 /// may be in flight.
-async fn see(client: Client, mut watcher: PersistentWatcher, begun: Begun, meter: Meter) {
+async fn receive_events(client: Client, mut watcher: PersistentWatcher, begun: Begun, meter: Meter) {
     let mut asked = FuturesUnordered::new();
     loop {
         tokio::select! {

@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::import::trouble::Trouble;
+use crate::import::error::ImportError;
 
 /// ZooKeeper's default maximum. The import is silent while it waits for the cluster.
 const SESSION_TIMEOUT_MS: i32 = 40_000;
@@ -38,7 +38,7 @@ pub struct Dialer {
 
 impl Dialer {
     /// Opens a session on the first host that serves clients.
-    pub async fn connect(&self) -> Result<Connection, Trouble> {
+    pub async fn connect(&self) -> Result<Connection, ImportError> {
         let mut causes = Vec::new();
         for host in &self.hosts {
             match within(HANDSHAKE_TIMEOUT, self.connect_to(host)).await {
@@ -49,7 +49,7 @@ impl Dialer {
                 Err(error) => causes.push(format!("{host}: {error}")),
             }
         }
-        Err(Trouble::Passing(format!("ZooKeeper can't be reached: {}", causes.join("; "))))
+        Err(ImportError::Transient(format!("ZooKeeper can't be reached: {}", causes.join("; "))))
     }
 
     async fn connect_to(&self, host: &str) -> io::Result<Connection> {
@@ -88,12 +88,12 @@ pub struct Connection {
 
 impl Connection {
     /// Sends all requests at once, and returns their answers in order.
-    pub async fn ask_all(&mut self, requests: &[Request]) -> Result<Vec<Answer>, Trouble> {
+    pub async fn ask_all(&mut self, requests: &[Request]) -> Result<Vec<Answer>, ImportError> {
         let answers = self.exchange(requests).await;
-        answers.map_err(|error| Trouble::Passing(format!("lost ZooKeeper at {}: {error}", self.host)))
+        answers.map_err(|error| ImportError::Transient(format!("lost ZooKeeper at {}: {error}", self.host)))
     }
 
-    pub async fn ask(&mut self, request: Request) -> Result<Answer, Trouble> {
+    pub async fn ask(&mut self, request: Request) -> Result<Answer, ImportError> {
         Ok(self.ask_all(&[request]).await?.pop().unwrap_or(Err(code::SYSTEM)))
     }
 

@@ -13,8 +13,8 @@ use ringfence_zookeeper_wire::{Acl, Stat};
 use super::mark::Mark;
 use super::nodes::{self, BUILT_IN, CONFIG};
 use super::source::{Source, Unread};
+use crate::import::error::ImportError;
 use crate::import::report::Report;
-use crate::import::trouble::Trouble;
 
 /// Bytes of data per request to the cluster, and in flight from the source.
 const DATA_BYTES_MAX: i64 = 1 << 20;
@@ -75,7 +75,12 @@ pub struct Copier<'a> {
 
 impl<'a> Copier<'a> {
     /// Lists the cluster's nodes, and creates the missing ancestors of `root`.
-    pub async fn new(source: &'a mut Source, mark: Mark, root: &'a str, report: &'a Report) -> Result<Self, Trouble> {
+    pub async fn new(
+        source: &'a mut Source,
+        mark: Mark,
+        root: &'a str,
+        report: &'a Report,
+    ) -> Result<Self, ImportError> {
         let mut stored = BTreeMap::new();
         nodes::list(mark.client(), root, |all| all, |path, _| _ = stored.insert(path.to_owned(), Stored::default()))
             .await?;
@@ -91,7 +96,7 @@ impl<'a> Copier<'a> {
         Ok(copier)
     }
 
-    async fn create_if_missing(&mut self, path: &str, acl: Vec<Acl>) -> Result<(), Trouble> {
+    async fn create_if_missing(&mut self, path: &str, acl: Vec<Acl>) -> Result<(), ImportError> {
         if self.mark.client().kv().get(nodes::key(path)).await?.is_none() {
             let node = nodes::imported(path, Some(Bytes::new()), acl, &Stat::default());
             self.mark.writer().await?.import_nodes(vec![node]).await?;
@@ -100,7 +105,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Visits every node, and deletes those that only the cluster has.
-    pub async fn walk(&mut self) -> Result<Counts, Trouble> {
+    pub async fn walk(&mut self) -> Result<Counts, ImportError> {
         self.walk += 1;
         self.counts.zxid = self.source.sync().await?;
         let (mut waiting, mut visited) = (vec![self.root.to_owned()], 0);
@@ -126,7 +131,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Visits nodes that have changed, and their parents, whose counters change with them.
-    pub async fn update(&mut self, changed: BTreeSet<String>) -> Result<Counts, Trouble> {
+    pub async fn update(&mut self, changed: BTreeSet<String>) -> Result<Counts, ImportError> {
         let mut by_depth = BTreeMap::<usize, BTreeSet<&str>>::new();
         let paths = changed.iter().flat_map(|path| nodes::parent(path).into_iter().chain([path.as_str()]));
         for path in paths.filter(|path| path.starts_with('/') && nodes::is_within(path, self.root)) {
@@ -144,14 +149,14 @@ impl<'a> Copier<'a> {
         self.finish().await
     }
 
-    async fn finish(&mut self) -> Result<Counts, Trouble> {
+    async fn finish(&mut self) -> Result<Counts, ImportError> {
         self.delete_gone().await?;
         self.mark.rest(self.source.connection.zxid).await?;
         Ok(Counts { nodes: self.stored.len() as u64, ..take(&mut self.counts) })
     }
 
     /// Copies nodes whose parents are stored. Returns those that have children, with their number.
-    async fn visit(&mut self, mut paths: Vec<String>) -> Result<Vec<(String, i64)>, Trouble> {
+    async fn visit(&mut self, mut paths: Vec<String>) -> Result<Vec<(String, i64)>, ImportError> {
         paths.retain(|path| path != CONFIG);
         let (mut changed, mut parents) = (Vec::new(), Vec::new());
         for (read, path) in self.source.acls(&paths).await?.into_iter().zip(paths) {
@@ -185,7 +190,7 @@ impl<'a> Copier<'a> {
         Ok(parents)
     }
 
-    async fn copy(&mut self, group: Vec<(String, Vec<Acl>, Stat)>) -> Result<(), Trouble> {
+    async fn copy(&mut self, group: Vec<(String, Vec<Acl>, Stat)>) -> Result<(), ImportError> {
         let mut batch = Vec::new();
         let reads = self.source.data(group.iter().map(|(path, ..)| path)).await?;
         for (read, (path, acl, first)) in reads.into_iter().zip(group) {
@@ -213,7 +218,7 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    fn skip(&mut self, path: &str, why: Unread) -> Result<(), Trouble> {
+    fn skip(&mut self, path: &str, why: Unread) -> Result<(), ImportError> {
         if let Unread::Forbidden = why {
             return self.leave_out(path, "its ACL forbids reading it and its children; give a --from-user that may");
         }
@@ -227,14 +232,14 @@ impl<'a> Copier<'a> {
     }
 
     /// Reports a node that can't be copied. An earlier copy of its subtree stays.
-    fn leave_out(&mut self, path: &str, why: &str) -> Result<(), Trouble> {
+    fn leave_out(&mut self, path: &str, why: &str) -> Result<(), ImportError> {
         for path in self.subtree(path) {
             self.stored.entry(path).or_default().walk = self.walk;
         }
         self.refuse(path, why)
     }
 
-    fn refuse(&mut self, path: &str, why: &str) -> Result<(), Trouble> {
+    fn refuse(&mut self, path: &str, why: &str) -> Result<(), ImportError> {
         self.counts.refused += 1;
         self.report.refused(path.as_bytes(), why)
     }
@@ -247,7 +252,7 @@ impl<'a> Copier<'a> {
     }
 
     /// Deletes from the last key, since children sort after their parents.
-    async fn delete_gone(&mut self) -> Result<(), Trouble> {
+    async fn delete_gone(&mut self) -> Result<(), ImportError> {
         for paths in Vec::from_iter(take(&mut self.gone)).rchunks(DELETIONS_MAX) {
             let txn = paths.iter().rev().fold(Txn::new(), |txn, path| txn.then(Op::delete(nodes::key(path))));
             self.mark.writer().await?.kv().txn(txn).await?;

@@ -14,8 +14,8 @@ use super::nodes;
 use crate::args::import::Ensemble;
 use crate::exit;
 use crate::failure::Failure;
+use crate::import::error::ImportError;
 use crate::import::mark::KEY;
-use crate::import::trouble::Trouble;
 use crate::output::escape;
 
 /// While the import writes nodes, it rewrites the mark this often.
@@ -46,14 +46,14 @@ impl Record {
 }
 
 /// The right to write the mark, after all checks of the cluster.
-pub struct Stake {
+pub struct Reservation {
     session: Session,
     record: Record,
     /// The revision of this process's earlier mark.
     own: Option<Revision>,
 }
 
-impl Stake {
+impl Reservation {
     /// Refuses nodes that belong to clients or to another import. `importer` is set after this
     /// process's first mark, and `replace` counts only before it.
     pub async fn check(
@@ -61,7 +61,7 @@ impl Stake {
         from: &Ensemble,
         importer: Option<u64>,
         replace: bool,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, ImportError> {
         let (client, Ensemble { hosts, path }) = (session.client(), from.clone());
         let (found, revision) = read(client).await?;
         let (mut zxid, mut own) = (0, None);
@@ -72,7 +72,7 @@ impl Stake {
                 refuse_use(client, mark, &record, revision).await?;
                 (zxid, own) = (record.zxid, Some(mark.mod_revision));
             }
-            _ if importer.is_some() => return Err(Trouble::Replaced),
+            _ if importer.is_some() => return Err(ImportError::Replaced),
             _ if replace => {}
             (Some(mark), Some(record)) if is_same(&record) => {
                 refuse_use(client, mark, &record, revision).await?;
@@ -91,7 +91,7 @@ impl Stake {
     }
 
     /// Writes the mark, and stops the import that had it. `zxid` is the source's.
-    pub async fn take(self, zxid: i64) -> Result<Mark, Trouble> {
+    pub async fn take(self, zxid: i64) -> Result<Mark, ImportError> {
         let Self { session, record, own } = self;
         if zxid < record.zxid {
             let why = format!("ZooKeeper is at zxid {zxid:#x}, but the copy here is from {:#x}", record.zxid);
@@ -137,13 +137,13 @@ impl Mark {
     }
 
     /// Fails if another import has taken over. Returns the mark and the cluster's revision.
-    pub async fn check(&self) -> Result<(KeyValue, Revision), Trouble> {
+    pub async fn check(&self) -> Result<(KeyValue, Revision), ImportError> {
         let (found, revision) = read(self.client()).await?;
-        Ok((found.filter(|mark| mark.mod_revision == self.revision).ok_or(Trouble::Replaced)?, revision))
+        Ok((found.filter(|mark| mark.mod_revision == self.revision).ok_or(ImportError::Replaced)?, revision))
     }
 
     /// Returns the session for one write of nodes, unless clients have written some.
-    pub async fn writer(&mut self) -> Result<&Session, Trouble> {
+    pub async fn writer(&mut self) -> Result<&Session, ImportError> {
         if !self.record.writing {
             let (mark, revision) = self.check().await?;
             refuse_use(self.client(), &mark, &self.record, revision).await?;
@@ -155,26 +155,26 @@ impl Mark {
     }
 
     /// Records that the import has written all it had, up to this zxid.
-    pub async fn rest(&mut self, zxid: i64) -> Result<(), Trouble> {
+    pub async fn rest(&mut self, zxid: i64) -> Result<(), ImportError> {
         self.record.zxid = zxid;
         if self.record.writing { self.write(false).await } else { Ok(()) }
     }
 
     /// Ends the import. From now on the nodes belong to clients.
-    pub async fn remove(mut self) -> Result<(), Trouble> {
+    pub async fn remove(mut self) -> Result<(), ImportError> {
         self.change(Op::delete(KEY)).await
     }
 
-    async fn write(&mut self, writing: bool) -> Result<(), Trouble> {
+    async fn write(&mut self, writing: bool) -> Result<(), ImportError> {
         (self.record.writing, self.written) = (writing, Instant::now());
         self.change(Op::put(KEY, self.record.to_bytes())).await
     }
 
-    async fn change(&mut self, op: Op) -> Result<(), Trouble> {
+    async fn change(&mut self, op: Op) -> Result<(), ImportError> {
         let txn = Txn::new().when(Compare::mod_revision(KEY).equals(self.revision)).then(op);
         let result = self.session.kv().txn(txn).await?;
         self.revision = result.revision;
-        if result.succeeded { Ok(()) } else { Err(Trouble::Replaced) }
+        if result.succeeded { Ok(()) } else { Err(ImportError::Replaced) }
     }
 }
 
@@ -190,7 +190,7 @@ async fn close(client: &Client, session: u64) -> Result<(), Error> {
     }
 }
 
-async fn refuse_nodes(client: &Client, root: &str) -> Result<(), Trouble> {
+async fn refuse_nodes(client: &Client, root: &str) -> Result<(), ImportError> {
     let mut count = 0;
     nodes::list(client, root, |all| all, |path, _| count += u64::from(!nodes::BUILT_IN.contains(&path))).await?;
     if count == 0 {
@@ -201,7 +201,7 @@ async fn refuse_nodes(client: &Client, root: &str) -> Result<(), Trouble> {
 }
 
 /// Fails if a client wrote a node between the mark and `revision`.
-async fn refuse_use(client: &Client, mark: &KeyValue, record: &Record, revision: Revision) -> Result<(), Trouble> {
+async fn refuse_use(client: &Client, mark: &KeyValue, record: &Record, revision: Revision) -> Result<(), ImportError> {
     if revision == mark.mod_revision {
         return Ok(());
     }
@@ -221,6 +221,6 @@ async fn refuse_use(client: &Client, mark: &KeyValue, record: &Record, revision:
     Err(refusal("IN_USE", format!("a client has written {path} in this cluster since the import began"), step))
 }
 
-fn refusal(reason: &str, why: String, step: &str) -> Trouble {
+fn refusal(reason: &str, why: String, step: &str) -> ImportError {
     Failure::new(exit::REFUSED, reason, why).next(step).into()
 }

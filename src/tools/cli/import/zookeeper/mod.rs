@@ -19,11 +19,11 @@ use tokio::time::{sleep, timeout};
 
 use self::connection::Dialer;
 use self::copy::{Copier, Counts};
-use self::mark::Stake;
+use self::mark::Reservation;
 use self::source::Source;
 use super::attempts::{CONNECT_TIMEOUT, Retries, connector};
+use super::error::ImportError;
 use super::report::Report;
-use super::trouble::Trouble;
 use crate::access::read_password;
 use crate::args::access::PasswordArgs;
 use crate::args::import::ZookeeperArgs;
@@ -40,9 +40,9 @@ const WALK_PAUSE_WATCHED: Duration = Duration::from_secs(30);
 const WALK_PAUSE_UNWATCHED: Duration = Duration::from_secs(2);
 /// A pause also lasts this many times as long as the last walk, to spare the source.
 const WALK_PAUSE_FACTOR: u32 = 9;
-/// A switch needs the nodes unchanged for `QUIET`, and gives up after `UNREST_MAX`.
+/// A switch needs the nodes unchanged for `QUIET`, and gives up after `SETTLE_TIMEOUT`.
 const QUIET: Duration = Duration::from_secs(2);
-const UNREST_MAX: Duration = Duration::from_secs(10);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The cluster's lead over the source's zxid, whose upper 32 bits count elections.
 const AHEAD: u64 = 1024 << 32;
 
@@ -50,8 +50,8 @@ pub async fn run(context: &Context, args: ZookeeperArgs) -> Done {
     let (output, client) = (context.output, &context.client);
     let import = Import { dialer: dialer(&args)?, client, output, report: Report::new(output, "nodes"), args };
     let (mut importer, mut retries) = (None, Retries::new(import.args.switch));
-    while let Err(trouble) = import.attempt(&mut importer).await {
-        if !retries.again(trouble, importer.is_some(), &import.report).await? {
+    while let Err(error) = import.attempt(&mut importer).await {
+        if !retries.again(error, importer.is_some(), &import.report).await? {
             return Ok(exit::DONE);
         }
     }
@@ -93,15 +93,15 @@ struct Import<'a> {
 
 impl Import<'_> {
     /// Returns `Ok` only after a switch. `importer` identifies this process once it has the mark.
-    async fn attempt(&self, importer: &mut Option<u64>) -> Result<(), Trouble> {
+    async fn attempt(&self, importer: &mut Option<u64>) -> Result<(), ImportError> {
         let session = self.client.open_session(SessionOptions::new().owner(owner("import zookeeper"))).await?;
         let ZookeeperArgs { from, rate, switch, replace, .. } = &self.args;
         let done = async {
             // Check the mark before reading the source, so that the source can't be older than the
             // mark.
-            let stake = Stake::check(&session, from, *importer, *replace).await?;
+            let reservation = Reservation::check(&session, from, *importer, *replace).await?;
             let mut source = Source::open(&self.dialer, &from.path, !switch, *rate).await?;
-            let done = self.copy(&mut source, stake, importer).await;
+            let done = self.copy(&mut source, reservation, importer).await;
             let _ = timeout(CONNECT_TIMEOUT, source.connection.close()).await;
             done
         };
@@ -110,10 +110,15 @@ impl Import<'_> {
         done
     }
 
-    async fn copy(&self, source: &mut Source, stake: Stake, importer: &mut Option<u64>) -> Result<(), Trouble> {
+    async fn copy(
+        &self,
+        source: &mut Source,
+        reservation: Reservation,
+        importer: &mut Option<u64>,
+    ) -> Result<(), ImportError> {
         self.refuse_same_cluster(source).await?;
         let zxid = source.sync().await?;
-        let mark = stake.take(zxid).await?;
+        let mark = reservation.take(zxid).await?;
         if importer.replace(mark.importer()).is_none() {
             self.report_start(source)?;
         }
@@ -130,7 +135,7 @@ impl Import<'_> {
         }
     }
 
-    async fn refuse_same_cluster(&self, source: &Source) -> Result<(), Trouble> {
+    async fn refuse_same_cluster(&self, source: &Source) -> Result<(), ImportError> {
         let Ok(session @ 1..) = u64::try_from(source.connection.session) else { return Ok(()) };
         match self.client.sessions().describe(session).await {
             Ok(_) => Err(Failure::usage("--from and --endpoints name the same cluster").into()),
@@ -140,7 +145,7 @@ impl Import<'_> {
     }
 
     /// Copies changes until something fails.
-    async fn follow(&self, mut copier: Copier<'_>, mut walked_zxid: i64, took: Duration) -> Result<(), Trouble> {
+    async fn follow(&self, mut copier: Copier<'_>, mut walked_zxid: i64, took: Duration) -> Result<(), ImportError> {
         let pause_min = if copier.source.is_watched { WALK_PAUSE_WATCHED } else { WALK_PAUSE_UNWATCHED };
         let after = |took: Duration| Instant::now() + pause_min.max(took * WALK_PAUSE_FACTOR);
         let mut walk_at = after(took);
@@ -163,7 +168,7 @@ impl Import<'_> {
     }
 
     /// Ends the import once the source's nodes no longer change, and no client holds one.
-    async fn switch(&self, mut copier: Copier<'_>, mut counts: Counts) -> Result<(), Trouble> {
+    async fn switch(&self, mut copier: Copier<'_>, mut counts: Counts) -> Result<(), ImportError> {
         let (began, mut has_waited) = (Instant::now(), false);
         loop {
             counts = self.settle(&mut copier, counts).await?;
@@ -192,7 +197,7 @@ impl Import<'_> {
 
     /// Waits until two walks agree, or the source has had no write since one began. Returns the
     /// counts of the last walk.
-    async fn settle(&self, copier: &mut Copier<'_>, mut counts: Counts) -> Result<Counts, Trouble> {
+    async fn settle(&self, copier: &mut Copier<'_>, mut counts: Counts) -> Result<Counts, ImportError> {
         let began = Instant::now();
         for walk in 0.. {
             sleep(QUIET).await;
@@ -204,7 +209,7 @@ impl Import<'_> {
                 break;
             }
             self.report_copy(&counts)?;
-            if walk > 0 && began.elapsed() >= UNREST_MAX {
+            if walk > 0 && began.elapsed() >= SETTLE_TIMEOUT {
                 let failure = Failure::new(exit::REFUSED, "STILL_WRITTEN", "ZooKeeper's nodes still change");
                 return Err(failure.next("stop the programs that write to it, and run the command again").into());
             }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 use super::connection::{Connection, Dialer};
 use crate::exit;
 use crate::failure::Failure;
-use crate::import::trouble::Trouble;
+use crate::import::error::ImportError;
 use crate::output::escape;
 
 /// Requests in flight. By default ZooKeeper throttles all clients at 1000.
@@ -24,7 +24,7 @@ pub enum Unread {
 }
 
 /// A result for each path, in order.
-type Reads<T> = Result<Vec<Result<T, Unread>>, Trouble>;
+type Reads<T> = Result<Vec<Result<T, Unread>>, ImportError>;
 
 pub struct Source {
     pub connection: Connection,
@@ -37,7 +37,7 @@ pub struct Source {
 
 impl Source {
     /// Connects, and checks that `root` exists. With `watch`, watches it if the server can.
-    pub async fn open(dialer: &Dialer, root: &str, watch: bool, nodes_per_second: u32) -> Result<Self, Trouble> {
+    pub async fn open(dialer: &Dialer, root: &str, watch: bool, nodes_per_second: u32) -> Result<Self, ImportError> {
         let (mut connection, root) = (dialer.connect().await?, root.to_owned());
         let add_watch = Request::AddWatch { path: root.clone(), mode: watch_mode::RECURSIVE };
         let is_watched = watch && matches!(connection.ask(add_watch).await, Ok(Ok(_)));
@@ -55,19 +55,19 @@ impl Source {
     }
 
     /// Makes the server catch up with its leader, and returns its zxid.
-    pub async fn sync(&mut self) -> Result<i64, Trouble> {
+    pub async fn sync(&mut self) -> Result<i64, ImportError> {
         self.connection.ask(Request::Sync { path: self.root.clone() }).await?.map_err(failed)?;
         Ok(self.connection.zxid)
     }
 
     /// Returns the server's zxid, and the paths that have changed unless they are too many.
-    pub async fn changes(&mut self) -> Result<(i64, Option<BTreeSet<String>>), Trouble> {
+    pub async fn changes(&mut self) -> Result<(i64, Option<BTreeSet<String>>), ImportError> {
         // Any request renews the session, and its reply follows all earlier events.
         self.root_exists().await?;
         Ok((self.connection.zxid, self.connection.take_changed()))
     }
 
-    async fn root_exists(&mut self) -> Result<bool, Trouble> {
+    async fn root_exists(&mut self) -> Result<bool, ImportError> {
         let answer = self.connection.ask(Request::Exists { path: self.root.clone(), watch: false }).await?;
         Ok(answer != Err(code::NO_NODE))
     }
@@ -108,11 +108,11 @@ impl Source {
     }
 }
 
-fn failed(code: i32) -> Trouble {
+fn failed(code: i32) -> ImportError {
     const LOGIN_REQUIRED: i32 = -124;
     if code == LOGIN_REQUIRED {
         let failure = Failure::new(exit::REFUSED, "UNIDENTIFIED", "ZooKeeper wants a login");
         return failure.next("give --from-user or --from-cert; the import can't log in with SASL").into();
     }
-    Trouble::Passing(format!("ZooKeeper says: {} ({code})", code::describe(code)))
+    ImportError::Transient(format!("ZooKeeper says: {} ({code})", code::describe(code)))
 }

@@ -9,40 +9,40 @@ use crate::failure::Failure;
 
 /// The reason why an import stopped.
 #[derive(Debug)]
-pub enum Trouble {
+pub enum ImportError {
     /// A retry may succeed, for example after a member change, a compaction or a lease's expiry.
-    Passing(String),
+    Transient(String),
     /// The operator must fix the cause.
-    Final(Failure),
+    Fatal(Failure),
     /// Another import has taken over, and perhaps ended.
     Replaced,
 }
 
-impl From<Failure> for Trouble {
+impl From<Failure> for ImportError {
     fn from(failure: Failure) -> Self {
-        Self::Final(failure)
+        Self::Fatal(failure)
     }
 }
 
-impl From<ringfence_client::Error> for Trouble {
+impl From<ringfence_client::Error> for ImportError {
     fn from(error: ringfence_client::Error) -> Self {
         use ringfence_client::Error::{AnswerLost, SessionLost, Timeout, Unavailable, Unknown};
         match error {
             Unavailable { .. } | Unknown { .. } | Timeout { .. } | SessionLost { .. } | AnswerLost { .. } => {
-                Self::Passing(error.to_string())
+                Self::Transient(error.to_string())
             }
-            error => Self::Final(error.into()),
+            error => Self::Fatal(error.into()),
         }
     }
 }
 
-impl Trouble {
+impl ImportError {
     /// Classifies an error status from one side.
     pub fn of(side: &str, status: &Status) -> Self {
         let text = status.message();
         let said = || format!("{side} says: {}", cause(status));
         if text.contains("required revision has been compacted") {
-            return Self::Passing(format!("{side} has compacted the history that was needed next"));
+            return Self::Transient(format!("{side} has compacted the history that was needed next"));
         }
         if text.contains("user name is empty") {
             let failure = Failure::new(exit::REFUSED, "UNIDENTIFIED", format!("{side} wants a login"));
@@ -50,24 +50,24 @@ impl Trouble {
                 "etcd" => "name a user that may read all keys: --from-user root",
                 _ => "log in as an admin: `ringfence login NAME`",
             };
-            return Self::Final(failure.next(step));
+            return Self::Fatal(failure.next(step));
         }
         match status.code() {
             Code::PermissionDenied => {
                 let failure = Failure::new(exit::REFUSED, "FORBIDDEN", said());
-                Self::Final(
+                Self::Fatal(
                     failure
                         .next("log in as a user that may do that; in etcd, users with the role root may do everything"),
                 )
             }
             // Both are temporary: a lease expired before a key was bound to it, or etcd's token
             // expired.
-            Code::NotFound | Code::Unauthenticated => Self::Passing(said()),
+            Code::NotFound | Code::Unauthenticated => Self::Transient(said()),
             Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled | Code::Internal => {
-                Self::Passing(said())
+                Self::Transient(said())
             }
-            Code::ResourceExhausted if !text.contains("space exceeded") => Self::Passing(said()),
-            _ => Self::Final(Failure::new(exit::REFUSED, "REFUSED", said())),
+            Code::ResourceExhausted if !text.contains("space exceeded") => Self::Transient(said()),
+            _ => Self::Fatal(Failure::new(exit::REFUSED, "REFUSED", said())),
         }
     }
 }

@@ -4,14 +4,14 @@ use ringfence_bench::workload;
 
 /// The settings that all clients of a run share.
 #[derive(Clone)]
-pub struct Field {
+pub struct Dataset {
     pub prefix: String,
     pub keys: u64,
     pub value: Vec<u8>,
     pub clients: u64,
 }
 
-impl Field {
+impl Dataset {
     /// Returns the key with this number.
     pub fn key(&self, number: u64) -> String {
         workload::key(&self.prefix, number, self.keys)
