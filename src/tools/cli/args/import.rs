@@ -99,10 +99,12 @@ pub struct ZookeeperArgs {
     /// hold ephemeral nodes.
     #[arg(long)]
     pub switch: bool,
-    /// Switch even if some nodes or ACLs couldn't be copied.
+    /// Switch even if some nodes or ACLs couldn't be copied. If such nodes may hide ephemeral
+    /// nodes, --allow-ephemeral is needed too.
     #[arg(long, requires = "switch")]
     pub allow_incomplete: bool,
-    /// Switch even while clients hold ephemeral nodes. Their locks can then have a second owner.
+    /// Switch even while clients hold ephemeral nodes, or may hold some below unreadable nodes.
+    /// Their locks can then have a second owner.
     #[arg(long, requires = "switch")]
     pub allow_ephemeral: bool,
     /// How long --switch waits for ephemeral nodes to end. ZooKeeper's sessions last up to 40s.

@@ -22,7 +22,7 @@ const DATA_BYTES_MAX: i64 = 1 << 20;
 const NAMES_MAX: i64 = 20_000;
 /// Deletions that one transaction takes.
 const DELETIONS_MAX: usize = 128;
-/// Ephemeral nodes that a message names.
+/// Maximum number of nodes that an error message lists.
 const NAMED_MAX: usize = 10;
 
 /// The result of a walk or an update.
@@ -37,11 +37,22 @@ pub struct Counts {
     pub refused: u64,
     /// The first few ephemeral nodes, each with its session.
     pub held: Vec<(String, i64)>,
+    /// The number of nodes at or below which the walk couldn't check for ephemeral nodes.
+    pub unchecked: u64,
+    /// The paths of the first few of them.
+    pub unchecked_paths: Vec<String>,
 }
 
 impl Counts {
     pub fn changes(&self) -> u64 {
         self.written + self.deleted
+    }
+
+    fn add_unchecked(&mut self, path: &str) {
+        self.unchecked += 1;
+        if self.unchecked_paths.len() < NAMED_MAX {
+            self.unchecked_paths.push(path.to_owned());
+        }
     }
 }
 
@@ -116,7 +127,7 @@ impl<'a> Copier<'a> {
                 for (path, names) in parents.iter().zip(self.source.children(parents.iter()).await?) {
                     match names {
                         Ok(names) => waiting.extend(names.iter().map(|name| nodes::child(path, name))),
-                        Err(why) => self.skip(path, why)?,
+                        Err(why) => self.skip_unchecked(path, why)?,
                     }
                 }
             }
@@ -161,7 +172,7 @@ impl<'a> Copier<'a> {
         let (mut changed, mut parents) = (Vec::new(), Vec::new());
         for (read, path) in self.source.acls(&paths).await?.into_iter().zip(paths) {
             match read {
-                Err(why) => self.skip(&path, why)?,
+                Err(why) => self.skip_unchecked(&path, why)?,
                 Ok((_, stat)) if stat.owner != 0 => {
                     self.counts.ephemeral += 1;
                     if self.counts.held.len() < NAMED_MAX {
@@ -186,7 +197,10 @@ impl<'a> Copier<'a> {
             self.copy(group).await?;
         }
         self.delete_gone().await?;
-        parents.retain(|(path, _)| self.stored.contains_key(path));
+        // The walk doesn't descend below a node that the cluster lacks.
+        let (parents, left_out): (Vec<_>, Vec<_>) =
+            parents.into_iter().partition(|(path, _)| self.stored.contains_key(path));
+        left_out.iter().for_each(|(path, _)| self.counts.add_unchecked(path));
         Ok(parents)
     }
 
@@ -216,6 +230,15 @@ impl<'a> Copier<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Skips a node whose stat or children couldn't be read. If it exists, it may be an ephemeral
+    /// node or have some below it.
+    fn skip_unchecked(&mut self, path: &str, why: Unread) -> Result<(), ImportError> {
+        if let Unread::Forbidden = why {
+            self.counts.add_unchecked(path);
+        }
+        self.skip(path, why)
     }
 
     fn skip(&mut self, path: &str, why: Unread) -> Result<(), ImportError> {

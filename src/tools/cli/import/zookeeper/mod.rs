@@ -83,6 +83,20 @@ fn held(Counts { ephemeral, held, .. }: &Counts) -> String {
     format!("ephemeral nodes, {ephemeral} in all: {}{more}", Vec::from_iter(named).join(", "))
 }
 
+/// The refusal of a switch because the walk may have missed ephemeral nodes.
+fn may_be_held(Counts { unchecked, unchecked_paths, .. }: &Counts) -> Failure {
+    let named = Vec::from_iter(unchecked_paths.iter().map(|path| format!("{:.200}", escape(path.as_bytes()))));
+    let more = if *unchecked > named.len() as u64 { ", and more" } else { "" };
+    let why = format!(
+        "ZooKeeper's clients may still hold ephemeral nodes at or below nodes that couldn't be read or copied, \
+         {unchecked} in all: {}{more}",
+        named.join(", ")
+    );
+    let step = "give a --from-user that may read them, or stop all of ZooKeeper's clients and add --allow-ephemeral; \
+                a lock that is still held there can then have a second owner here";
+    Failure::new(exit::REFUSED, "MAY_BE_HELD", why).next(step)
+}
+
 struct Import<'a> {
     dialer: Dialer,
     client: &'a Client,
@@ -191,6 +205,10 @@ impl Import<'_> {
                 format!("{} of the nodes couldn't be copied as they are, and may hide ephemeral nodes", counts.refused);
             let step = "fix the causes listed above and run the command again, or accept them with --allow-incomplete";
             return Err(Failure::new(exit::REFUSED, "INCOMPLETE", why).next(step).into());
+        }
+        // `--allow-incomplete` accepts missing data, but not a second owner of a lock.
+        if counts.refused > 0 && counts.unchecked > 0 && !self.args.allow_ephemeral {
+            return Err(may_be_held(&counts).into());
         }
         copier.mark.remove().await
     }
