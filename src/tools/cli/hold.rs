@@ -2,8 +2,10 @@
 //! it.
 
 use std::future::pending;
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use futures::FutureExt;
 use ringfence_client::{Claim, Error, LockGuard, Loss, Session};
 use tokio::time::{Instant, sleep};
 
@@ -31,6 +33,8 @@ pub struct Held {
     granted: Instant,
     max_hold: Option<Duration>,
     yield_after: Option<Duration>,
+    /// The exit code of a command that exited by itself, but left other processes running.
+    outlived_exit: OnceLock<u8>,
 }
 
 /// Why the work under a claim must stop.
@@ -60,6 +64,7 @@ pub async fn acquire(context: &Context, signals: &mut Signals, request: &Request
         granted: Instant::now(),
         max_hold,
         yield_after,
+        outlived_exit: OnceLock::new(),
     })
 }
 
@@ -82,7 +87,13 @@ impl Held {
             claims.map(|claim| (String::from_utf8_lossy(&claim.name).into_owned(), claim.token)).collect();
         let mut environment = surroundings::set_variables(variable, self.session.id(), &claims);
         environment.extend(cluster_variables(context));
-        run::run_with_deadline(args, &environment, signals, self.ended(context.output), self.lease_ending()).await
+        let (ended, left_processes) =
+            run::run_with_deadline(args, &environment, signals, self.ended(context.output), self.lease_ending())
+                .await?;
+        if let (Ended::Exited(code), true) = (&ended, left_processes) {
+            let _ = self.outlived_exit.set(*code);
+        }
+        Ok(ended)
     }
 
     /// Waits until the claim is lost, or should be handed over. Cancel safe.
@@ -135,12 +146,32 @@ impl Held {
             .next("the next owner has a higher token; let the protected resource check tokens")
     }
 
+    /// Returns the failure to report if the command exited in time, but `--max-hold` passed while
+    /// this program was stopping the processes that the command had left running.
+    fn overrun_after_exit(&self) -> Option<Failure> {
+        let (code, limit) = (self.outlived_exit.get()?, humantime::format_duration(self.max_hold?));
+        if self.guard.lost().now_or_never()? != Loss::HeldTooLong {
+            return None;
+        }
+        let message = format!(
+            "{} was held for longer than --max-hold {limit}: the command ended with exit code {code}, but left \
+             processes running that didn't stop in time after TERM",
+            self.words
+        );
+        let mut step = "make the command wait for its child processes or stop them, or lower --grace".to_owned();
+        if !self.session.is_valid() {
+            step += "; the lease ran out, so their last work may have overlapped with another owner's";
+        }
+        Some(Failure::new(exit::LOST, self.noun.lost_reason(), message).next(step))
+    }
+
     /// Releases the claim. If the cluster can't be reached, it only prints a note, since the claim
     /// then ends with its session.
     ///
     /// # Errors
     /// The claim was lost before.
     pub async fn give_up(self, output: Output) -> Result<(), Failure> {
+        let overrun = self.overrun_after_exit();
         let Self { noun, words, session, guard, .. } = self;
         // Wait at most one TTL. After that, the claim has expired anyway.
         let ttl = session.ttl();
@@ -149,9 +180,9 @@ impl Held {
             Ok(()) => Ok(()),
             Err(Error::NotHeld { .. } | Error::SessionLost { .. }) => {
                 let message = format!("{words} was lost before it was given up");
-                Err(Failure::new(exit::LOST, noun.lost_reason(), message).next(
-                    "the last work may have overlapped with another owner's; let the protected resource check tokens",
-                ))
+                let step =
+                    "the last work may have overlapped with another owner's; let the protected resource check tokens";
+                Err(overrun.unwrap_or_else(|| Failure::new(exit::LOST, noun.lost_reason(), message).next(step)))
             }
             Err(error) => {
                 output.progress(&format!("ringfence: {words} stays until its TTL has passed: {error}"));

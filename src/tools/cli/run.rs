@@ -48,24 +48,25 @@ pub async fn run<L>(
     signals: &mut Signals,
     lost: impl Future<Output = L>,
 ) -> Result<Ended<L>, Failure> {
-    run_with_deadline(args, environment, signals, lost, pending()).await
+    run_with_deadline(args, environment, signals, lost, pending()).await.map(|(ended, _)| ended)
 }
 
-/// Like [`run`], but `deadline` cuts the grace period short.
+/// Like [`run`], but `deadline` cuts the grace period short. Also returns whether the command
+/// exited while other processes of its group were still running.
 pub async fn run_with_deadline<L>(
     args: &RunArgs,
     environment: &[(&str, String)],
     signals: &mut Signals,
     lost: impl Future<Output = L>,
     deadline: impl Future<Output = ()>,
-) -> Result<Ended<L>, Failure> {
+) -> Result<(Ended<L>, bool), Failure> {
     orphans::adopt();
     let mut terminal = Terminal::controlling();
     let mut children = signal(SignalKind::child()).map_err(|error| Failure::io("signals", &error))?;
     let mut lost = pin!(lost);
     // This program may have been suspended since the claim was granted.
     if let Some(loss) = (&mut lost).now_or_never() {
-        return Ok(Ended::Lost(loss));
+        return Ok((Ended::Lost(loss), false));
     }
     let (mut child, group) = spawn(args, environment, Stdio::inherit())?;
     if let Some(terminal) = &mut terminal {
@@ -100,14 +101,16 @@ pub async fn run_with_deadline<L>(
             }
         }
     };
+    let left_processes = matches!(child.try_wait(), Ok(Some(_))) && !group.is_empty();
     group.end(&mut child, args.grace, deadline).await;
     if let Some(terminal) = &mut terminal {
         terminal.take_back();
     }
-    match loss {
-        Some(loss) => Ok(Ended::Lost(loss)),
-        None => code(child.try_wait()).map(Ended::Exited),
-    }
+    let ended = match loss {
+        Some(loss) => Ended::Lost(loss),
+        None => Ended::Exited(code(child.try_wait())?),
+    };
+    Ok((ended, left_processes))
 }
 
 /// Like [`run`], but without the terminal and standard input, so that many can run at once.

@@ -57,6 +57,19 @@ async fn a_job_at_its_limit_is_stopped_and_its_lock_is_free_after_that() {
 }
 
 #[tokio::test]
+async fn a_child_that_outlives_the_command_is_named_as_the_cause_of_an_exceeded_limit() {
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
+    // The shell exits at once. Its child ignores TERM, and gets KILL only after the limit.
+    let run = words("lock run job --ttl 1h --max-hold 4s --grace 5s -- sh -c");
+    let failure = cli.fails(75, &[run, vec!["trap '' TERM; sleep 600 & exit 7"]].concat()).await;
+    let cause = "--max-hold 4s: the command ended with exit code 7, but left processes running";
+    assert!(failure["message"].as_str().unwrap().contains(cause), "{failure}");
+    assert!(!failure["next"].as_str().unwrap().contains("overlapped"), "{failure}");
+    queue_has(&cluster, "job", 0, 0).await;
+}
+
+#[tokio::test]
 async fn a_leader_yields_after_its_command_has_ended_and_leads_again_later() {
     let world = TestCluster::start(1).await;
     let (cli, client, place) = (Cli::of(&world), world.client().await, tempfile::tempdir().unwrap());
