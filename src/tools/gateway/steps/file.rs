@@ -115,10 +115,14 @@ impl File {
         let check = |definition: &Definition, at: Option<Range<usize>>| {
             definition.saga().check().map_err(|why| Mistake { at: at.unwrap_or_default(), why: why.to_string() })
         };
+        let mut without_result = Vec::new();
         for step in self.step.get_ref() {
             let name = step.name.get_ref().trim();
+            without_result.extend((!step.keeps_result()).then_some(name));
             let scope = Scope { variable, earlier: &definition.step_names(), undone: None };
-            let action = step.check(definition.format, scope);
+            let action = step
+                .check(definition.format, scope)
+                .and_then(|action| step.refuse_results_of(&without_result, &action).map(|()| action));
             let action = action.map_err(|it| Mistake { why: format!("step `{name}`, {}", it.why), ..it })?;
             definition.steps.push(NamedStep { name: name.to_owned(), action });
             check(&definition, Some(step.name.span()))?;
@@ -153,6 +157,35 @@ impl FileStep {
         let run = self.call(format, scope)?.ok_or_else(|| mistake(&self.name, "missing field `run`"))?;
         let undo = self.call(format, Scope { undone: Some(self.name.get_ref().trim()), ..scope })?;
         Ok(Action::Call { run, undo, deadline: read("deadline", &self.deadline, fields::duration)? })
+    }
+
+    fn keeps_result(&self) -> bool {
+        self.keep_result.as_ref().is_none_or(|keep| *keep.get_ref())
+    }
+
+    /// Fails if this step's call or undo uses the result of one of `steps`, which keep none. Every
+    /// run would get stuck at that call.
+    fn refuse_results_of(&self, steps: &[&str], action: &Action) -> Result<(), Mistake> {
+        let Action::Call { run, undo, .. } = action else { return Ok(()) };
+        let calls = [
+            (Some(run), ("run", span(&self.run)), ("body", span(&self.body))),
+            (undo.as_ref(), ("undo", span(&self.undo)), ("undo_body", span(&self.undo_body))),
+        ];
+        for (call, url_field, body_field) in calls {
+            let Some(call) = call else { continue };
+            for step in steps {
+                let (name, at) = if call.target.path.needs_result_of(step) {
+                    url_field
+                } else if call.body.as_ref().is_some_and(|body| body.needs_result_of(step)) {
+                    body_field
+                } else {
+                    continue;
+                };
+                let why = format!("`{name}`: it uses the result of the step `{step}`, which has `keep_result = false`");
+                return Err(Mistake { at: at.unwrap_or_default(), why });
+            }
+        }
+        Ok(())
     }
 
     /// Fails if the step has any of these fields.
@@ -231,7 +264,7 @@ impl FileStep {
             within: read("within", &self.within, fields::within)?.unwrap_or(WITHIN),
             refused: refused.unwrap_or_default(),
             done,
-            keeps_result: scope.undone.is_none() && self.keep_result.as_ref().is_none_or(|keep| *keep.get_ref()),
+            keeps_result: scope.undone.is_none() && self.keeps_result(),
         })))
     }
 

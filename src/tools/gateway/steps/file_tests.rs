@@ -101,3 +101,22 @@ fn mistakes_in_tables_have_their_own_line() {
         assert!(message.starts_with(start), "{message}");
     }
 }
+
+#[test]
+fn a_result_that_is_not_kept_cannot_be_used() {
+    let parse = |keep: bool, end: &str| {
+        let step = format!("[[step]]\nname = 'pay'\nrun = 'a:/b'\nkeep_result = {keep}\n");
+        file(&format!("format = 2\nname = 'order'\nversion = 1\n{step}{end}"))
+    };
+    for (end, place) in [
+        ("undo = 'a:/{result.id}'", "line 8: step `pay`, `undo`"),
+        ("undo = 'a:/c'\nundo_body = { ids = ['{result}'] }", "line 9: step `pay`, `undo_body`"),
+        ("[[step]]\nname = 'ship'\nrun = 'a:/c?id={results.pay.id}'", "line 10: step `ship`, `run`"),
+        ("[[step]]\nname = 'ship'\nrun = 'a:/c'\nbody = '{results.pay}'", "line 11: step `ship`, `body`"),
+    ] {
+        parse(true, end).expect(end);
+        let cause = "it uses the result of the step `pay`, which has `keep_result = false`";
+        assert_eq!(parse(false, end).expect_err(end).to_string(), format!("{place}: {cause}"));
+    }
+    parse(false, "undo = 'a:/{input.id}'\nundo_body = '{results}'").unwrap();
+}
