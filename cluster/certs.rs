@@ -193,7 +193,7 @@ fn save(path: &Path, text: &str, mode: u32) -> Result<(), ClusterError> {
     write().map_err(|error| ClusterError::io("write", path, error))
 }
 
-#[expect(clippy::needless_pass_by_value, reason = "as map_err gives it")]
+#[expect(clippy::needless_pass_by_value, reason = "`map_err` passes the error by value")]
 fn failed(error: rcgen::Error) -> ClusterError {
     ClusterError::Certificates { message: error.to_string() }
 }

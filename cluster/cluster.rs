@@ -198,7 +198,7 @@ impl Cluster {
             for node in self.nodes.iter().filter(|node| node.is_to_answer()) {
                 let leader = led(node).await?;
                 if *seen.get_or_insert(leader) != leader {
-                    return Err(format!("node {} follows {leader}, others another", node.id()));
+                    return Err(format!("node {} follows {leader}, but other nodes follow another leader", node.id()));
                 }
             }
             Ok(())

@@ -36,7 +36,7 @@ pub enum ClusterError {
         id: u64,
     },
     /// The node's process exited before it was ready.
-    #[error("node {id} stopped while it started; the end of {}:\n{tail}", log.display())]
+    #[error("node {id} stopped while it started; the last lines of {}:\n{tail}", log.display())]
     Died {
         /// The node.
         id: u64,
@@ -46,7 +46,7 @@ pub enum ClusterError {
         tail: String,
     },
     /// A wait timed out.
-    #[error("{what} not within {waited:?}: {last}")]
+    #[error("timed out after {waited:?} waiting for \"{what}\": {last}")]
     TimedOut {
         /// The awaited condition.
         what: String,
@@ -90,7 +90,7 @@ pub enum ClusterError {
         asked: usize,
     },
     /// The cluster in the directory was founded with other addresses than its files name now.
-    #[error("{} holds a cluster on {founded}, and {} says {written}: members know each other by the addresses of the beginning, so run `scripts/cluster wipe` first, or put them back", directory.display(), configuration.display())]
+    #[error("{} holds a cluster on {founded}, and {} says {written}: members keep the addresses that the cluster was created with, so run `scripts/cluster wipe` first, or restore those addresses", directory.display(), configuration.display())]
     OtherPorts {
         /// The cluster's directory.
         directory: PathBuf,
@@ -125,20 +125,20 @@ pub enum ClusterError {
     },
     /// A node is unhealthy, so restarting another could cost the majority.
     #[error(
-        "nothing was restarted, since not all nodes are well: {why}; see `scripts/cluster status`, and `scripts/cluster up` starts what doesn't run"
+        "nothing was restarted, since not all nodes are well: {why}; see `scripts/cluster status`, and run `scripts/cluster up` to start stopped nodes"
     )]
     NotWhole {
         /// The node and its problem.
         why: String,
     },
     /// The cluster broke a guarantee.
-    #[error("a promise was broken: {what}")]
+    #[error("a guarantee was violated: {what}")]
     Broken {
         /// The guarantee.
         what: String,
     },
     /// The client that checks a rolling restart failed.
-    #[error("the client that looks on: {message}")]
+    #[error("the monitoring client failed: {message}")]
     Client {
         /// The reason.
         message: String,

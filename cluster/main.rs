@@ -185,7 +185,7 @@ fn print_step(step: &Step, json: bool) {
         println!("{line}");
     } else {
         println!(
-            "node {}{} was away for {:.1} s; {} writes meanwhile: half within {p50:.1} ms, 99 of 100 within {p99:.1} ms, the slowest {max:.1} ms",
+            "node {}{} was away for {:.1} s; {} writes meanwhile: p50 {p50:.1} ms, p99 {p99:.1} ms, max {max:.1} ms",
             step.node,
             if step.led { ", which led," } else { "" },
             step.away.as_secs_f64(),
@@ -212,7 +212,7 @@ fn print_environment(cluster: &Cluster) {
             line += &format!(" RINGFENCE_{name}={}", for_shell(&file.display().to_string()));
         }
     } else if cluster.has_tls() {
-        line += " RINGFENCE_CACERT=FILE  # the CA of the certificates that their files name";
+        line += " RINGFENCE_CACERT=FILE  # the CA of the certificates in the nodes' configuration";
     }
     let zookeeper: Vec<_> = cluster.nodes().iter().filter_map(Node::zookeeper_address).collect();
     if !zookeeper.is_empty() {

@@ -73,7 +73,7 @@ pub async fn roll(cluster: &Cluster, mut on_step: impl FnMut(&Step)) -> Result<(
         writer.turn();
         let begun = Instant::now();
         cluster.restart(node).await?;
-        cluster.until("all nodes have all that is committed", cluster.nodes(), || whole(cluster)).await?;
+        cluster.until("all nodes have applied the committed entries", cluster.nodes(), || whole(cluster)).await?;
         let away = begun.elapsed();
         tokio::time::sleep(SETTLES).await;
         on_step(&Step { node, led: node == leader, away, writes: writer.turn() });
@@ -81,7 +81,7 @@ pub async fn roll(cluster: &Cluster, mut on_step: impl FnMut(&Step)) -> Result<(
     writer.check(&client).await?;
     let validation = client.locks().validate(LOCK, guard.token()).await.map_err(failed)?;
     if !guard.is_valid() || !validation.owner {
-        return Err(ClusterError::Broken { what: "a lock was lost that was held".to_owned() });
+        return Err(ClusterError::Broken { what: "a held lock was lost".to_owned() });
     }
     guard.release().await.map_err(failed)?;
     session.close().await.map_err(failed)

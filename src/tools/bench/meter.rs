@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until};
 pub(crate) fn histogram() -> Histogram<u64> {
     match Histogram::new(3) {
         Ok(histogram) => histogram,
-        Err(error) => unreachable!("three digits are a good number: {error}"),
+        Err(error) => unreachable!("hdrhistogram supports three significant digits: {error}"),
     }
 }
 

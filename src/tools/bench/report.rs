@@ -70,7 +70,7 @@ impl Unfinished {
             Self { stuck: 1.., .. } => "an operation had not ended".to_owned(),
             _ => return None,
         };
-        Some(format!("{what} ten seconds after the end"))
+        Some(format!("{what} ten seconds after the end of the run"))
     }
 }
 

@@ -63,7 +63,7 @@ async fn switch_on(context: &Context, admin: Option<String>, password: &Password
         None if named => principal.clone(),
         None => {
             return Err(Failure::usage("you aren't logged in, so you would lock yourself out")
-                .next("name the admin that you want to be: `ringfence access on --admin NAME`"));
+                .next("name the admin to log in as: `ringfence access on --admin NAME`"));
         }
     };
     let known = access.show().await?;
@@ -92,7 +92,7 @@ async fn switch_on(context: &Context, admin: Option<String>, password: &Password
     }
     let token = access.login(&name, &secret, Duration::ZERO).await?;
     context.client_with(&token)?.access().enforce(true).await?;
-    tokens::keep(&context.endpoints.0, &token).map_err(|error| Failure::io("the token can't be kept", &error))
+    tokens::keep(&context.endpoints.0, &token).map_err(|error| Failure::io("the token can't be saved", &error))
 }
 
 /// Runs a `user` subcommand.
@@ -158,7 +158,7 @@ async fn change_password(
     access.change_password(name, &present, &new).await?;
     if me.is_ok_and(|me| me.principal == name) && tokens::find(&context.endpoints.0).is_some() {
         let token = access.login(name, &new, Duration::ZERO).await?;
-        tokens::keep(&context.endpoints.0, &token).map_err(|error| Failure::io("the token can't be kept", &error))?;
+        tokens::keep(&context.endpoints.0, &token).map_err(|error| Failure::io("the token can't be saved", &error))?;
     }
     Ok(())
 }
@@ -259,7 +259,7 @@ pub async fn login(context: &Context, args: LoginArgs) -> Done {
     }
     loop {
         let Some(current) = &token else {
-            return Err(Failure::new(exit::INTERNAL, "PROTOCOL", "the token doesn't say when it ends"));
+            return Err(Failure::new(exit::INTERNAL, "PROTOCOL", "the token has no expiry time"));
         };
         let life = current.left();
         // Tokens expire by the wall clock, but timers pause while the machine is suspended. So the
@@ -294,7 +294,7 @@ async fn log_in(context: &Context, args: &LoginArgs) -> Result<Option<Token>, Fa
         Some(out) => tokens::write(out, &text),
         None => tokens::keep(&context.endpoints.0, &text),
     }
-    .map_err(|error| Failure::io("the token can't be kept", &error))?;
+    .map_err(|error| Failure::io("the token can't be saved", &error))?;
     let name = args.name.as_str();
     context.output.either(
         || Object::new().field("user", name).field("until_wall_ms", until),
@@ -369,12 +369,12 @@ fn read_secret(file: Option<&Path>, prompt: &str) -> Result<String, Failure> {
     };
     // Editors end files with a line end.
     match password.trim_end_matches(['\n', '\r']) {
-        "" => Err(Failure::usage("no password came").next("name a file with --password-file, or type it")),
+        "" => Err(Failure::usage("no password was given").next("name a file with --password-file, or type it")),
         password => Ok(password.to_owned()),
     }
 }
 
 fn ask(prompt: &str) -> Result<String, Failure> {
     rpassword::prompt_password(format!("{prompt}: "))
-        .map_err(|error| Failure::io("the password can't be asked for", &error))
+        .map_err(|error| Failure::io("can't prompt for the password", &error))
 }

@@ -26,7 +26,7 @@ pub fn asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Failure> {
     }
     let parent = arguments.next().and_then(|parent| parent.to_str()?.parse().ok());
     let (Some(parent), Some(program)) = (parent, arguments.next()) else {
-        return Some(Failure::usage(format!("{VERB} is for ringfence itself")));
+        return Some(Failure::usage(format!("{VERB} is an internal command of ringfence")));
     };
     Some(become_command(parent, program, arguments))
 }
@@ -72,7 +72,7 @@ fn not_found(program: &OsStr) -> Failure {
     let (more, next) = match rest.chars().next() {
         None => ("", "check its name and PATH, or give its path"),
         Some('=') => ("=…", "set variables before `ringfence`, or with `-- env NAME=VALUE CMD`"),
-        Some(_) => (" …", "give the command and its arguments as words of their own, without quotes around them all"),
+        Some(_) => (" …", "give the command and its arguments as separate words, without quotes around the whole line"),
     };
     let name = crate::output::escape(name.as_bytes());
     failed(format!("the command `{name}{more}` was not found")).next(next)

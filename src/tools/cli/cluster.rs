@@ -195,7 +195,10 @@ fn status_lines(status: &ClusterStatus) -> String {
         ));
     }
     for member in status.members.iter().filter(|member| member.disk_stalled) {
-        lines.push_str(&format!("node {}: the disk stalls: it doesn't lead until that is over\n", member.member.id));
+        lines.push_str(&format!(
+            "node {}: the disk stalls: the node won't lead until the disk recovers\n",
+            member.member.id
+        ));
     }
     let now_wall_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
     status.members.iter().for_each(|member| lines.push_str(&certificate_lines(member, now_wall_ms)));

@@ -22,7 +22,7 @@ pub type Done = Result<u8, Failure>;
 /// second to ask the others.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const NO_LEADER_STEP: &str = "bring a majority of the members back: `ringfence cluster status` shows which are missing; \
-                              reads with --stale are answered meanwhile";
+                              reads with --stale still work";
 
 /// The client, and where results go.
 pub struct Context {

@@ -66,7 +66,7 @@ async fn proclaim(context: &Context, args: ProclaimArgs) -> Done {
     let (session, token) = surroundings::complete(&name, args.claim.session, args.claim.token)?;
     let Some(session) = session else {
         return Err(Failure::usage("the leader's session isn't specified")
-            .next("give --session ID, which `ringfence lock show NAME` shows; within `elect run` it is known"));
+            .next("give --session ID, which `ringfence lock show NAME` shows; inside `elect run` it isn't needed"));
     };
     // The oldest claim of the session is the one that leads, if any does.
     let token = match token {

@@ -35,7 +35,7 @@ pub const TABLE: &[(&str, &str)] = &[
     ("2", "usage: the command line or the input is wrong"),
     ("3", "no: the requested item is absent, a comparison (--if, --holds) doesn't hold, or a backup is damaged"),
     ("69", "unavailable: no member answered within --timeout, or the cluster has no leader"),
-    ("70", "internal: an answer that makes no sense"),
+    ("70", "internal: an unexpected answer or a bug"),
     ("71", "input/output: a file, standard input or standard output failed"),
     ("74", "not granted: the lock or the leadership was not free within --wait"),
     ("75", "lost: the lock or the leadership ended while it was held; the command was stopped"),

@@ -62,8 +62,8 @@ impl Failure {
 /// The next step if only the exit code is known.
 fn usual_step(code: u8) -> &'static str {
     match code {
-        exit::USAGE => "`ringfence help NOUN VERB` shows the forms, with examples",
-        exit::IO => "check that the file or the pipe is there, may be used, and has space",
+        exit::USAGE => "`ringfence help NOUN VERB` shows the usage, with examples",
+        exit::IO => "check that the file or the pipe exists, is accessible, and has space",
         exit::INTERNAL => "please report it, with the command and the output of `ringfence cluster status`",
         _ => "`ringfence cluster status` shows the cluster's health, and `ringfence exit-codes` explains the exit code",
     }

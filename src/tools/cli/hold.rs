@@ -139,7 +139,7 @@ impl Held {
             }
             End::Lost(Loss::Lapsed) => "no renewal was acknowledged in time",
             End::Lost(Loss::Expired) => "its session ended in the cluster",
-            End::Lost(Loss::Revoked) => "its claim was taken away, by a forced release or with its session",
+            End::Lost(Loss::Revoked) => "its claim was taken away by a forced release, or its session was closed",
             End::Lost(_) => "it was given up",
         };
         failure(format!("was lost: {why}"))

@@ -106,7 +106,7 @@ fn announce(context: &Context, request: &Request<'_>, held: &Held, keep: KeepArg
     let session = session_hex(held.guard().session().id());
     context.output.progress(&if keep.detach {
         let ttl = duration(ttl_ms);
-        format!("held for {ttl}; give it up with `ringfence session close {session}`")
+        format!("held for {ttl}; release it with `ringfence session close {session}`")
     } else {
         format!("held by session {session} until Ctrl-C")
     });
@@ -180,7 +180,7 @@ async fn set_permits(context: &Context, name: &str, permits: Option<u32>) -> Don
     context.client.locks().set_permits(name, permits).await?;
     let line = || match permits {
         Some(permits) => format!("up to {permits} may hold {}", escape(name.as_bytes())),
-        None => format!("the claims on {} give the number of its owners again", escape(name.as_bytes())),
+        None => format!("the clients' --permits applies to {} again", escape(name.as_bytes())),
     };
     context.output.either(|| Object::new().field("name", name).field("permits", permits), line)?;
     Ok(exit::DONE)

@@ -10,7 +10,7 @@ const OWNERS: &str = "`ringfence lock show NAME` shows its owners and waiters";
 pub fn next_step(error: &Error) -> &'static str {
     match error {
         Error::Unavailable { .. } => {
-            "is a server running there? `ringfenced --dev` starts one for trying, --endpoints names another, and \
+            "is a server running there? `ringfenced --dev` starts a development server, --endpoints names another, and \
              `ringfence cluster status` shows which members answer"
         }
         Error::Timeout { .. } => {
@@ -47,9 +47,9 @@ pub fn next_step(error: &Error) -> &'static str {
 fn after_refusal(reason: &str) -> Option<&'static str> {
     Some(match reason {
         "ATTACHED_ELSEWHERE" | "PREDECESSOR_MISSING" => "open a session of your own",
-        "BACKUPS_RUNNING" => "wait until one is done, or name another member with --endpoints",
+        "BACKUPS_RUNNING" => "wait until a running backup has finished, or name another member with --endpoints",
         "BACKUP_TOO_SLOW" => "write the file to a faster disk, or nearer to the member",
-        "DUPLICATE_KEY" => "write each key once in a list of operations",
+        "DUPLICATE_KEY" => "write each key at most once in a list of operations",
         "FORBIDDEN" => "`ringfence whoami` shows your user and roles; an admin can grant more",
         "INVALID_ADDRESS" => "write HOST:PORT, as members and clients can reach it, for example 10.0.0.4:7601",
         "INVALID_ARGUMENT" => "`ringfence help NOUN VERB` shows the valid values",
@@ -60,44 +60,46 @@ fn after_refusal(reason: &str) -> Option<&'static str> {
         "INVALID_RANGE" => "the first key must be below the last; a range to delete can't be everything",
         "KEY_ABSENT" => "write the key with its value; `ringfence kv list` shows the existing keys",
         "KEY_IS_CLAIM" => "change it through `ringfence lock` or `ringfence elect`",
-        "KEY_NOT_CLAIM" => "use another name: an ordinary key has the place of the claim; `ringfence kv list` shows it",
+        "KEY_NOT_CLAIM" => {
+            "use another name: an ordinary key is stored where the claim would be; `ringfence kv list` shows it"
+        }
         "LAST_VOTER" => "add another member and promote it first",
         "LEARNER_LAGS" => {
-            "see that it runs, and wait until `ringfence cluster status` shows that it has caught up, or use --force"
+            "check that it runs, and wait until `ringfence cluster status` shows that it has caught up, or use --force"
         }
-        "LEVEL_TOO_LOW" => "upgrade all members to one version; `ringfence cluster status` shows what each has",
-        "LIMIT_EXCEEDED" | "REQUEST_TOO_LARGE" => "make it smaller, or do it in parts; the message says the limit",
+        "LEVEL_TOO_LOW" => "upgrade all members to one version; `ringfence cluster status` shows each member's version",
+        "LIMIT_EXCEEDED" | "REQUEST_TOO_LARGE" => "make the request smaller, or split it; the message gives the limit",
         "LOCKS_OUT" => "give yourself a role that may do everything first",
-        "MEMBERS_CHANGING" => "wait until `ringfence cluster members` shows the change before it, and try again",
+        "MEMBERS_CHANGING" => "wait until `ringfence cluster members` shows the previous change, and try again",
         "MEMBER_EXISTS" => {
             "give the new member a node id that this cluster never had; if a learner was added with wrong addresses, `ringfence cluster remove` it, \
              and add it again"
         }
         "MEMBER_NOT_ELIGIBLE" => {
-            "wait until `ringfence cluster status` shows that it has caught up and that its disk is well, or name another voter"
+            "wait until `ringfence cluster status` shows that it has caught up and that its disk is healthy, or name another voter"
         }
         "MEMBER_UNREACHABLE" => "bring it back, or name another voter; without an id, the cluster picks one",
         "MEMBER_UNKNOWN" => "`ringfence cluster members` lists the members",
-        "MODE_MISMATCH" => "all callers must use the name alike: plain and --shared, or --permits",
+        "MODE_MISMATCH" => {
+            "all callers must use the name in the same mode: as a lock (exclusive or --shared), or with --permits"
+        }
         "NOT_A_VOTER" => {
             "name a voter, as `ringfence cluster members` lists them, or `ringfence cluster promote` it first"
         }
         "PASSWORD_WRONG" | "SESSION_FOREIGN" => "open another session",
         "PERMITS_MISMATCH" => "all callers must give the same --permits, unless `ringfence lock permits` sets one",
         "QUORUM_AT_RISK" => {
-            "bring back the members that the message names, or remove them first if they are dead; --force removes it all the same"
+            "bring back the members that the message names, or remove them first if they are dead; --force removes it anyway"
         }
         "REVISION_FUTURE" => "`ringfence cluster status` shows the newest revision",
-        "ROLE_UNKNOWN" | "USER_UNKNOWN" => "write the name as it was given",
+        "ROLE_UNKNOWN" | "USER_UNKNOWN" => "check the name with `ringfence user list` or `ringfence role list`",
         "RULES_CHANGED" => "run the command again",
         "SEQUENCE_REUSED" | "SEQUENCE_TOO_OLD" => "run the command again, after you have checked its result",
         "SESSION_EXISTS" => "run the command again",
         "STATE_FULL" => {
             "delete keys that you no longer need, or raise the limit that the message names (state_bytes_max if it names none); `ringfence cluster status` shows how full it is"
         }
-        "TTL_OUT_OF_RANGE" => {
-            "give a --ttl (of `once` also a --keep) of at least 500ms, and at most what the message names"
-        }
+        "TTL_OUT_OF_RANGE" => "give a --ttl (for `once`, also a --keep) between 500ms and the maximum in the message",
         "UNIDENTIFIED" => "log in again: `ringfence login NAME`",
         _ => return None,
     })

@@ -121,15 +121,16 @@ async fn finish(context: &Context, signals: &mut Signals, args: &OnceArgs, held:
             Failure::new(exit::LOST, "LOCK_LOST", message).next("the next caller runs it again")
         }
         Err(Error::Refused { reason, message, .. }) => {
-            let message = format!("the command of `{name}` ended with 0, which the cluster didn't note: {message}");
+            let message =
+                format!("the command of `{name}` ended with 0, but the cluster refused to record that: {message}");
             Failure::new(exit::REFUSED, &reason, message).next("the next caller runs it again, unless you fix that")
         }
         Err(error) => {
             let message =
-                format!("the command of `{name}` ended with 0, and the cluster may not have heard of it: {error}");
+                format!("the command of `{name}` ended with 0, but the cluster may not have recorded that: {error}");
             Failure::new(exit::UNKNOWN, "UNKNOWN", message).next(format!(
                 "the next caller runs it again, unless `ringfence kv get '{name}~once'` says done; to keep it from running again, \
-                 give longer jobs and networks a longer --ttl"
+                 use a longer --ttl, which outlasts longer outages"
             ))
         }
     };

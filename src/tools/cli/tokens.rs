@@ -19,7 +19,7 @@ use crate::output::{duration, escape, wall_time};
 /// Commands warn this long before a token expires, or in the last quarter of its lifetime if that
 /// is shorter.
 const WARNING_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
-const LOG_IN: &str = "`ringfence login NAME` keeps a token there; a program names a file that has one, with --credentials FILE or \
+const LOG_IN: &str = "`ringfence login NAME` saves a token there; a program names its token file with --credentials FILE or \
                       RINGFENCE_CREDENTIALS";
 
 /// A token's unverified contents. Only the cluster can tell whether it is valid.
@@ -77,7 +77,7 @@ impl Login {
         let is_near = !left.is_zero() && left < WARNING_TIME.min(life / 4);
         is_near.then(|| {
             let (user, left) = (escape(token.user.as_bytes()), duration(left.as_secs() * 1000));
-            format!("the login of {user} ends in {left}: `ringfence login {user}` prolongs it ({})", file.display())
+            format!("the login of {user} ends in {left}: `ringfence login {user}` extends it ({})", file.display())
         })
     }
 
@@ -135,7 +135,7 @@ fn looked_in() -> String {
 
 /// Keeps a token for these members. Only this user can read it.
 pub fn keep(endpoints: &[String], token: &str) -> io::Result<()> {
-    let directory = directory().ok_or_else(|| io::Error::other("there is no HOME to keep the token in"))?;
+    let directory = directory().ok_or_else(|| io::Error::other("there is no HOME to save the token in"))?;
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
     endpoints.iter().try_for_each(|endpoint| write(&directory.join(name(endpoint)), token))
 }

@@ -358,7 +358,7 @@ impl PutJson {
         let value = bytes("value", self.value, self.value_base64)?;
         match (self.keep_value, value) {
             (true, None) => Ok(Op::put_with(key, "", options.keep_value())),
-            (true, Some(_)) => Err("`keep_value` leaves no place for a `value`".to_owned()),
+            (true, Some(_)) => Err("`keep_value` and `value` can't be combined".to_owned()),
             (false, value) => Ok(Op::put_with(key, value.ok_or("`value` is missing")?, options)),
         }
     }

@@ -15,7 +15,7 @@ pub fn sort(text: &str) -> Result<SortBy, String> {
         "create" => SortBy::CreateRevision,
         "mod" => SortBy::ModRevision,
         "value" => SortBy::Value,
-        _ => return Err("key, version, create, mod and value are orders".to_owned()),
+        _ => return Err("the orders are key, version, create, mod and value".to_owned()),
     })
 }
 
@@ -35,6 +35,6 @@ pub fn revisions(text: &str) -> Result<RangeInclusive<u64>, String> {
 /// Reads the name of a lock or an election. The cluster judges it; only what can't be sent is
 /// refused here.
 pub fn name() -> impl TypedValueParser<Value = String> {
-    let parse = |name: OsString| name.into_string().map_err(|_| "a name is text in UTF-8; this one has other bytes");
+    let parse = |name: OsString| name.into_string().map_err(|_| "a name must be valid UTF-8");
     OsStringValueParser::new().try_map(parse)
 }

@@ -17,7 +17,7 @@ async fn main() -> anyhow::Result<ExitCode> {
             name => {
                 let names = || Kind::ALL.map(Kind::name).join(", ");
                 let kind = Kind::ALL.into_iter().find(|kind| kind.name() == name);
-                kinds.push(kind.with_context(|| format!("{name} is no load; there are {}", names()))?);
+                kinds.push(kind.with_context(|| format!("unknown load {name}; the loads are {}", names()))?);
             }
         }
     }
@@ -41,7 +41,7 @@ async fn main() -> anyhow::Result<ExitCode> {
         cluster.stop().await?;
     }
     if broken > 0 {
-        eprintln!("{broken} promises were broken");
+        eprintln!("{broken} guarantees were violated");
         return Ok(ExitCode::FAILURE);
     }
     Ok(ExitCode::SUCCESS)

@@ -55,7 +55,7 @@ fn arguments(mut words: impl Iterator<Item = String>) -> Result<(bool, Size)> {
             }
             (_, Ok(number @ 1..=TIMES_MAX)) => times = Some(number),
             _ => bail!(
-                "{word} isn't understood; there are a number of times from 1 to {TIMES_MAX}, --keys N, --small, --json"
+                "unknown argument {word}; expected a repeat count from 1 to {TIMES_MAX}, --keys N, --small, --json"
             ),
         }
     }

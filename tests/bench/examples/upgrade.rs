@@ -100,7 +100,7 @@ async fn main() -> anyhow::Result<()> {
     load.progress(TURNS).await;
 
     let validation = client.locks().validate("held over the upgrade", held.token()).await?;
-    anyhow::ensure!(held.is_valid() && validation.owner, "a lock was lost that was held");
+    anyhow::ensure!(held.is_valid() && validation.owner, "a held lock was lost");
     held.release().await?;
     session.close().await?;
     load.check(&world).await;
@@ -146,6 +146,8 @@ fn nested() -> Txn {
 async fn refused(client: &Client) -> anyhow::Result<()> {
     match client.kv().txn(nested()).await {
         Err(error) if error.kind() == "LEVEL_TOO_LOW" => Ok(()),
-        other => anyhow::bail!("members of the earlier version don't know nested transactions, and yet: {other:?}"),
+        other => anyhow::bail!(
+            "members of the earlier version should refuse nested transactions, but the result was {other:?}"
+        ),
     }
 }

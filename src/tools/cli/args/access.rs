@@ -88,7 +88,7 @@ This command first makes you an admin, so you can't lock yourself out. Check oth
     #[command(after_help = "\
 Examples:
   ringfence access off
-  ringfence access off --credentials /var/lib/ringfence/.machine-token     on a member's machine: the way back in")]
+  ringfence access off --credentials /var/lib/ringfence/.machine-token     on a member's machine, if you are locked out")]
     Off,
     /// Show whether rules are enforced.
     #[command(after_help = "\

@@ -12,13 +12,13 @@ use clap::{Args, Subcommand};
 Examples:
   ringfence backup ringfence.backup                  the whole state, as it is now
   ringfence --json backup ringfence.backup | jq .revision
-  ringfence backup - | gzip > ringfence.backup.gz    without a file of its own; or backup >(gzip > x)
+  ringfence backup - | gzip > ringfence.backup.gz    to standard output; or backup >(gzip > x)
   ringfence --endpoints host1:7601 backup --stale last.backup    from a member without a leader
   ringfence backup inspect ringfence.backup          check the file, and show its contents
 
-The file holds the state at one revision, with every write that was acknowledged before. It is written under the name FILE.partial,
-checked, synced, and then gets its name; a link stays, and the file behind it is replaced. `ringfenced restore` builds a new cluster from it.
-Standard output (-), pipes and devices take the bytes as they come: the backup is complete only if the exit code is 0.
+The file holds the state at one revision, with every write that was acknowledged before. It is written to FILE.partial,
+verified, synced, and then renamed. If FILE is a symbolic link, its target is replaced. `ringfenced restore` builds a new cluster from it.
+The backup is streamed to standard output (-), pipes and devices, so there the backup is complete only if the exit code is 0.
 For a file named inspect, write ./inspect."
 )]
 pub struct BackupArgs {

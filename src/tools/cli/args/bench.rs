@@ -52,17 +52,17 @@ pub struct BenchArgs {
 fn rate(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(rate) if rate.is_finite() && (0.001..=10_000_000.0).contains(&rate) => Ok(rate),
-        _ => Err("write operations a second, for example 2000".to_owned()),
+        _ => Err("give a number of operations a second, for example 2000".to_owned()),
     }
 }
 
 const HELP: &str = "\
 Examples:
   ringfence bench put                                  64 clients write as fast as they can, for 10 s
-  ringfence bench get --clients 1                      how long one client waits
-  ringfence bench put --rate 2000 --duration 60s       how long users wait at 2000 writes a second
+  ringfence bench get --clients 1                      the latency of one client
+  ringfence bench put --rate 2000 --duration 60s       the latency at 2000 writes a second
   ringfence --json bench lock | tail -1 | jq .p99_ms
 
 The benchmark loads a running cluster, so don't use one that others need. Keys under --prefix are overwritten, and deleted at the
 end. Clients compete for CPU time with each other, and with members on the same machine.
-With --json each second is an object on a line, and the last line is the result.";
+With --json it prints one object each second, and the result on the last line.";

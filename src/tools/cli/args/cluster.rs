@@ -13,7 +13,7 @@ Examples:
   ringfence cluster status
   ringfence --json cluster status | jq .leader       the leader's node id, null if there is none
 
-Answers without a leader, too. Exit code 0 as soon as one member answers.")]
+This command also works without a leader. The exit code is 0 if at least one member answers.")]
     Status,
     /// List the members.
     #[command(after_help = "\
@@ -55,9 +55,9 @@ Examples:
     #[command(after_help = "\
 Examples:
   ringfence cluster remove 4
-  ringfence cluster remove 4 --force                 although others are down
+  ringfence cluster remove 4 --force                 even if other members are down
 
-Stop its process afterwards. A removed node id can't come back: add the machine again under a new one.
+Stop its process afterwards. A removed node id can't be reused: to add the machine again, give it a new id.
 A leader hands its leadership over first.
 
 The cluster refuses (QUORUM_AT_RISK) unless a majority of the remaining voters answers, so remove dead members first.

@@ -18,7 +18,7 @@ If the candidate loses the leadership, it stops the command and campaigns again.
 --wait limits each campaign; the exit code is then 75 if it led before. Otherwise `ringfence` ends with the command.
 
 The command gets RINGFENCE_ELECTION (the name), RINGFENCE_TOKEN (the leader's fencing token), RINGFENCE_SESSION
-and RINGFENCE_ENDPOINTS. All else is as with `ringfence help lock run`: process group, signals, exit code 74.
+and RINGFENCE_ENDPOINTS. For the process group, signals and exit code 74, see `ringfence help lock run`.
 
 Among waiting candidates, the one with the highest --priority leads next. A leader stays unless it has --yield-after. It then stops its
 command, resigns and campaigns again. Choose a time above the candidates' --ttl, so that a crashing candidate causes no hand-overs.

@@ -13,22 +13,22 @@ use super::tls::file;
 /// The systems that can be imported.
 #[derive(Debug, Subcommand)]
 pub enum ImportCommand {
-    /// Copy the keys and leases of a running etcd, and follow it until told to switch.
+    /// Copy the keys and leases of a running etcd, and keep copying its changes until --switch.
     #[command(after_help = "\
 Examples:
   ringfence import etcd --from etcd1:2379,etcd2:2379             copies, then follows the changes
   ringfence import etcd --from etcd1:2379,etcd2:2379 --switch    ends it, once etcd's writers are stopped
   ringfence import etcd --from https://etcd1:2379 --from-cacert ca.pem --from-user root
 
-You can interrupt an import and repeat it: it compares all keys, and copies the missing ones. With --switch it takes over from the
-running one. Exit code 0 means that all of etcd's keys are here: start the writers with the new endpoints. While programs still write to etcd, it refuses to end.
+You can interrupt an import and repeat it: it compares all keys, and copies the missing ones. With --switch it takes over from a
+running import. Exit code 0 means that all of etcd's keys are here: start the writers with the new endpoints. While programs still write to etcd, it refuses to end.
 
-Until then the keys belong to the import, which deletes keys that etcd doesn't have. So it refuses a cluster that has keys, unless you give --replace.
+Until the switch, the keys belong to the import, which deletes keys that etcd doesn't have. So it refuses a cluster that has keys, unless you give --replace.
 
-The import first advances the cluster's revisions above those of etcd, so that programs that watch etcd can go on here. While rules are enforced, that
+The import first advances the cluster's revisions above those of etcd, so that programs that watch etcd can resume here. While access rules are enforced, that
 needs an admin.")]
     Etcd(EtcdArgs),
-    /// Copy the nodes of a running ZooKeeper, and follow it until told to switch.
+    /// Copy the nodes of a running ZooKeeper, and keep copying its changes until --switch.
     #[command(after_help = "\
 Examples:
   ringfence import zookeeper --from zk1,zk2,zk3             copies, then follows the changes

@@ -21,15 +21,15 @@ Examples:
   echo hello | ringfence kv put greeting                     without VALUE: standard input, to its end
   ringfence kv put jobs/ payload --sequential                jobs/00000000000000000001
   ringfence kv put jobs/7 --keep-value --session 1f0c9a7be23d4455
-                                                             the job is another worker's now
+                                                             hand the job to another worker's session
   ringfence kv put result 42 --holds \"$RINGFENCE_LOCK=$RINGFENCE_TOKEN\"
-                                                             refused (exit code 3) once the lock has moved on")]
+                                                             refused (exit code 3) once the token no longer holds the lock")]
     Put(PutArgs),
     /// Print the value of one key.
     #[command(after_help = "\
 Examples:
   ringfence kv get config/rate
-  ringfence kv get config/rate --revision 17       as it was then
+  ringfence kv get config/rate --revision 17       the value at that revision
   ringfence kv get logo.png --raw > logo.png       the bytes, with no line end added
   ringfence --json kv get config/rate --stale      from whichever member answers, without a quorum
 
@@ -47,7 +47,7 @@ Examples:
                                                    the keys that changed last
   ringfence kv list jobs/ --modified 4711..        the keys that changed from this revision on
 
-Claims of locks and elections are keys, too, called NAME/SESSION; they are marked.")]
+Claims of locks and elections are keys too, named NAME/SESSION. The list marks them.")]
     List(ListArgs),
     /// Delete one key, a prefix or a range.
     #[command(after_help = "\
@@ -57,9 +57,9 @@ Examples:
   ringfence kv delete a --to m                     a <= key < m
 
 Deleting nothing is no error. Claims of locks and elections are keys, too (NAME/SESSION): --prefix
-and --to leave them, and say how many. To delete a claim, use `ringfence lock release`.
+and --to skip them, and report how many were skipped. To delete a claim, use `ringfence lock release`.
 
-A deletion takes one revision, and at most 10000 keys. It takes several revisions, from the last key
+A deletion is atomic, and covers at most 10000 keys. It is split into several revisions, from the last key
 backwards, if more than 127 claims are among the keys, or for more than 10000 ZooKeeper nodes:
   ringfence kv delete zk/queue/ --prefix           all nodes below /queue")]
     Delete(DeleteArgs),
@@ -87,21 +87,21 @@ Reads and watches from below the revision are refused afterwards.")]
 
 const TXN_HELP: &str = "\
 Comparisons (--if), all of which must hold; relations are = != < >
-  version(KEY)=N   create(KEY)=REV   mod(KEY)=REV   session(KEY)=ID   numbers of an absent key are 0
+  version(KEY)=N   create(KEY)=REV   mod(KEY)=REV   session(KEY)=ID   these are 0 for an absent key
   value(KEY)=TEXT
   exists(KEY)      absent(KEY)
   every absent(PREFIX)               `every` before one of these: it holds for each key with this prefix
   holds(LOCK)=TOKEN                  the token is a current owner of the lock or the election
 
-Operations (--then, --else), done in order
+Operations (--then, --else), applied in order
   put KEY VALUE [session=ID] [sequential] [prev] [keep-session]
   put KEY '' keep-value [session=ID] [prev]
   get KEY
   list PREFIX [keys-only] [count] [limit=N] [sort=ORDER] [reverse]
   delete KEY [prefix] [prev]
 
-Quote keys and values with blanks, brackets or odd bytes: \"two words\" (escapes \\n \\t \\r \\0 \\\" \\\\ \\xNN \\u{N})
-or 'as it is'.
+Quote keys and values with spaces, brackets or special bytes: \"two words\" (escapes \\n \\t \\r \\0 \\\" \\\\ \\xNN \\u{N})
+or 'literal text'.
 
 Examples:
   ringfence kv txn --if 'absent(config/rate)' --then 'put config/rate 100' --else 'get config/rate'
@@ -111,7 +111,7 @@ Examples:
 
 Without --if, --then, --else and --file the transaction is read from standard input, as JSON (see docs/cli.md), where an
 operation may be a transaction, too.
-Exit code 3 if a comparison doesn't hold, even where --else was done.";
+Exit code 3 if a comparison doesn't hold, even if --else was applied.";
 
 /// `kv put`.
 #[derive(Debug, Args)]

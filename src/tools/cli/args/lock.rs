@@ -69,9 +69,9 @@ Examples:
     #[command(after_help = "\
 Examples:
   ringfence lock permits gpu 30        from now on, even while it is unused
-  ringfence lock permits gpu --unset   --permits counts again
+  ringfence lock permits gpu --unset   the clients' --permits applies again
 
-This changes the limit while programs still give the old one. If you lower it, the current owners stay until they release.")]
+This limit overrides the one that clients pass. If you lower it, the current owners stay until they release.")]
     Permits {
         /// Name of the semaphore.
         #[arg(value_parser = name())]
@@ -97,9 +97,9 @@ lock's session instead: `ringfence session close ID`.")]
 
 const RUN_HELP: &str = "\
 The command gets RINGFENCE_LOCK (the name), RINGFENCE_TOKEN (the fencing token), RINGFENCE_SESSION and
-RINGFENCE_ENDPOINTS. It runs in a process group of its own, all of which is ended when the lock is lost or the command
-itself has ended. INT, TERM, HUP, QUIT, USR1 and USR2 that reach `ringfence` are passed on, and resume a command that is
-stopped; the lock is given up after the command has ended. `session list` and `lock show` reveal the host, the
+RINGFENCE_ENDPOINTS. It runs in its own process group. The whole group is stopped when the lock is lost or the command
+itself has ended. INT, TERM, HUP, QUIT, USR1 and USR2 that reach `ringfence` are forwarded, and resume a command that is
+stopped; the lock is released after the command has ended. `session list` and `lock show` reveal the host, the
 process id and the program's name, not its arguments.
 
 With --and and --and-shared, `ringfence` takes up to 32 locks together. Such sets can't deadlock each other. RINGFENCE_TOKENS
@@ -108,7 +108,7 @@ lists their tokens in the order of the names, separated by spaces.
 At --max-hold the command gets TERM, and KILL after --grace or before the lease runs out, whichever comes first.
 
 Exit codes: the command's own; 128+N if signal N ended it; 74 if the lock was not granted within --wait; 75 if the
-lock was lost, and the command was stopped (TERM, after --grace KILL); see `ringfence help exit-codes`.
+lock was lost, and the command was stopped (TERM, then KILL after --grace); see `ringfence help exit-codes`.
 
 Examples:
   ringfence lock run nightly --wait 30s -- ./job.sh
@@ -120,8 +120,8 @@ Examples:
 
 const ACQUIRE_HELP: &str = "\
 The first line on standard output is the token, printed once the lock is granted. The lock is held until SIGINT, SIGTERM or
-SIGHUP (or, with --stdin, the end of standard input), and then given up. If it is lost, the exit code is 75.
-For a set, that line has all tokens. At --max-hold the exit code is 75, and the lock stays until its lease runs out.
+SIGHUP (or, with --stdin, the end of standard input), and then released. If it is lost, the exit code is 75.
+For a lock set, the first line has all tokens. At --max-hold the exit code is 75, and the lock stays until its lease runs out.
 With --detach the program ends at once and the lock stays until its TTL has passed: nobody renews it.
 
 Examples:

@@ -43,7 +43,7 @@ pub mod zookeeper;
     arg_required_else_help = true,
     after_help = "\
 Examples:
-  ringfenced --dev                                    a server for trying things
+  ringfenced --dev                                    start a development server
   ringfence kv put config/rate 100                    write a key
   ringfence once nightly/$(date +%F) -- ./job.sh      run a job once in a fleet
   ringfence lock run deploy --wait 30s -- ./deploy.sh run a command under a lock
@@ -51,7 +51,7 @@ Examples:
   ringfence cluster status                            show the cluster's health
 
 `ringfence help NOUN VERB` explains one command, and `ringfence help exit-codes` lists the exit codes.
-With --json every result is one object on a line of its own, and every error is one on standard error."
+With --json each result is one JSON object on a line, and each error is one JSON object on standard error."
 )]
 pub struct Cli {
     #[command(flatten)]
@@ -184,8 +184,8 @@ Examples:
   ringfence login app --password-file app.txt --for 365days --out app.token
   ringfence login app --password-file app.txt --out app.token --renew        keeps running, and renews the token
 
-The token ends after --for. `ringfence whoami` says when, and commands warn in its last week. Programs that read it from a file
-notice a new one within seconds.")]
+The token expires after --for. `ringfence whoami` says when, and commands warn in its last week. Programs that read it from a file
+pick up a new token within seconds.")]
     Login(access::LoginArgs),
     /// Show the current user and its roles.
     #[command(after_help = "\

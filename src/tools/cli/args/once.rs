@@ -9,21 +9,21 @@ use super::{RunArgs, duration, name};
 
 /// The help below the options.
 pub const HELP: &str = "\
-Give every machine the same line of cron. NAME stands for one run: put the date into it, or another mark of the run.
+Put the same cron line on every machine. NAME identifies one run, so include the date or another id of the run.
 
-The first caller runs the command. The others wait for it, or as long as --wait says, and end with 0 and a line that says when and where
-the run has succeeded. If the command fails, or its machine dies, the next caller takes over.
+The first caller runs the command. The others wait for it, for at most --wait. They then exit with 0, and print when and where
+the run succeeded. If the command fails, or its machine dies, the next caller takes over.
 
 The command gets the variables of `ringfence help lock run`, and is ended in the same way when the lock is lost. It may run again after an
-attempt that was interrupted: pass RINGFENCE_TOKEN to each resource that it writes to, and let that refuse lower tokens.
+attempt that was interrupted: pass RINGFENCE_TOKEN to each resource that it writes to, and make the resource refuse lower tokens.
 
 Exit codes: 0 if the run has succeeded, here or elsewhere; else the command's own; 74 if another caller still runs it after --wait; 75 if
-the lock was lost; 76 if the command ended with 0 and the cluster couldn't be told, so that the next caller may run it again; 143 if
-the command ended with 0 after `ringfence` had passed on INT, TERM or QUIT, which doesn't count as a success.
+the lock was lost; 76 if the command ended with 0 but its success couldn't be recorded, so the next caller may run it again; 143 if
+the command ended with 0 after `ringfence` had forwarded INT, TERM or QUIT, which doesn't count as a success.
 
 Examples:
   ringfence once nightly/$(date +%F) -- ./job.sh
-  ringfence once nightly/$(date +%F) --wait 0s -- ./job.sh           leave at once if another machine runs it
+  ringfence once nightly/$(date +%F) --wait 0s -- ./job.sh           exit at once if another machine runs it
   ringfence once nightly/$(date +%F) --max-hold 2h -- ./job.sh       let the next machine take over if it hangs
   ringfence once report/$(date +%G-W%V) --keep 30days -- ./weekly.sh
   ringfence kv delete nightly/2026-03-01~once                        lets that run be repeated

@@ -17,7 +17,7 @@ pub enum ServiceCommand {
     /// Run a command, and keep it registered as an instance of a service.
     #[command(after_help = "\
 The instance gets calls once --ready answers with 2xx, or, without --ready, once its port accepts
-connections. It gets none after two failed checks in a row, until a check succeeds again.
+connections. It gets no calls after two failed checks in a row, until a check succeeds again.
 
 On TERM the instance drains: callers stop choosing it, and the command gets the signal after
 --drain. The command keeps running while the cluster is unreachable, and is registered again

@@ -9,7 +9,7 @@ use super::{RunArgs, TtlArgs, name, number};
 pub enum ShardsCommand {
     /// Take an even part of the shares, and run a command for each of them.
     #[command(after_help = "\
-Run the same line on each machine. Each share has one owner; shares move when machines come or go.
+Run the same command on each machine. Each share has one owner; shares move when machines join or leave.
 
 The command gets RINGFENCE_SHARE (0 to N - 1), RINGFENCE_SHARES (N), and the variables of
 `ringfence help lock run` for the share's lock. Its standard input is empty. If it ends, it is
@@ -19,7 +19,7 @@ after --grace. Pass RINGFENCE_TOKEN to everything that it writes to.
 If the commands of all its shares fail three times in a row, a machine leaves its shares to the
 others for 30 s to 10 min. `shards show` lists it meanwhile.
 
-INT, TERM, HUP and QUIT stop all commands and hand the shares on. USR1 and USR2 are passed on.
+INT, TERM, HUP and QUIT stop all commands and hand the shares over. USR1 and USR2 are forwarded.
 
 Examples:
   ringfence shards run shop/reports --shares 32 -- node worker.js

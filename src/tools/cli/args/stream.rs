@@ -21,7 +21,7 @@ fn position(text: &str) -> Result<Position, String> {
 pub enum StreamCommand {
     /// Append events to a stream, all or none, and print its new version.
     #[command(after_help = "\
-With --expect, the exit code is 3 if another writer was first: read again, and decide again.
+With --expect, the exit code is 3 if another writer appended first: read again, and decide again.
 
 Examples:
   ringfence stream append shop/stock tea Added 5

@@ -12,12 +12,12 @@ use super::number;
 Examples:
   ringfence watch config/                     changes from now on
   ringfence watch config/ --snapshot          the current keys, then changes
-  ringfence watch config/ --from 120          everything since revision 120, then on
+  ringfence watch config/ --from 120          everything since revision 120, then new changes
   ringfence watch config/rate --key --count 1 wait for the next change of one key
   ringfence watch ''                          every key
   ringfence --json watch jobs/ | jq .key
 
-Every event comes once and in order, over reconnections too. The watch ends at Ctrl-C, after --count events, or with exit code 1
+Every event arrives once and in order, even across reconnections. The watch ends at Ctrl-C, after --count events, or with exit code 1
 if the revisions that are needed next were compacted away.")]
 pub struct WatchArgs {
     /// The keys' prefix; with --key, the one key.

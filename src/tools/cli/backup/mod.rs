@@ -73,7 +73,7 @@ async fn write_file(context: &Context, file: &Path, force: bool, stale: bool) ->
     partial.file.sync_all().map_err(|error| partial.failure(&error))?;
     let summary = inspect(&partial.path)?;
     if summary.revision != revision {
-        return Err(damaged(&partial.path, "it is of another revision than was given"));
+        return Err(damaged(&partial.path, "its revision differs from the one that the member announced"));
     }
     may_replace(file, force)?;
     partial.finish(file)?;

@@ -14,7 +14,7 @@ use crate::failure::Failure;
 /// Maximum number of symbolic links to follow, the same as the kernel's.
 const LINKS_MAX: usize = 40;
 /// The advice if the partial file can't be created or renamed beside the target.
-const BESIDE: &str = "a backup is written beside its file, and gets its name once it is whole: name another directory, or write it yourself with \
+const BESIDE: &str = "a backup is written to a temporary file in the same directory, and then renamed: choose another directory, or redirect it with \
                       `ringfence backup - > FILE`";
 
 /// The destination of a backup.
@@ -85,7 +85,7 @@ fn refuse_terminal(out: &impl IsTerminal) -> Result<(), Failure> {
     if !out.is_terminal() {
         return Ok(());
     }
-    let next = "name a file, or pass it on: `ringfence backup - | ssh host 'cat > ringfence.backup'`";
+    let next = "name a file, or pipe it: `ringfence backup - | ssh host 'cat > ringfence.backup'`";
     Err(Failure::usage("a backup is binary, and would go to a terminal").next(next))
 }
 

@@ -111,7 +111,7 @@ fn lines(workload: Workload, report: &Report) -> String {
         report.mean_ms,
     );
     if let Some(error) = &report.first_error {
-        text += &format!("\n  the first that failed: {error}");
+        text += &format!("\n  the first error: {error}");
     }
     text
 }

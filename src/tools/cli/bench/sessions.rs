@@ -62,7 +62,7 @@ async fn hold(session: &Session, number: usize, meter: &Meter) {
         let Some(now) = meter.next().await else { return };
         if !session.is_valid() {
             let how = session.lost().await;
-            return meter.ended(now, Err(format!("a session is over: {how:?}")));
+            return meter.ended(now, Err(format!("a session has ended: {how:?}")));
         }
         meter.lasted(age(session));
         sample_at += SAMPLE_PERIOD;

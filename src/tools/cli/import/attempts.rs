@@ -39,7 +39,7 @@ impl Retries {
             }
             ImportError::Fatal(failure) => Err(failure),
             ImportError::Transient(why) if !has_begun || self.is_switch && self.failures == SWITCHES_MAX => {
-                let step = "fix the cause and run the command again: it continues where this one stopped";
+                let step = "fix the cause and run the command again: the import resumes where it stopped";
                 Err(Failure::new(exit::UNAVAILABLE, "UNAVAILABLE", why).next(step))
             }
             ImportError::Transient(why) => {

@@ -61,7 +61,7 @@ impl Progress {
             return Ok(false);
         }
         let failure = Failure::new(exit::REFUSED, "STILL_WRITTEN", "etcd's keys still change");
-        let step = "stop the programs that write them, and run the command again: it continues where this one stopped";
+        let step = "stop the programs that write them, and run the command again: the import resumes where it stopped";
         Err(failure.next(step).into())
     }
 }

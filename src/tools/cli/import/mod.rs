@@ -128,7 +128,7 @@ impl Import {
             Some(mark) if mark.value == source.as_bytes() => {}
             Some(mark) => {
                 let why = format!("another import into this cluster hasn't ended: {}", escape(&mark.value));
-                let step = "end it with --switch, or put this one in its place with --replace";
+                let step = "end it with --switch, or replace it with --replace";
                 return Err(refused("IMPORT_RUNNING", why, step).into());
             }
             None => {

@@ -27,7 +27,7 @@ pub async fn advance(client: &Client, etcd: &Member, cluster: &Member, report: &
             Err(ImportError::Transient(error.to_string()))
         }
         Err(error) => Ok(report.left_out(&format!(
-            "revisions: this cluster's stay below etcd's ({error}). Restart programs that watch etcd, Kubernetes' among them, or they miss \
+            "revisions: this cluster's revisions stay below etcd's ({error}). Restart programs that watch etcd, including Kubernetes, or they miss \
              changes. Import as an admin, once all members have this version, to avoid that"
         ))?),
     }

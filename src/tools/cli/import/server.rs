@@ -161,7 +161,7 @@ impl Server {
         let status = maintenance.status(StatusRequest {}).await.map_err(|status| match status.code() {
             Code::Unimplemented => ImportError::Transient("it doesn't speak etcd's API, version 3".to_owned()),
             _ if self.tls.is_none() && status.source().is_some() => {
-                ImportError::Transient(format!("{}; it may want TLS, or not be a port for clients", cause(&status)))
+                ImportError::Transient(format!("{}; it may require TLS, or not be a client port", cause(&status)))
             }
             _ => ImportError::of(self.name, &status),
         })?;
@@ -216,7 +216,7 @@ impl Who {
                     Err(status) if status.message().contains("authentication is not enabled") => Ok(None),
                     Err(status) if status.message().contains("authentication failed") => {
                         let why = format!("{side} doesn't take this password of {user:?}");
-                        let step = "look at --from-user and --from-password-file; `etcdctl user list` shows the users";
+                        let step = "check --from-user and --from-password-file; `etcdctl user list` shows the users";
                         Err(ImportError::Fatal(Failure::new(exit::REFUSED, "PASSWORD_WRONG", why).next(step)))
                     }
                     Err(status) => Err(ImportError::of(side, &status)),

@@ -24,6 +24,6 @@ pub fn not_held((name, token): &(String, u64)) -> Failure {
 }
 
 pub fn odd_answer() -> Failure {
-    Failure::new(exit::INTERNAL, "PROTOCOL", "the answer doesn't fit the request")
-        .next("check with `ringfence --version` and `ringfence cluster status` that the versions fit")
+    Failure::new(exit::INTERNAL, "PROTOCOL", "the answer doesn't match the request")
+        .next("check with `ringfence --version` and `ringfence cluster status` that the versions are compatible")
 }

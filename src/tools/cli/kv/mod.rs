@@ -204,14 +204,13 @@ async fn txn(context: &Context, args: TxnArgs) -> Done {
     let given = !(args.compare.is_empty() && args.then.is_empty() && args.otherwise.is_empty());
     let txn = if given {
         txn_syntax::txn(&args.compare, &args.then, &args.otherwise)
-            .map_err(|error| Failure::usage(error.to_string()).next("`ringfence help kv txn` shows the forms"))?
+            .map_err(|error| Failure::usage(error.to_string()).next("`ringfence help kv txn` shows the syntax"))?
     } else {
         let bytes = read(context.output, args.file.as_deref().unwrap_or(Path::new("-")))?;
         let text = ringfence_input::text(&bytes).map_err(|why| {
-            Failure::usage(format!("the transaction {why}"))
-                .next("write bytes that are no text as `key_base64`, `value_base64`")
+            Failure::usage(format!("the transaction {why}")).next("write binary data as `key_base64`, `value_base64`")
         })?;
-        txn_json::txn(&text).map_err(|error| Failure::usage(error.to_string()).next("docs/cli.md shows the form"))?
+        txn_json::txn(&text).map_err(|error| Failure::usage(error.to_string()).next("docs/cli.md shows the format"))?
     };
     let result = context.client.kv().txn(txn).await?;
     context.output.either(|| shapes::txn(&result), || txn_lines(&result))?;

@@ -84,7 +84,8 @@ pub async fn run(context: &Context, verb: Verb, args: AskArgs) -> Done {
         return Ok(exit::DONE);
     }
     let message = format!("the {asked} failed for {refused} of {} runs", ids.len());
-    Err(Failure::new(exit::REFUSED, "CONFLICT", message).next("the errors above name them; the others were asked"))
+    Err(Failure::new(exit::REFUSED, "CONFLICT", message)
+        .next("the errors above name them; the request was sent for the other runs"))
 }
 
 async fn select(runs: &Runs, verb: Verb, args: &AskArgs) -> Result<Vec<String>, Error> {

@@ -169,7 +169,7 @@ impl Gateway {
             let problems = self.problems();
             problems.difference(&reported).for_each(|problem| warn(problem));
             if problems.is_empty() && !reported.is_empty() {
-                tracing::info!("all problems are over");
+                tracing::info!("all problems are resolved");
             }
             reported = problems;
         }

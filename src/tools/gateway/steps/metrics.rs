@@ -102,7 +102,7 @@ impl Metrics {
             ("saga_runs_waiting", "gauge", "Runs that wait for a time, a signal or a service.", figures.load.waiting),
             ("saga_calls", "gauge", "Calls that are under way.", figures.load.calls),
             ("saga_shares", "gauge", "Shares that this worker owns, of 64.", figures.shares),
-            ("saga_trouble", "gauge", "1 while the cluster holds this worker up.", figures.trouble.iter().len()),
+            ("saga_trouble", "gauge", "1 while this worker waits for the cluster.", figures.trouble.iter().len()),
         ] {
             text.family(name, kind, help);
             text.sample(name, &[saga], value);

@@ -106,7 +106,8 @@ impl Field {
     }
 
     fn text(&self, values: &Values<'_>) -> Result<String, String> {
-        plain(&self.json(values)?).map_err(|kind| format!("{self} is {kind}, which has no place in a text or URL"))
+        plain(&self.json(values)?)
+            .map_err(|kind| format!("{self} is {kind}, which can't be inserted into a text or URL"))
     }
 
     fn is_result_of(&self, step: &str) -> bool {

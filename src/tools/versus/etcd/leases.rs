@@ -81,7 +81,7 @@ impl KeepAlive {
         self.keeper.keep_alive().await.map_err(|error| error.to_string())?;
         match self.answers.message().await {
             Ok(Some(answer)) if answer.ttl() > 0 => Ok(()),
-            Ok(_) => Err("the lease is over".to_owned()),
+            Ok(_) => Err("the lease has expired".to_owned()),
             Err(error) => Err(error.to_string()),
         }
     }

@@ -40,7 +40,7 @@ async fn receive_events(client: Client, mut watcher: PersistentWatcher, begun: B
             event = watcher.changed() => match event.event_type {
                 EventType::NodeDataChanged => asked.push(client.get_data(&event.path)),
                 EventType::Session if event.session_state.is_terminated() => {
-                    return meter.ended(Instant::now(), Err("the session is over"));
+                    return meter.ended(Instant::now(), Err("the session has ended"));
                 }
                 _ => {}
             },

@@ -243,7 +243,8 @@ impl<'a> Copier<'a> {
 
     fn skip(&mut self, path: &str, why: Unread) -> Result<(), ImportError> {
         if let Unread::Forbidden = why {
-            return self.leave_out(path, "its ACL forbids reading it and its children; give a --from-user that may");
+            return self
+                .leave_out(path, "its ACL forbids reading it and its children; give a --from-user that may read it");
         }
         if path != "/" && !BUILT_IN.contains(&path) {
             for path in self.subtree(path) {
