@@ -17,10 +17,11 @@ use crate::{
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
-/// Fetches a node's view of the cluster; with `local`, only its own status.
+/// Fetches the status of all members through this node. With `local`, fetches only the node's own
+/// status.
 ///
 /// # Errors
-/// [`ClusterError::Rpc`] if it doesn't answer in time, or refuses.
+/// [`ClusterError::Rpc`] if the node doesn't answer in time, or refuses.
 pub(crate) async fn status(node: &Node, local: bool) -> Result<ClusterStatusResponse, ClusterError> {
     let failed = |message: String| ClusterError::Rpc { id: node.id(), message };
     let endpoint = Endpoint::from_shared(node.endpoint())

@@ -1,4 +1,4 @@
-//! Finds the server to start.
+//! Finds the server's binary.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! Describes a cluster, and writes its files.
+//! The builder that configures a test cluster and writes its nodes' configuration files.
 
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
@@ -14,7 +14,7 @@ use crate::{
     settings::{HTTP_LISTEN, MemberSettings, NodeSettings, member_on, members_from},
 };
 
-/// The first client port of the local cluster; node i listens on this plus i - 1.
+/// The client port of node 1 in the local cluster. Each further node uses the next port.
 pub const CLIENT_PORT_FIRST: u16 = 7601;
 /// The first peer port of the local cluster.
 pub const PEER_PORT_FIRST: u16 = 7611;
@@ -79,7 +79,7 @@ impl Default for Builder {
 }
 
 impl Cluster {
-    /// Describes a cluster for a test.
+    /// Returns a builder for a test cluster.
     pub fn builder() -> Builder {
         Builder::default()
     }
@@ -108,7 +108,7 @@ impl Builder {
         self
     }
 
-    /// Where the nodes listen.
+    /// Chooses the ports on which the nodes listen.
     #[must_use]
     pub fn ports(mut self, ports: Ports) -> Self {
         self.ports = ports;
@@ -131,7 +131,7 @@ impl Builder {
         self
     }
 
-    /// The server to start, instead of the one that [`binary::find`] finds.
+    /// Sets the server's binary, instead of the binary that [`binary::find`] finds.
     #[must_use]
     pub fn binary(mut self, binary: impl Into<PathBuf>) -> Self {
         self.binary = Some(binary.into());
@@ -152,21 +152,21 @@ impl Builder {
         self
     }
 
-    /// Each node serves ZooKeeper's clients on a free port: [`Node::zookeeper_address`].
+    /// Gives each node a free port for ZooKeeper's clients: [`Node::zookeeper_address`].
     #[must_use]
     pub fn zookeeper(mut self) -> Self {
         self.zookeeper = true;
         self
     }
 
-    /// Each node serves Redis' clients on a free port: [`Node::redis_address`].
+    /// Gives each node a free port for Redis' clients: [`Node::redis_address`].
     #[must_use]
     pub fn redis(mut self) -> Self {
         self.redis = true;
         self
     }
 
-    /// The ports of every node have TLS, with certificates in [`Cluster::certs`].
+    /// Enables TLS on the ports of every node, with certificates in [`Cluster::certs`].
     #[must_use]
     pub fn tls(mut self) -> Self {
         self.tls = true;
@@ -181,7 +181,7 @@ impl Builder {
         self
     }
 
-    /// Writes the files; nothing runs yet.
+    /// Writes the nodes' configuration files, without starting the nodes.
     ///
     /// # Errors
     /// If there is no server to start, there are no free ports, or a file can't be written.
@@ -245,7 +245,7 @@ impl Builder {
     /// Writes the files, starts all nodes, and waits until they have agreed on a leader.
     ///
     /// # Errors
-    /// As [`Builder::build`] and [`Cluster::start`].
+    /// The errors of [`Builder::build`] and [`Cluster::start`].
     pub async fn start(self) -> Result<Cluster, ClusterError> {
         let cluster = self.build()?;
         cluster.start().await?;

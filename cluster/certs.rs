@@ -1,8 +1,8 @@
 //! Makes test certificates for a CA, nodes and clients.
 //!
 //! They are PEM files in one directory: `ca.pem` and `ca.key`, `node1.pem` and `node1.key`, …,
-//! `client.pem` and `client.key`. An existing CA signs the new ones, so making them again renews
-//! them. Use them only for tests: anyone who can read the directory can sign.
+//! `client.pem` and `client.key`. An existing CA is reused, so generating the certificates again
+//! renews them. Use them only for tests: anyone who can read the directory can sign.
 
 use std::{
     fs,
@@ -44,7 +44,7 @@ pub enum Use {
 /// When a certificate is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Validity {
-    /// From an hour ago, for this many days.
+    /// From one hour ago until this many days from now.
     Days(u32),
     /// The certificate expired yesterday.
     Expired,
@@ -53,9 +53,9 @@ pub enum Validity {
 /// A certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
-    /// The certificate, PEM.
+    /// The path of the certificate's PEM file.
     pub cert: PathBuf,
-    /// The key, PEM, which only its owner can read.
+    /// The path of the private key's PEM file, which only its owner can read.
     pub key: PathBuf,
 }
 
@@ -65,7 +65,7 @@ pub fn client_options(directory: &Path) -> TlsOptions {
     TlsOptions::new().ca_file(directory.join("ca.pem")).identity_files(own.cert, own.key)
 }
 
-/// A CA in a directory.
+/// A certificate authority (CA) whose key and certificate are stored in a directory.
 pub struct Authority {
     directory: PathBuf,
     issuer: Issuer<'static, KeyPair>,
@@ -92,13 +92,13 @@ impl Authority {
         Ok(Self { directory: directory.to_owned(), issuer: Issuer::new(authority(&pair)?, pair) })
     }
 
-    /// The CA's certificate.
+    /// The path of the CA's certificate.
     pub fn ca(&self) -> PathBuf {
         self.directory.join("ca.pem")
     }
 
     /// Signs a certificate for these host names and addresses, and saves it as `name` in the CA's
-    /// directory. It replaces an existing one.
+    /// directory. It replaces an existing certificate of that name.
     ///
     /// # Errors
     /// If a file can't be written, or a host name is invalid.
@@ -136,10 +136,10 @@ impl Authority {
         of_name(&self.directory, name)
     }
 
-    /// Makes certificates with these host names for this many nodes, and one for a client.
+    /// Signs a certificate with these host names for each of `nodes` nodes, and one for a client.
     ///
     /// # Errors
-    /// As [`Authority::sign`].
+    /// The errors of [`Authority::sign`].
     pub fn sign_all(&self, nodes: usize, hosts: &[&str], validity: Validity) -> Result<(), ClusterError> {
         for id in 1..=nodes {
             self.sign(&format!("node{id}"), hosts, Use::Node, validity)?;

@@ -22,12 +22,12 @@ use crate::{
     settings::member_on,
 };
 
-/// How long nodes may take to become ready. Far more than they need, so that a busy machine fails
-/// no test; a node that has died ends the wait at once.
+/// Timeout for nodes to become ready. It is generous, so that tests don't fail on a busy machine.
+/// If a node dies, the wait ends at once.
 pub const READY_LIMIT: Duration = Duration::from_secs(60);
-/// The time between two polls of a wait.
+/// The polling interval while waiting for nodes.
 const POLL: Duration = Duration::from_millis(50);
-/// How much of a dead node's log an error shows.
+/// The number of lines from a dead node's log that an error shows.
 const TAIL_LINES: usize = 15;
 
 /// A cluster of processes on this machine.
@@ -40,7 +40,7 @@ pub struct Cluster {
     directory: PathBuf,
     temporary: Option<TempDir>,
     reserved: Vec<ReservedPort>,
-    /// Dropping this value kills the processes.
+    /// Whether dropping this value kills the processes.
     owned: bool,
     /// The highest id that a node has had. Ids are never reused.
     last_id: u64,
@@ -68,26 +68,27 @@ impl Cluster {
         &self.nodes
     }
 
-    /// The node of this id.
+    /// Returns the node with this id.
     ///
     /// # Errors
-    /// If there is none.
+    /// If the cluster has no such node.
     pub fn node(&self, id: u64) -> Result<&Node, ClusterError> {
         let known = || self.nodes.iter().map(Node::id).collect();
         self.nodes.iter().find(|node| node.id() == id).ok_or_else(|| ClusterError::NoSuchNode { id, known: known() })
     }
 
-    /// Where configuration, data and logs are.
+    /// The directory with the nodes' configuration, data and logs.
     pub fn directory(&self) -> &Path {
         &self.directory
     }
 
-    /// Where its certificates are, if it was made with TLS: see [`crate::certs`].
+    /// The directory with the certificates, if the cluster was created with TLS: see
+    /// [`crate::certs`].
     pub fn certs(&self) -> PathBuf {
         self.directory.join(CERTS)
     }
 
-    /// `http://host:port` of every node, for a client; with TLS `https://host:port`.
+    /// The client endpoint of every node: `http://host:port`, or `https://host:port` with TLS.
     pub fn endpoints(&self) -> Vec<String> {
         self.nodes.iter().map(Node::endpoint).collect()
     }
@@ -97,7 +98,8 @@ impl Cluster {
         self.endpoints().iter().any(|endpoint| endpoint.starts_with("https:"))
     }
 
-    /// A client of all nodes, with the cluster's own certificates if it has TLS. Not connected yet.
+    /// Returns a builder for a client of all nodes. If the cluster has TLS, the client uses the
+    /// cluster's certificates.
     pub fn client_builder(&self) -> ClientBuilder {
         let builder = Client::builder(self.endpoints());
         if self.has_tls() { builder.tls(certs::client_options(&self.certs())) } else { builder }
@@ -126,7 +128,7 @@ impl Cluster {
     /// Kills a node if it runs, and removes it from the list of nodes. Its data stays.
     ///
     /// # Errors
-    /// If there is no such node, or the system doesn't end it.
+    /// If there is no such node, or its process survives KILL.
     pub async fn retire(&mut self, id: u64) -> Result<(), ClusterError> {
         match self.node(id)?.kill().await {
             Ok(()) | Err(ClusterError::NotRunning { .. }) => {}
@@ -136,7 +138,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts every node that doesn't run, and waits until all that run are ready.
+    /// Starts all stopped nodes, and waits until all running nodes are ready.
     ///
     /// # Errors
     /// If a process can't be started, dies, or isn't ready within [`READY_LIMIT`].
@@ -147,27 +149,27 @@ impl Cluster {
         self.wait_ready().await
     }
 
-    /// Stops every node that runs (TERM), all at once, and waits until they are gone.
+    /// Sends TERM to all running nodes at once, and waits until they have exited.
     ///
     /// # Errors
-    /// If one still runs after [`crate::STOP_LIMIT`]. The others are stopped anyway.
+    /// If a node still runs after [`crate::STOP_LIMIT`]. The others are stopped anyway.
     pub async fn stop(&self) -> Result<(), ClusterError> {
         self.end_all(Node::stop).await
     }
 
-    /// Kills all running nodes at once (KILL), and waits until they are gone.
+    /// Sends KILL to all running nodes at once, and waits until they have exited.
     ///
     /// # Errors
-    /// If the system doesn't end one.
+    /// If a process survives KILL.
     pub async fn kill_all(&self) -> Result<(), ClusterError> {
         self.end_all(Node::kill).await
     }
 
-    /// Stops a node if it runs, kills it if it is paused, starts it again, and waits until it is
-    /// ready.
+    /// Restarts a node, and waits until it is ready. A running node is stopped with TERM, and a
+    /// paused node with KILL.
     ///
     /// # Errors
-    /// As [`Node::stop`] and [`Cluster::start`].
+    /// The errors of [`Node::stop`] and [`Cluster::start`].
     pub async fn restart(&self, id: u64) -> Result<(), ClusterError> {
         let node = self.node(id)?;
         match node.condition() {
@@ -181,7 +183,7 @@ impl Cluster {
     /// Starts a node that was stopped or killed, and waits until it is ready.
     ///
     /// # Errors
-    /// As [`Cluster::start`].
+    /// The errors of [`Cluster::start`].
     pub async fn start_node(&self, id: u64) -> Result<(), ClusterError> {
         self.node(id)?.spawn()?;
         self.wait_node(id).await
@@ -191,7 +193,7 @@ impl Cluster {
     /// leader.
     ///
     /// # Errors
-    /// If one dies meanwhile, or that takes longer than [`READY_LIMIT`].
+    /// If a node dies meanwhile, or the wait takes longer than [`READY_LIMIT`].
     pub async fn wait_ready(&self) -> Result<(), ClusterError> {
         self.until("all running nodes agree on a leader", &self.nodes, || async {
             let mut seen = None;
@@ -210,7 +212,7 @@ impl Cluster {
     /// started.
     ///
     /// # Errors
-    /// If it dies meanwhile, or that takes longer than [`READY_LIMIT`].
+    /// If the node dies meanwhile, or the wait takes longer than [`READY_LIMIT`].
     pub async fn wait_node(&self, id: u64) -> Result<(), ClusterError> {
         let node = self.node(id)?;
         let what = format!("node {id} follows a leader");
@@ -221,7 +223,7 @@ impl Cluster {
     /// id.
     ///
     /// # Errors
-    /// If that takes longer than [`READY_LIMIT`].
+    /// If the wait takes longer than [`READY_LIMIT`].
     pub async fn leader(&self) -> Result<u64, ClusterError> {
         self.until("a majority follows one leader", &[], || async {
             let mut followed = Vec::new();
@@ -242,7 +244,7 @@ impl Cluster {
     /// Fetches the status of all members through one node.
     ///
     /// # Errors
-    /// If it doesn't answer within a few seconds.
+    /// If the node doesn't answer within a few seconds.
     pub async fn status(&self, id: u64) -> Result<ClusterStatusResponse, ClusterError> {
         ask::status(self.node(id)?, false).await
     }
@@ -250,7 +252,7 @@ impl Cluster {
     /// Fetches only this node's own status.
     ///
     /// # Errors
-    /// If it doesn't answer within a few seconds.
+    /// If the node doesn't answer within a few seconds.
     pub async fn status_local(&self, id: u64) -> Result<ClusterStatusResponse, ClusterError> {
         ask::status(self.node(id)?, true).await
     }
@@ -305,7 +307,7 @@ fn last(nodes: &[Node]) -> u64 {
 async fn led(node: &Node) -> Result<u64, String> {
     match ask::status(node, true).await {
         Ok(answer) if answer.leader == 0 => Err(format!("node {} knows no leader", node.id())),
-        // Older servers don't send this field.
+        // Older servers don't send `caught_up`, so only an explicit `false` means not ready.
         Ok(answer) if answer.members.iter().any(|own| own.caught_up == Some(false)) => {
             Err(format!("node {} has yet to catch up", node.id()))
         }

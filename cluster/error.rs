@@ -15,7 +15,7 @@ pub enum ClusterError {
         /// The system's reason.
         source: io::Error,
     },
-    /// There is no server to start.
+    /// The server's binary wasn't found.
     #[error("no ringfenced found (looked for {}): build it with `cargo build --workspace --bins`, or name it in RINGFENCED", looked.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", "))]
     NoBinary {
         /// The paths that were tried.
@@ -40,7 +40,7 @@ pub enum ClusterError {
     Died {
         /// The node.
         id: u64,
-        /// Its log.
+        /// The path of the node's log.
         log: PathBuf,
         /// The log's last lines.
         tail: String,
@@ -63,12 +63,12 @@ pub enum ClusterError {
         /// What is wrong with it.
         message: String,
     },
-    /// The cluster in the directory has another number of nodes.
+    /// The existing cluster has a different number of nodes than was requested.
     #[error("{} holds a cluster of {present} nodes, not of {asked}: run `scripts/cluster wipe` first, or leave --nodes out", directory.display())]
     OtherSize {
         /// The cluster's directory.
         directory: PathBuf,
-        /// The number of nodes that it has.
+        /// The number of nodes in the existing cluster.
         present: usize,
         /// The requested number.
         asked: usize,
@@ -79,26 +79,27 @@ pub enum ClusterError {
         /// The cluster's directory.
         directory: PathBuf,
     },
-    /// The configuration files describe another number of nodes than was requested.
+    /// The configuration files describe a different number of nodes than was requested.
     #[error("{} has files for {written} nodes, not for {asked}: write node1.toml to node{asked}.toml, or leave --nodes out", configuration.display())]
     OtherFiles {
-        /// Where the files are.
+        /// The directory of the configuration files.
         configuration: PathBuf,
         /// The number of nodes that have a file.
         written: usize,
         /// The requested number.
         asked: usize,
     },
-    /// The cluster in the directory was founded with other addresses than its files name now.
+    /// The existing cluster was created with addresses that differ from those in its configuration
+    /// files.
     #[error("{} holds a cluster on {founded}, and {} says {written}: members keep the addresses that the cluster was created with, so run `scripts/cluster wipe` first, or restore those addresses", directory.display(), configuration.display())]
     OtherPorts {
         /// The cluster's directory.
         directory: PathBuf,
-        /// The addresses that it was founded with.
+        /// The addresses with which the cluster was created.
         founded: String,
-        /// Where the files are.
+        /// The directory of the configuration files.
         configuration: PathBuf,
-        /// The addresses in them.
+        /// The addresses in the configuration files.
         written: String,
     },
     /// There are not enough free ports.
@@ -123,7 +124,7 @@ pub enum ClusterError {
         /// The reason.
         message: String,
     },
-    /// A node is unhealthy, so restarting another could cost the majority.
+    /// A node is unhealthy, so restarting another node could lose the quorum.
     #[error(
         "nothing was restarted, since not all nodes are well: {why}; see `scripts/cluster status`, and run `scripts/cluster up` to start stopped nodes"
     )]
@@ -134,7 +135,7 @@ pub enum ClusterError {
     /// The cluster broke a guarantee.
     #[error("a guarantee was violated: {what}")]
     Broken {
-        /// The guarantee.
+        /// A description of the violation.
         what: String,
     },
     /// The client that checks a rolling restart failed.

@@ -2,9 +2,9 @@
 //!
 //! Its directory holds `node1`, `node2`, …, each with the node's `data`, `log` and `pid`. A new
 //! cluster is made from the editable files `node1.toml`, `node2.toml`, … in `cluster/local` or
-//! another directory. If the user asks for another size, other ports or TLS, each node gets a
-//! generated file in its own directory. The number of nodes and their addresses can't change later,
-//! because that would be another cluster.
+//! another directory. If the user asks for a different size, different ports or TLS, each node gets
+//! a generated file in its own directory. The number of nodes and their addresses can't change
+//! later, because that would be another cluster.
 
 use std::{
     fs,
@@ -32,10 +32,10 @@ pub const DIRECTORY: &str = ".ringfence";
 const NODES_DEFAULT: usize = 3;
 /// The name of every local cluster.
 const CLUSTER: &str = "local";
-/// A file in a node's directory that records the addresses with which it was founded.
+/// A file in a node's directory that records the addresses with which the node was created.
 const FOUNDED: &str = "founded";
-/// A file in a node's directory that names the directory of editable files from which the node's
-/// own configuration was generated.
+/// A file in a node's directory. If the node's configuration was generated, this file holds the
+/// path of the editable files that it came from.
 const WRITTEN: &str = "written";
 
 /// A file in the cluster's directory with the paths of this program and of the server, one on each
@@ -69,11 +69,12 @@ impl Place {
         Ok(Cluster::persistent(nodes, self.directory.clone()))
     }
 
-    /// Opens the existing cluster, or creates one with these options. Starts nothing.
+    /// Opens the existing cluster, or creates one with these options. Starts no node.
     ///
     /// # Errors
-    /// If the existing cluster has another size or other ports, or lacks the requested TLS. If the
-    /// files for a new one contradict each other or the options. Also as [`Place::open`].
+    /// If the existing cluster has a different size or different ports, or lacks the requested TLS.
+    /// If the files for a new cluster contradict each other or the options. Also the errors of
+    /// [`Place::open`].
     pub fn open_or_create(
         &self,
         nodes: Option<usize>,
@@ -85,7 +86,8 @@ impl Place {
             (present, Some(asked)) if present != asked => {
                 return Err(ClusterError::OtherSize { directory: self.directory.clone(), present, asked });
             }
-            // The cluster runs on free ports, so the files name other ports.
+            // The cluster runs on automatically chosen ports, which differ from those in the user's
+            // files. Applying the files would fail, so skip them.
             _ if ports.is_some() && !self.is_usual() => {}
             _ => self.take_over()?,
         }
@@ -96,10 +98,10 @@ impl Place {
         Ok(cluster)
     }
 
-    /// Records the programs with which the cluster is started.
+    /// Records the paths of this program and of the server, for later calls of `scripts/cluster`.
     ///
     /// # Errors
-    /// If that can't be written.
+    /// If the file can't be written.
     pub fn note_programs(&self) -> Result<(), ClusterError> {
         if self.size() == 0 {
             return Ok(());
@@ -126,9 +128,9 @@ impl Place {
             let own = self.node_directory(id);
             fs::remove_dir_all(&own).map_err(|error| ClusterError::io("delete", &own, error))?;
         }
-        // The file is missing if nothing was started.
+        // Ignore errors: the file is missing if the cluster was never started.
         let _ = fs::remove_file(self.directory.join(PROGRAMS));
-        // The directory stays if it holds other files.
+        // Ignore errors: the directory must stay if it holds other files.
         let _ = fs::remove_dir(&self.directory);
         Ok(())
     }
@@ -186,8 +188,8 @@ impl Place {
         Ok(())
     }
 
-    /// The settings of a new cluster's nodes: those in the files, unless the user asks for another
-    /// size or other ports.
+    /// Returns the settings of a new cluster's nodes. They come from the editable files, unless the
+    /// user asks for a different size or different ports.
     fn planned(&self, asked: Option<usize>, ports: Option<Ports>) -> Result<Vec<NodeSettings>, ClusterError> {
         let written = self.written(ports.is_none())?;
         let usual = members_from(NODES_DEFAULT, CLIENT_PORT_FIRST, PEER_PORT_FIRST);
@@ -200,7 +202,7 @@ impl Place {
             (None, asked) if !written.is_empty() && asked.is_none_or(|asked| asked == written.len()) => {
                 return Ok(written);
             }
-            // Another size is possible only if the files have the default ports.
+            // The user may ask for a different size only if the files use the default ports.
             (None, Some(asked)) if !written.is_empty() && written.iter().any(|node| node.members != usual) => {
                 return Err(ClusterError::OtherFiles { configuration: configuration(), written: written.len(), asked });
             }
@@ -224,8 +226,9 @@ impl Place {
         Ok(nodes)
     }
 
-    /// Reads the files for a new cluster, and puts its data into this directory. Missing files are
-    /// an error only if the user named their directory and they are `needed`.
+    /// Reads the editable files for a new cluster, and points each node's `data_dir` into the
+    /// cluster's directory. Missing files are an error only if they are `needed` and the user named
+    /// their directory.
     fn written(&self, needed: bool) -> Result<Vec<NodeSettings>, ClusterError> {
         let mut written = Vec::new();
         for id in (1..).take(NODES_MAX) {
@@ -258,7 +261,8 @@ impl Place {
             let mut now = NodeSettings::load(&file)?;
             let founded = match fs::read_to_string(own.join(FOUNDED)) {
                 Ok(founded) => founded,
-                // An earlier version made this cluster.
+                // Clusters from earlier versions have no `founded` file, so read the addresses from
+                // the original configuration.
                 Err(_) if in_place => addresses(&NodeSettings::load(&file_in(Path::new(CONFIGURATION), id))?),
                 Err(_) => addresses(&NodeSettings::load(&own.join("config.toml"))?),
             };
@@ -273,9 +277,11 @@ impl Place {
             let config = own.join("config.toml");
             if !in_place {
                 let before = NodeSettings::load(&config)?;
-                // The cluster may have another number of nodes than there are files.
+                // Keep the member list, because the cluster's size may differ from the number of
+                // editable files.
                 now.members = before.members;
-                // `--tls` has moved the other protocols' ports to TLS.
+                // If the cluster was created with `--tls`, keep its ZooKeeper and Redis ports on
+                // TLS.
                 if before.other.contains_key(CLIENT_TLS_CERT) && !now.other.contains_key(CLIENT_TLS_CERT) {
                     now.move_protocols_to_tls();
                 }
@@ -295,8 +301,8 @@ impl Place {
         Ok(())
     }
 
-    /// The editable file for a node's settings. `None` if its configuration was generated without
-    /// one.
+    /// Returns the editable file for a node's settings, or `None` if the node's configuration
+    /// wasn't generated from such a file.
     fn file_of_people(&self, id: u64) -> Option<PathBuf> {
         if self.configuration.is_some() || !self.has_own_file(id) {
             return Some(self.file(id));
@@ -305,7 +311,8 @@ impl Place {
         Some(file_in(Path::new(&written), id)).filter(|file| file.exists())
     }
 
-    /// Records the source of a node's generated file, so that edits there apply at the next start.
+    /// Records which editable files a node's configuration was generated from, so that edits of
+    /// them apply at the next start.
     fn note_written(&self, own: &Path) -> Result<(), ClusterError> {
         let note = own.join(WRITTEN);
         std::path::absolute(self.configuration())
@@ -331,7 +338,7 @@ impl Place {
         self.node_directory(id).join("config.toml").exists()
     }
 
-    /// How many nodes there are.
+    /// The number of nodes in the existing cluster.
     pub(crate) fn size(&self) -> usize {
         (1..).take(NODES_MAX).take_while(|id| self.node_directory(*id).is_dir()).count()
     }
@@ -353,14 +360,16 @@ fn members_on(count: usize, ports: Ports) -> Result<Vec<MemberSettings>, Cluster
     }
 }
 
-/// Finds at least two free ports for each member. Their own ports are free too, until they start.
+/// Finds at least two free ports for each member. It skips the members' own client and peer ports,
+/// which also look free until the members start.
 fn free_ports_beside(members: &[MemberSettings]) -> Result<Vec<u16>, ClusterError> {
     let taken = || members.iter().flat_map(|member| [&member.client_address, &member.peer_address]);
     let free = ports::reserve(4 * members.len())?.into_iter().map(|port| port.number());
     Ok(free.filter(|port| !taken().any(|address| address.ends_with(&format!(":{port}")))).collect())
 }
 
-/// Removes the keys of the protocols that an older release lacks, since it would refuse them.
+/// Removes the settings of protocols that the server's binary doesn't support, because an older
+/// server refuses unknown settings.
 fn fit_to_server(settings: &mut NodeSettings) {
     let Ok(server) = binary::find("ringfenced", binary::VARIABLE) else { return };
     let Ok(help) = std::process::Command::new(server).arg("--help").output() else { return };

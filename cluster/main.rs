@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-// These macros ignore a closed pipe, as after `head`.
+// Unlike the standard macros, these don't panic on a closed pipe, as in `… | head`.
 use anstream::{eprintln, println};
 use clap::{Parser, Subcommand};
 use ringfence_cluster::{
@@ -194,8 +194,8 @@ fn print_step(step: &Step, json: bool) {
     }
 }
 
-/// Resolves a path against the user's working directory, which `scripts/cluster` has left for the
-/// repository's root.
+/// Resolves a relative path against the user's working directory. `scripts/cluster` changes to the
+/// repository's root before it starts this program.
 fn seen_by_caller(named: PathBuf) -> PathBuf {
     let seen = std::env::var_os("OLDPWD").map(|before| Path::new(&before).join(&named));
     seen.filter(|seen| !named.exists() && seen.exists()).unwrap_or(named)

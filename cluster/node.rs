@@ -22,19 +22,19 @@ use crate::{
     },
 };
 
-/// The time that a node gets to stop. The server's own bound is 5 s.
+/// How long to wait for a node to exit after TERM. The server's own shutdown timeout is 5 s.
 pub const STOP_LIMIT: Duration = Duration::from_secs(10);
-/// How long the system may take until a signal has its effect.
+/// Timeout for a signal such as KILL, STOP or CONT to take effect.
 const SYSTEM_LIMIT: Duration = Duration::from_secs(10);
-/// The most that is read from the end of a log.
+/// Maximum number of bytes to read from the end of a log.
 const TAIL_BYTES: u64 = 16 * 1024;
 
-/// The owner of the processes.
+/// Whether the nodes' processes end with this program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Keeping {
-    /// Dropping the cluster kills them.
+    /// Dropping the cluster kills the processes.
     WithUs,
-    /// They outlive this program, and a later command finds them by their pid files.
+    /// The processes outlive this program, and a later command finds them by their pid files.
     OnTheirOwn,
 }
 
@@ -87,7 +87,7 @@ impl Node {
     pub(crate) fn joining(&self, member: &MemberSettings, directory: &Path) -> Result<Self, ClusterError> {
         let own = directory.join(format!("node{}", member.id));
         let mut other = self.settings.other.clone();
-        // Drop this node's extra listen addresses, because two nodes can't share a port.
+        // Don't copy this node's extra listen addresses, because two nodes can't share a port.
         other.retain(|key, _| !key.ends_with("_listen"));
         let settings = NodeSettings {
             cluster: self.settings.cluster.clone(),
@@ -117,13 +117,13 @@ impl Node {
         &self.settings.client_address
     }
 
-    /// `http://host:port` for clients, or `https://host:port` where it has TLS for them.
+    /// The client endpoint: `http://host:port`, or `https://host:port` if the client port has TLS.
     pub fn endpoint(&self) -> String {
         let scheme = if self.settings.other.contains_key(CLIENT_TLS_CERT) { "https" } else { "http" };
         format!("{scheme}://{}", self.settings.client_address)
     }
 
-    /// `host:port` for members.
+    /// `host:port` for connections from other members.
     pub fn peer_address(&self) -> &str {
         &self.settings.peer_address
     }
@@ -133,47 +133,49 @@ impl Node {
         self.settings.other.get(HTTP_LISTEN)?.as_str()
     }
 
-    /// `host:port` for Redis' clients, if it serves them. It has TLS if the cluster has.
+    /// `host:port` for Redis' clients, if the node serves them. The port uses TLS if the cluster
+    /// does.
     pub fn redis_address(&self) -> Option<&str> {
         [REDIS_LISTEN, REDIS_TLS_LISTEN].iter().find_map(|key| self.settings.other.get(*key)?.as_str())
     }
 
-    /// `host:port` for ZooKeeper's clients, if it serves them. It has TLS if the cluster has.
+    /// `host:port` for ZooKeeper's clients, if the node serves them. The port uses TLS if the
+    /// cluster does.
     pub fn zookeeper_address(&self) -> Option<&str> {
         [ZOOKEEPER_LISTEN, ZOOKEEPER_TLS_LISTEN].iter().find_map(|key| self.settings.other.get(*key)?.as_str())
     }
 
-    /// The settings in its configuration file.
+    /// The settings in the node's configuration file.
     pub fn settings(&self) -> &NodeSettings {
         &self.settings
     }
 
-    /// Its configuration file.
+    /// The path of the node's configuration file.
     pub fn config(&self) -> &Path {
         &self.config
     }
 
-    /// The file with its output. Every start appends to it.
+    /// The path of the node's log file. Every start appends to it.
     pub fn log(&self) -> &Path {
         &self.log
     }
 
-    /// Its data directory.
+    /// The node's data directory.
     pub fn data(&self) -> &Path {
         &self.settings.data_dir
     }
 
-    /// The process that it was last started as, if that still runs.
+    /// The node's process, or `None` if it isn't running.
     pub fn process(&self) -> Option<Process> {
         Process::load(&self.pid_file).filter(|process| process.condition() != Condition::Gone)
     }
 
-    /// The state of its process.
+    /// The state of the node's process.
     pub fn condition(&self) -> Condition {
         self.process().map_or(Condition::Gone, |process| process.condition())
     }
 
-    /// Whether its process exited without being stopped by this crate.
+    /// Whether the node's process exited without being stopped by this crate.
     pub fn has_died(&self) -> bool {
         self.pid_file.exists() && self.condition() == Condition::Gone
     }
@@ -208,14 +210,15 @@ impl Node {
         let mut words = self.through.iter().map(AsRef::<OsStr>::as_ref).chain([self.binary.as_os_str()]);
         let mut command = Command::new(words.next().unwrap_or(self.binary.as_os_str()));
         command.args(words).arg("--config").arg(&self.config).stdin(Stdio::null()).stdout(log).stderr(errors);
-        // The caller's variables may be meant for other servers.
+        // Don't pass on the caller's `RINGFENCE…` variables, which may be meant for other servers.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("RINGFENCE") {
                 command.env_remove(name);
             }
         }
         if never_ran {
-            // A node that never ran can't have lost its disk, so it needn't wait before founding.
+            // A node that never ran can't have lost its data, so skip the safety wait before it
+            // bootstraps the cluster.
             command.env("RINGFENCE_FOUNDING_WAIT_MS", "0");
         }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
@@ -227,7 +230,8 @@ impl Node {
         if let Some(process) = Process::of(started.id())
             && let Err(error) = process.save(&self.pid_file)
         {
-            // Without its pid file, no later command could stop the process.
+            // The pid file couldn't be written. Kill the process now, because no later command
+            // could find it.
             let _ = started.kill();
             let _ = started.wait();
             return Err(error);
@@ -236,10 +240,11 @@ impl Node {
         Ok(())
     }
 
-    /// Ends the process as a crash would (KILL), paused or not, and waits until it is gone.
+    /// Simulates a crash: sends KILL, and waits until the process has exited. This also works on a
+    /// paused node.
     ///
     /// # Errors
-    /// If it doesn't run, or the system doesn't end it.
+    /// If the node isn't running, or its process survives KILL.
     pub async fn kill(&self) -> Result<(), ClusterError> {
         self.end(Signal::KILL, SYSTEM_LIMIT).await
     }
@@ -248,7 +253,7 @@ impl Node {
     /// paused process doesn't react.
     ///
     /// # Errors
-    /// If it doesn't run, or is still there afterwards.
+    /// If the node isn't running, or hasn't exited in time.
     pub async fn stop(&self) -> Result<(), ClusterError> {
         self.end(Signal::TERM, STOP_LIMIT).await
     }
@@ -257,7 +262,7 @@ impl Node {
     /// doesn't answer until it is resumed.
     ///
     /// # Errors
-    /// If it doesn't run.
+    /// If the node isn't running.
     pub async fn pause(&self) -> Result<(), ClusterError> {
         self.bring_to(Signal::STOP, |now| now == Condition::Paused).await
     }
@@ -265,16 +270,17 @@ impl Node {
     /// Resumes a paused process (CONT).
     ///
     /// # Errors
-    /// If it doesn't run.
+    /// If the node isn't running.
     pub async fn resume(&self) -> Result<(), ClusterError> {
-        // A process with a pending signal may end before a poll sees it run.
+        // Accept an exit too: a process with a pending signal may exit before a poll sees it
+        // running.
         self.bring_to(Signal::CONT, |now| now != Condition::Paused).await
     }
 
-    /// Waits until its process ends by itself, for `limit` at most. Cancel safe.
+    /// Waits at most `limit` for the process to exit by itself. Cancel safe.
     ///
     /// # Errors
-    /// If it doesn't run, or is still there afterwards.
+    /// If the node isn't running, or hasn't exited in time.
     pub async fn ended(&self, limit: Duration) -> Result<(), ClusterError> {
         let Some(process) = Process::load(&self.pid_file) else {
             return Err(ClusterError::NotRunning { id: self.id() });
@@ -289,7 +295,7 @@ impl Node {
         ended.and_then(|status| status.code())
     }
 
-    /// The last lines of its log; empty if there is no log.
+    /// The last lines of the node's log, or an empty string if there is no log.
     pub fn log_tail(&self, lines: usize) -> String {
         let read = || -> std::io::Result<String> {
             let mut file = File::open(&self.log)?;
@@ -335,7 +341,8 @@ impl Node {
         Ok(())
     }
 
-    /// Sends a signal, and waits for its effect, which comes a moment later.
+    /// Sends a signal, and waits until the process's state satisfies `is_done`. Signals take effect
+    /// asynchronously.
     async fn bring_to(&self, signal: Signal, is_done: fn(Condition) -> bool) -> Result<(), ClusterError> {
         let process = self.signal(signal)?;
         if process.reaches(is_done, SYSTEM_LIMIT).await {

@@ -38,7 +38,7 @@ pub fn reserve(count: usize) -> Result<Vec<ReservedPort>, ClusterError> {
     let directory = std::env::temp_dir().join("ringfence-ports");
     fs::create_dir_all(&directory).map_err(|error| ClusterError::io("create", &directory, error))?;
     let mut reserved = Vec::with_capacity(count);
-    // Each process starts its search at another port, so that they seldom compete.
+    // Each process starts its search at a different port, so that processes seldom compete for one.
     let span = LAST - FIRST + 1;
     let start = (std::process::id().wrapping_mul(97) % u32::from(span)) as u16;
     for step in 0..span {
@@ -66,7 +66,7 @@ pub fn reserve(count: usize) -> Result<Vec<ReservedPort>, ClusterError> {
 /// Reserves one free port.
 ///
 /// # Errors
-/// As [`reserve`].
+/// The errors of [`reserve`].
 pub fn reserve_one() -> Result<ReservedPort, ClusterError> {
     reserve(1)?.pop().ok_or(ClusterError::NoPorts { first: FIRST, last: LAST })
 }

@@ -1,8 +1,8 @@
 //! Identifies a process even after its id is reused.
 //!
 //! The system reuses process ids, so a process is named by its id, its start time and the boot that
-//! this time counts from. A signal goes through a handle that is opened first and checked
-//! afterwards, so even a stale pid file hits no other process. This needs Linux (`/proc`,
+//! this time counts from. To send a signal, this module opens a pidfd and then checks the process's
+//! identity, so even a stale pid file never hits another process. This needs Linux (`/proc`,
 //! `pidfd_open`).
 
 use std::{fmt, fs, io, path::Path, str::FromStr, time::Duration};
@@ -14,7 +14,7 @@ use crate::error::ClusterError;
 /// The time between two polls of a process.
 const POLL: Duration = Duration::from_millis(5);
 
-/// A process that was started once, whether it still runs or not.
+/// Identifies a process, which may have exited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
     pid: i32,
@@ -28,7 +28,7 @@ pub struct Process {
 pub enum Condition {
     /// The process is running or runnable.
     Running,
-    /// It is stopped by a signal until it is resumed.
+    /// The process is stopped by a signal, until it is resumed.
     Paused,
     /// The process is gone, or is a zombie.
     Gone,
@@ -47,7 +47,7 @@ impl Process {
         self.pid
     }
 
-    /// Reads its state from the kernel.
+    /// Reads the process's state from `/proc`.
     pub fn condition(&self) -> Condition {
         match stat(self.pid) {
             Some((_, started)) if started != self.started || boot() != self.boot => Condition::Gone,
@@ -70,7 +70,8 @@ impl Process {
             Err(rustix::io::Errno::SRCH) => return Ok(false),
             Err(error) => return Err(error.into()),
         };
-        // The handle now refers to one process: if that is ours, no other can take its place.
+        // The pidfd is pinned to one process. If the check below confirms its identity, a reuse of
+        // the pid can no longer redirect the signal.
         if self.condition() == Condition::Gone {
             return Ok(false);
         }
@@ -81,7 +82,8 @@ impl Process {
         }
     }
 
-    /// Waits until its condition is a wanted one. Returns false after `limit`. Cancel safe.
+    /// Waits until the process's state satisfies `is_wanted`. Returns false after `limit`. Cancel
+    /// safe.
     pub async fn reaches(&self, is_wanted: impl Fn(Condition) -> bool, limit: Duration) -> bool {
         let reached = async {
             while !is_wanted(self.condition()) {
@@ -123,7 +125,7 @@ impl FromStr for Process {
     }
 }
 
-/// State letter and start of a process, from the kernel's own table.
+/// Reads a process's state letter and start time from `/proc`.
 fn stat(pid: i32) -> Option<(char, u64)> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // The second field is the program's name in parentheses. It may hold blanks and parentheses.

@@ -18,16 +18,18 @@ use crate::{cluster::Cluster, error::ClusterError, process::Condition, times};
 
 /// The prefix of the client's keys, which are deleted at the end.
 const PREFIX: &str = "ringfence-roll/writes/";
-/// The lock that it holds.
+/// The lock that the client holds during the restarts.
 const LOCK: &str = "ringfence-roll/lock";
 const KEYS: u64 = 100;
 /// Pause between two writes.
 const PACE: Duration = Duration::from_millis(1);
 /// TTL of the session that holds the lock. It is shorter than most restarts.
 const TTL: Duration = Duration::from_secs(5);
-/// Number of entries that may be in flight while the health check queries the nodes.
+/// Number of entries by which a node may lag and still count as healthy, because writes continue
+/// during the health check.
 const LAG: u64 = 100;
-/// Time for which the client keeps writing after a node returns, to measure the cost of the return.
+/// How long the client keeps writing after a node is back, so that the measured latencies include
+/// the effect of its rejoining.
 const SETTLES: Duration = Duration::from_millis(500);
 
 /// The result of restarting one node.
@@ -54,9 +56,10 @@ impl Step {
 /// Restarts every node, and calls `on_step` after each restart.
 ///
 /// # Errors
-/// [`ClusterError::NotWhole`], before anything is done, if a node isn't well; as
-/// [`Cluster::restart`]; [`ClusterError::Client`] if the client can't work at all;
-/// [`ClusterError::Broken`] if a promise was broken meanwhile.
+/// - [`ClusterError::NotWhole`] if a node is unhealthy at the start. Nothing is restarted then.
+/// - The errors of [`Cluster::restart`].
+/// - [`ClusterError::Client`] if the monitoring client fails.
+/// - [`ClusterError::Broken`] if the client lost its lock or an acknowledged write.
 pub async fn roll(cluster: &Cluster, mut on_step: impl FnMut(&Step)) -> Result<(), ClusterError> {
     await_whole(cluster).await?;
     let client = cluster.client_builder().build().map_err(failed)?;
@@ -87,8 +90,8 @@ pub async fn roll(cluster: &Cluster, mut on_step: impl FnMut(&Step)) -> Result<(
     session.close().await.map_err(failed)
 }
 
-/// Waits out an election, a lag or a stalled disk, which pass by themselves. A node that doesn't
-/// run is refused at once.
+/// Waits until all nodes are healthy, since an election, a lag or a stalled disk is usually
+/// temporary. Fails at once if a node isn't running.
 async fn await_whole(cluster: &Cluster) -> Result<(), ClusterError> {
     all_run(cluster).map_err(|why| ClusterError::NotWhole { why })?;
     match cluster.until("all nodes are well", cluster.nodes(), || whole(cluster)).await {
@@ -161,7 +164,7 @@ impl Held {
 #[derive(Default)]
 struct Seen {
     keys: BTreeMap<u64, Held>,
-    /// The latency of each write in this turn.
+    /// The latency of each write since the last call of `Writer::turn`.
     took: Vec<Duration>,
 }
 

@@ -12,44 +12,44 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ClusterError;
 
-/// The key for the port of health and metrics, under the name that every release knows: the local
-/// cluster also starts older servers.
+/// The setting for the health and metrics port. This is the name that every release accepts,
+/// because the local cluster also starts older servers.
 pub const HTTP_LISTEN: &str = "http_listen";
 
-/// The key of the port for ZooKeeper's clients.
+/// The setting for the port for ZooKeeper's clients.
 pub const ZOOKEEPER_LISTEN: &str = "zookeeper_listen";
-/// The key of the TLS port for ZooKeeper's clients.
+/// The setting for the TLS port for ZooKeeper's clients.
 pub const ZOOKEEPER_TLS_LISTEN: &str = "zookeeper_tls_listen";
-/// The key of the port for Redis' clients.
+/// The setting for the port for Redis' clients.
 pub const REDIS_LISTEN: &str = "redis_listen";
-/// The key of the TLS port for Redis' clients.
+/// The setting for the TLS port for Redis' clients.
 pub const REDIS_TLS_LISTEN: &str = "redis_tls_listen";
 
-/// The key for the client port's certificate. Without it, that port has no TLS.
+/// The setting for the client port's certificate. Without it, that port has no TLS.
 pub const CLIENT_TLS_CERT: &str = "client_tls_cert";
-/// The key for the CAs of client certificates. In this crate's clusters, the same CA also signs the
-/// nodes' certificates.
+/// The setting for the CAs of client certificates. In this crate's clusters, the same CA also signs
+/// the nodes' certificates.
 pub const CLIENT_TLS_CA: &str = "client_tls_ca";
 
-/// A member as every node's file lists it.
+/// An entry in the member list of a node's configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberSettings {
     /// The node id, 1 or higher.
     pub id: u64,
     /// `host:port` for clients.
     pub client_address: String,
-    /// `host:port` for members.
+    /// `host:port` for connections from other members.
     pub peer_address: String,
 }
 
-/// One node's file.
+/// The contents of one node's configuration file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NodeSettings {
     /// The cluster's name; members of another cluster are refused.
     pub cluster: String,
     /// This node's id among the members.
     pub node_id: u64,
-    /// Where log and snapshots are; relative to the directory in which the server was started.
+    /// The directory for the log and snapshots, relative to the server's working directory.
     pub data_dir: PathBuf,
     /// Address and port to listen on for clients.
     pub client_listen: String,
@@ -61,7 +61,8 @@ pub struct NodeSettings {
     /// The address advertised to members.
     #[serde(default)]
     pub peer_address: String,
-    /// This node waits to be added to a running cluster, instead of founding one.
+    /// Whether this node waits to be added to a running cluster, instead of bootstrapping a new
+    /// one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub join: bool,
     /// All other settings in the file.
@@ -92,8 +93,8 @@ impl NodeSettings {
         self.other.insert(ZOOKEEPER_LISTEN.to_owned(), format!("127.0.0.1:{port}").into());
     }
 
-    /// The files' contents for a cluster of these members, all on the loopback address, with data
-    /// under `directory`.
+    /// Returns the settings of each node in a cluster of these members. The nodes listen on the
+    /// loopback address, and keep their data under `directory`.
     pub fn of_members(cluster: &str, members: &[MemberSettings], directory: &Path) -> Vec<Self> {
         let of_member = |member: &MemberSettings| Self {
             cluster: cluster.to_owned(),
@@ -110,7 +111,7 @@ impl NodeSettings {
         members.iter().map(of_member).collect()
     }
 
-    /// Reads a file.
+    /// Reads a node's configuration file.
     ///
     /// # Errors
     /// If it can't be read, or isn't a node's configuration.
@@ -135,7 +136,7 @@ impl NodeSettings {
         Ok(read)
     }
 
-    /// Writes a file.
+    /// Writes a node's configuration file.
     ///
     /// # Errors
     /// If it can't be written.

@@ -17,7 +17,7 @@ use crate::{
     settings::{NodeSettings, members_from},
 };
 
-/// A program that takes the server's place.
+/// Writes a shell script that stands in for the server, and returns its path.
 fn stand_in(directory: &TempDir, script: &str) -> PathBuf {
     let path = directory.path().join("stand-in");
     fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
@@ -25,7 +25,7 @@ fn stand_in(directory: &TempDir, script: &str) -> PathBuf {
     path
 }
 
-/// Three nodes that sleep.
+/// Builds a cluster of three nodes whose processes only sleep.
 fn sleepers(directory: &TempDir) -> Cluster {
     let binary = stand_in(directory, "exec sleep 1000");
     Cluster::builder().binary(binary).build().unwrap()
@@ -104,7 +104,7 @@ async fn a_node_that_exits_right_after_resuming_counts_as_resumed() {
     let directory = TempDir::new().unwrap();
     let cluster = sleepers(&directory);
     let node = &cluster.nodes()[0];
-    // The end races with the first poll, and usually wins.
+    // The process's exit races with the first poll. Repeat, so that the exit wins at least once.
     for _ in 0..20 {
         node.spawn().unwrap();
         node.pause().await.unwrap();
@@ -182,7 +182,7 @@ fn the_local_cluster_keeps_its_size() {
     assert!(matches!(other, Err(ClusterError::OtherSize { present: 5, asked: 3, .. })));
 }
 
-/// Files for two nodes on ports of their own.
+/// Writes configuration files for two nodes with non-default ports.
 fn written(directory: &Path, client: u16) -> PathBuf {
     let configuration = directory.join("mine");
     fs::create_dir_all(&configuration).unwrap();

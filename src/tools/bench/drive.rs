@@ -17,12 +17,13 @@ use crate::{
 const PERIOD: Duration = Duration::from_secs(1);
 /// Operations that still run this long after the end count as failed.
 const GRACE: Duration = Duration::from_secs(10);
-/// More workers than this share histograms: each takes 100 kB, and there may be 100 000 workers.
+/// Maximum number of histograms. Further workers share them, because each takes 100 kB and there
+/// may be 100 000 workers.
 const HISTOGRAMS_MAX: usize = 64;
 
 /// Spawns the workers on this runtime, each with its number and a meter, and returns their
 /// measurements. A worker that still runs ten seconds after the end is dropped, and counts as one
-/// failure. At a fixed rate, so does each operation that hadn't begun.
+/// failure. At a fixed rate, each operation that was due but never began also counts as a failure.
 ///
 /// Calls `progress` when the measurement begins, then every second, and at the end.
 ///
@@ -59,7 +60,8 @@ where
         ended = ended.max(Instant::now());
     }
     let stuck = working.len() as u64;
-    // If no worker is still busy, the workers gave up early, so the rate wasn't too high.
+    // Missed operations count only if a worker is still busy. Otherwise the workers gave up early,
+    // and the rate wasn't the cause.
     let unfinished = Unfinished { stuck, left_out: if stuck > 0 { stage.left_out() } else { 0 } };
     working.shutdown().await;
     let mut latencies = histogram();
@@ -81,7 +83,7 @@ mod tests {
         Plan { clients, lasts: Duration::from_secs(4), warmup: Duration::from_secs(1), rate }
     }
 
-    /// Whether two figures agree to three digits.
+    /// Whether two numbers agree to three significant digits.
     fn about(figure: f64, expected: f64) -> bool {
         (figure - expected).abs() <= expected / 1000.0
     }
@@ -122,8 +124,8 @@ mod tests {
         let report = drive(&plan(1, Some(100.0)), stalling, |_| {}).await;
         assert_eq!(report.ops, 400, "as many as the rate asks for");
         assert!(report.max_ms > 999.0, "{report:?}");
-        // A hundred operations were to begin during the stall; a closed loop would have seen one
-        // slow one.
+        // A hundred operations were due during the stall, and all of them count as slow. A closed
+        // loop would have recorded only one slow operation.
         assert!(report.p90_ms > 500.0, "{report:?}");
         assert!(report.p50_ms < 5.0, "{report:?}");
     }

@@ -9,7 +9,7 @@ use crate::{
     report::{Progress, Report},
 };
 
-/// The numbers of one writer's writes. No two writers share a number.
+/// The sequence numbers for one writer's writes. No two writers share a number.
 pub type Numbers = StepBy<RangeFrom<u64>>;
 
 /// Like [`drive`], but runs these watchers and at least one writer. Each writer gets its index,

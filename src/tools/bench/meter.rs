@@ -13,7 +13,7 @@ use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// Latencies are kept in microseconds, with three digits.
+/// Creates a histogram for latencies in microseconds, with three significant digits.
 pub(crate) fn histogram() -> Histogram<u64> {
     match Histogram::new(3) {
         Ok(histogram) => histogram,
@@ -84,11 +84,11 @@ impl Meter {
     }
 
     /// Waits until the next operation is due, and returns the time from which its latency counts.
-    /// Returns `None` when the run is over. If it is cancelled at a fixed rate, that operation is
-    /// lost.
+    /// Returns `None` when the run is over. At a fixed rate, cancelling this future skips the
+    /// operation.
     ///
-    /// At a fixed rate, a late worker gets a past time at once. Tokio's timer wakes workers up to a
-    /// millisecond late, and the latencies include that.
+    /// At a fixed rate, a worker that is behind schedule returns at once, with a due time in the
+    /// past. Tokio's timer wakes workers up to a millisecond late, and the latencies include that.
     pub async fn next(&self) -> Option<Instant> {
         let stage = &self.stage;
         let Some(distance) = stage.distance else {

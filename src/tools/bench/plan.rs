@@ -7,9 +7,9 @@ use std::time::Duration;
 pub struct Plan {
     /// The number of workers.
     pub clients: usize,
-    /// The measured time.
+    /// The duration of the measurement.
     pub lasts: Duration,
-    /// The unmeasured time before it, with the same load.
+    /// The duration of the warm-up, which has the same load but isn't measured.
     pub warmup: Duration,
     /// Operations per second of all workers together, finite and above zero. `None` runs a closed
     /// loop.

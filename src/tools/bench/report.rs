@@ -14,7 +14,7 @@ pub struct Progress {
     pub at: Duration,
     /// Operations so far.
     pub done: u64,
-    /// Operations since the last report, at most a second ago.
+    /// Operations since the previous progress report, which was at most a second ago.
     pub since_last: u64,
     /// Failures so far.
     pub errors: u64,
@@ -26,7 +26,7 @@ pub struct Progress {
 pub struct Report {
     /// The number of workers.
     pub clients: usize,
-    /// The measured time.
+    /// The duration of the measurement.
     pub seconds: f64,
     /// The requested operations per second; `None` for a closed loop.
     pub rate: Option<f64>,

@@ -21,7 +21,8 @@ pub enum Workload {
     Lock,
     /// Take and release one contended lock; measures the wait.
     Handoff,
-    /// The same with half as many permits as clients.
+    /// Take and release a permit of a semaphore with half as many permits as clients; measures the
+    /// wait.
     Semaphore,
     /// Win one contended election, and resign; measures the wait.
     Elect,
@@ -42,7 +43,7 @@ impl Workload {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// Whether it reads keys, which must then be written first.
+    /// Whether the workload reads keys, which must then be written first.
     #[must_use]
     pub fn reads(self) -> bool {
         matches!(self, Self::Get | Self::StaleGet | Self::Mixed)
@@ -98,7 +99,8 @@ pub fn walk(client: usize) -> impl Iterator<Item = (bool, u64)> {
     (client as u64..).map(|step| (step % MIXED == 0, step.wrapping_mul(STRIDE)))
 }
 
-/// The start times of writes, by the number at the start of each value. Clones share them.
+/// The start times of recent writes, keyed by the sequence number in the first bytes of each value.
+/// Clones share the map.
 #[derive(Clone, Debug, Default)]
 pub struct Begun(Arc<Mutex<BTreeMap<u64, Instant>>>);
 
@@ -137,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_is_known_by_its_value() {
+    fn a_writes_start_time_is_found_by_its_value() {
         let (begun, now, mut value) = (Begun::default(), Instant::now(), vec![b'v'; 16]);
         begun.note(7, now, &mut value);
         assert_eq!(begun.of(&value), Some(now));

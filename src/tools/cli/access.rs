@@ -49,7 +49,8 @@ async fn switch_on(context: &Context, admin: Option<String>, password: &Password
     let (principal, is_admin) = match access.who_am_i().await {
         Ok(me) if me.enforced => return Ok(()),
         Ok(me) => (me.principal, me.admin),
-        // The kept token may be from a former cluster at this address. The login below replaces it.
+        // The saved token may be from a former cluster at this address. Ignore its rejection,
+        // because the login below replaces it.
         Err(ringfence_client::Error::Refused { reason, .. }) if reason == "UNIDENTIFIED" && admin.is_some() => {
             (String::new(), false)
         }
@@ -135,7 +136,8 @@ pub async fn user(context: &Context, command: UserCommand) -> Done {
     Ok(exit::DONE)
 }
 
-/// Changes a password. Admins don't need the current one. A user who gives it stays logged in.
+/// Changes a password. Admins don't need the current password. A user who enters it stays logged in
+/// afterwards.
 async fn change_password(
     context: &Context,
     name: &str,
@@ -346,7 +348,7 @@ pub async fn can(context: &Context, args: CanArgs) -> Done {
     Ok(if allowed { exit::DONE } else { exit::NO })
 }
 
-/// Reads the password from its file, standard input or a prompt. A new one is prompted for twice.
+/// Reads the password from its file, standard input or a prompt. With `new`, the prompt asks twice.
 pub fn read_password(args: &PasswordArgs, name: &str, new: bool) -> Result<String, Failure> {
     let file = args.password_file.as_deref();
     let password = read_secret(file, &format!("Password of {}", escape(name.as_bytes())))?;
@@ -367,7 +369,7 @@ fn read_secret(file: Option<&Path>, prompt: &str) -> Result<String, Failure> {
             ringfence_input::text(&bytes).map_err(|error| Failure::usage(format!("the password {error}")))?
         }
     };
-    // Editors end files with a line end.
+    // Strip the newline that editors add at the end of a file.
     match password.trim_end_matches(['\n', '\r']) {
         "" => Err(Failure::usage("no password was given").next("name a file with --password-file, or type it")),
         password => Ok(password.to_owned()),

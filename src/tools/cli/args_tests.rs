@@ -5,7 +5,7 @@ fn parse(line: &str) -> Result<Cli, clap::error::ErrorKind> {
 }
 
 #[test]
-fn the_tree_is_sound() {
+fn clap_accepts_the_command_definitions() {
     Cli::command().debug_assert();
 }
 
@@ -31,7 +31,7 @@ fn every_command_explains_itself_with_examples() {
 }
 
 #[test]
-fn options_may_stand_anywhere_before_the_command() {
+fn global_options_are_accepted_anywhere_before_the_child_command() {
     let cli = parse("ringfence --json lock run nightly --ttl 5s --endpoints a:1,b:2 --wait 1m30s -- sh -c --json")
         .expect("parses");
     assert!(cli.global.json);
@@ -62,7 +62,7 @@ fn a_negative_number_is_a_value() {
 }
 
 #[test]
-fn members_are_named_like_all_numbers() {
+fn member_ids_are_parsed_like_other_numbers() {
     for command in ["add --client a:1 --peer a:2", "promote", "remove", "transfer-leader"] {
         assert!(parse(&format!("ringfence cluster {command} \"4\"")).is_ok(), "{command}");
         let line = format!("ringfence cluster {command} node4");
@@ -72,7 +72,7 @@ fn members_are_named_like_all_numbers() {
 }
 
 #[test]
-fn what_contradicts_itself_is_refused() {
+fn conflicting_or_invalid_arguments_are_refused() {
     use clap::error::ErrorKind::{
         ArgumentConflict, InvalidSubcommand, InvalidValue, MissingRequiredArgument, UnknownArgument, ValueValidation,
     };

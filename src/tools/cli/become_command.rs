@@ -14,12 +14,12 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::owner;
 
-/// The first argument of the extra step. The second is the expected parent's process id, and the
-/// rest is the command. It is hidden from help and completions.
+/// The hidden subcommand for the re-execution. Its first argument is the expected parent's process
+/// id, and the rest is the command to exec.
 pub const VERB: &str = "__become";
 
-/// Execs the command if the arguments (without the program's name) ask for it. Returns `None` if
-/// they don't, and a failure if the command can't be executed.
+/// Execs the command if the arguments (without the program's name) begin with `VERB`. Returns
+/// `None` if they don't, and a failure if the exec fails.
 pub fn asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Failure> {
     if arguments.next()? != VERB {
         return None;
@@ -82,7 +82,8 @@ fn not_found(program: &OsStr) -> Failure {
 fn die_with(parent: u32) -> Result<(), Failure> {
     use nix::sys::{prctl, signal::Signal};
     prctl::set_pdeathsig(Signal::SIGKILL).map_err(|error| Failure::io("prctl", &error.into()))?;
-    // The parent may have died before the kernel was asked.
+    // The parent may have died before the parent-death signal was set, so check that it is still
+    // there.
     if std::os::unix::process::parent_id() != parent {
         return Err(Failure::new(exit::LOST, "PARENT_GONE", "ringfence was killed before the command started")
             .next("run it again; the command was not started"));
@@ -100,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_that_was_not_found_is_named_without_what_may_be_secret() {
+    fn a_missing_command_is_reported_without_its_arguments() {
         for (typed, expected) in [
             ("no-such-program", "`no-such-program`"),
             ("./job.sh --password=hunter2", "`./job.sh …`"),

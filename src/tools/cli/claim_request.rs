@@ -13,14 +13,14 @@ use crate::output::escape;
 use crate::owner::owner;
 use crate::signals::exit_code;
 
-/// The kind of thing that a command holds.
+/// What a command claims. It selects the words in messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Noun {
     /// A lock, or a set of locks.
     Lock,
     /// The leadership of an election.
     Leadership,
-    /// The lock of a run that is to succeed once.
+    /// The lock that `ringfence once` holds during its run.
     Run,
 }
 
@@ -43,11 +43,11 @@ pub struct Request<'a> {
     pub others: &'a [(String, LockMode)],
     pub value: &'a [u8],
     pub lease: LeaseArgs,
-    /// Zero tries once. `None` waits without end.
+    /// The maximum wait. Zero tries once, and `None` waits without a limit.
     pub wait: Option<Duration>,
     pub priority: Option<u16>,
     pub yield_after: Option<Duration>,
-    /// The purpose that the session's description shows.
+    /// The purpose to show in the session's owner description, such as the program's name.
     pub purpose: String,
 }
 
@@ -58,12 +58,12 @@ impl<'a> Request<'a> {
         Self { noun, name, mode, others: &[], value: b"", lease, wait, priority: None, yield_after: None, purpose }
     }
 
-    /// All names, in the order of the command line.
+    /// All lock names, in the order of the command line.
     pub fn names(&self) -> impl Iterator<Item = &'a str> {
         [self.name].into_iter().chain(self.others.iter().map(|(name, _)| name.as_str()))
     }
 
-    /// The client's lock, without a limit for the wait.
+    /// Builds the client library's lock request, without a limit for the wait.
     pub fn lock(&self, client: &Client) -> Lock {
         let mut lock = client.lock(self.name).mode(self.mode).value(self.value);
         for (name, mode) in self.others {
@@ -78,7 +78,7 @@ impl<'a> Request<'a> {
         lock.ttl(self.lease.ttl).owner(owner(&self.purpose))
     }
 
-    /// Names the claim in a message.
+    /// Describes the claim for messages, such as "the lock `deploy`".
     pub fn words(&self) -> String {
         let names: Vec<String> = self.names().map(|name| format!("`{}`", escape(name.as_bytes()))).collect();
         let kind = match self.noun {

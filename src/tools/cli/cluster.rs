@@ -1,4 +1,4 @@
-//! The members: status, members, add, promote, remove, transfer-leader.
+//! `ringfence cluster`: status, members, add, promote, remove, transfer-leader.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -40,8 +40,9 @@ pub async fn run(context: &Context, command: ClusterCommand) -> Done {
     Ok(exit::DONE)
 }
 
-/// Warns if a founder of the grown cluster could found a second cluster. The membership change is
-/// already done, so a failure to read the status is ignored.
+/// Warns if, now that the cluster has grown, a founding member that loses its disk could bootstrap
+/// a second cluster. The membership change is already done, so a failure to read the status is
+/// ignored.
 async fn warn_of_unsafe_founders(context: &Context) {
     let Ok(status) = context.impatient().cluster().status(false).await else { return };
     for member in &status.members {
@@ -151,13 +152,13 @@ fn is_quarantined(member: &MemberStatus) -> bool {
     member.alarms.iter().any(|alarm| alarm.kind == "quarantined")
 }
 
-/// Whether the member's state differs from the others'. Such a member answers no fresh read, so it
-/// never reports that it has caught up.
+/// Whether the member's state differs from the others'. Such a member serves no linearizable reads,
+/// so it never reports that it has caught up.
 fn differs(member: &MemberStatus) -> bool {
     is_quarantined(member) || member.alarms.iter().any(|alarm| alarm.kind == "differs")
 }
 
-/// The titles of [`member_row`].
+/// The column titles for [`member_row`].
 const STATUS_HEADER: &[&str] = &[
     "ID", "ROLE", "ADDRESS", "TERM", "APPLIED", "REVISION", "KEYS", "SESSIONS", "DISK", "VERSION", "UPTIME", "COMMIT",
 ];
@@ -228,7 +229,7 @@ fn trouble_lines(member: &MemberStatus, status: &ClusterStatus) -> String {
     lines.map(|line| format!("node {}: {}\n", member.member.id, escape(line.as_bytes()))).collect()
 }
 
-/// A notice if the members that answer differ in version or commit.
+/// Returns a notice if the reachable members differ in version or commit.
 fn versions_line(members: &[MemberStatus]) -> &'static str {
     let mut builds = members.iter().filter(|member| member.reachable).map(|member| (&member.version, &member.commit));
     let first = builds.next();
@@ -255,14 +256,16 @@ fn certificate_lines(member: &MemberStatus, now_wall_ms: u64) -> String {
     lines.collect()
 }
 
-/// Describes how full the state is, according to the leader, or else to any member that knows.
+/// Describes how full the state is, according to the leader, or else to any member that reports a
+/// limit.
 fn state_line(status: &ClusterStatus) -> Option<String> {
     let knowing = || status.members.iter().filter(|member| member.state_bytes_max > 0);
     let leader = knowing().find(|member| Some(member.member.id) == status.leader);
     let member = leader.or_else(|| knowing().next())?;
     let (taken, most) = (member.state_memory_bytes, member.state_bytes_max);
     let whose = member.state_bytes_max_of.map_or_else(String::new, |id| format!(", which node {id} bears"));
-    // Near the limit, a write's size decides whether it is refused.
+    // Report the state as full within 1/64 of the limit, because larger writes are already refused
+    // there.
     let full =
         if taken >= most - most / 64 { ": it is full, and takes no more keys until some are deleted" } else { "" };
     Some(format!("the state takes {} of memory, of at most {}{whose}{full}\n", size(taken), size(most)))
@@ -303,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_differing_member_is_not_said_to_recover() {
+    fn a_diverged_member_is_not_reported_as_recovering() {
         let (mut status, mut member, mut alarm) = (ClusterStatus::default(), MemberStatus::default(), Alarm::default());
         (alarm.kind, alarm.message) = ("quarantined".to_owned(), "move its directory".to_owned());
         (member.member.id, member.reachable, member.alarms) = (3, true, vec![alarm]);

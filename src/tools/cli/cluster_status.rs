@@ -2,7 +2,7 @@
 
 use ringfence_client::ClusterStatus;
 
-/// How many members answer.
+/// Formats how many members are reachable.
 pub fn reachable(status: &ClusterStatus) -> String {
     let reachable = status.members.iter().filter(|member| member.reachable).count();
     format!("{reachable} of {} members reachable", status.members.len())

@@ -18,17 +18,17 @@ use crate::tokens::Login;
 /// The result of a command: its exit code, or why it failed.
 pub type Done = Result<u8, Failure>;
 
-/// Timeout for the status request that explains why a cluster didn't answer. A member takes a
-/// second to ask the others.
+/// Timeout for auxiliary requests, such as the status request that explains a failure. A member may
+/// take a second to query the other members for that.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const NO_LEADER_STEP: &str = "bring a majority of the members back: `ringfence cluster status` shows which are missing; \
                               reads with --stale still work";
 
-/// The client, and where results go.
+/// The client, the output and the connection settings that a command works with.
 pub struct Context {
     /// The client. It connects on the first request.
     pub client: Client,
-    /// Where results go.
+    /// Prints results, as text or JSON.
     pub output: Output,
     /// The given endpoints with the scheme in use, to pass to child processes.
     pub endpoints: Endpoints,
@@ -42,7 +42,7 @@ pub struct Context {
     pub login: Login,
     /// The builder of `client`, for creating more clients.
     builder: ClientBuilder,
-    /// The cluster has answered before.
+    /// Whether the cluster has answered any request of this process.
     answered: AtomicBool,
 }
 
@@ -77,7 +77,8 @@ impl Context {
         self.answered.store(true, Ordering::Relaxed);
     }
 
-    /// Whether any member answers, or has before.
+    /// Whether the cluster has ever answered. If it hasn't yet, this sends a status request to find
+    /// out.
     pub async fn is_answered(&self) -> bool {
         if !self.answered.load(Ordering::Relaxed) && self.impatient().cluster().status(true).await.is_ok() {
             self.note_answer();
@@ -100,8 +101,8 @@ impl Context {
         self.client.with_deadline(self.timeout.min(STATUS_TIMEOUT))
     }
 
-    /// Returns a client whose reads have the requested freshness. Key reads set it in their own
-    /// options.
+    /// Returns a client whose reads have the requested freshness. Reads of keys don't use this, and
+    /// set the freshness in their own options.
     pub fn reading(&self, read: ReadArgs) -> Client {
         self.client.with_freshness(freshness(read))
     }
@@ -112,7 +113,8 @@ impl Context {
         if matches!(failure.reason.as_str(), "FORBIDDEN" | "UNIDENTIFIED") {
             return self.login.explain(failure, &self.endpoints.0, self.tls.cert.is_some());
         }
-        // Without mutual trust, another request would fail in the same way.
+        // Only an unavailable cluster needs explaining. After a TLS trust error, the status request
+        // would fail in the same way.
         if !matches!(failure.code, exit::UNAVAILABLE | exit::UNKNOWN) || failure.reason == "UNTRUSTED" {
             return failure;
         }
@@ -146,7 +148,7 @@ impl Context {
     }
 }
 
-/// Why the member that answered takes no part in its cluster.
+/// Why the member that answered isn't participating in its cluster, if it is waiting for something.
 fn own_wait(status: &ClusterStatus) -> Option<&str> {
     status.members.iter().find(|member| member.member.id == status.answered_by)?.waits_for.as_deref()
 }
@@ -157,7 +159,7 @@ fn has_majority(status: &ClusterStatus) -> bool {
     reachable.len() > missing.len()
 }
 
-/// How fresh a read was asked to be.
+/// Converts `--stale` and `--min-revision` to the client's freshness.
 pub fn freshness(read: ReadArgs) -> Freshness {
     match (read.stale, read.min_revision) {
         (_, Some(min_revision)) => Freshness::Stale { min_revision },
@@ -232,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_minimum_means_stale() {
+    fn min_revision_implies_a_stale_read() {
         let read = |stale, min_revision| freshness(ReadArgs { stale, min_revision });
         assert_eq!(read(false, None), Freshness::Linearizable);
         assert_eq!(read(true, None), Freshness::Stale { min_revision: 0 });

@@ -68,7 +68,7 @@ async fn proclaim(context: &Context, args: ProclaimArgs) -> Done {
         return Err(Failure::usage("the leader's session isn't specified")
             .next("give --session ID, which `ringfence lock show NAME` shows; inside `elect run` it isn't needed"));
     };
-    // The oldest claim of the session is the one that leads, if any does.
+    // Without a token, use the session's oldest claim. Only that claim can be the leader.
     let token = match token {
         Some(token) => token,
         None => lock::claims_of(context, &name, session).await?.first().map_or(0, |claim| claim.token),

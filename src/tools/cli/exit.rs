@@ -1,17 +1,17 @@
-//! Exit codes: what a script can tell apart without reading a message.
+//! Exit codes, which let scripts tell outcomes apart without parsing messages.
 
-/// Done; for `run` commands the command's own 0.
+/// Success. For `run` commands, the child command exited with 0.
 pub const DONE: u8 = 0;
 /// The cluster understood the request and refused it.
 pub const REFUSED: u8 = 1;
 /// The command line, or what was read from standard input, is wrong.
 pub const USAGE: u8 = 2;
-/// The answer is no: the key, session, member or leader asked for isn't there, a comparison doesn't
-/// hold, a backup is damaged.
+/// The answer is no: the requested key, session, member or leader doesn't exist, a comparison
+/// failed, or a backup is damaged.
 pub const NO: u8 = 3;
 /// No member answered in time, or the cluster has no leader.
 pub const UNAVAILABLE: u8 = 69;
-/// The cluster, or this program, did what it should never do.
+/// An internal error: a bug in the cluster or in this program.
 pub const INTERNAL: u8 = 70;
 /// A file, standard input or standard output failed.
 pub const IO: u8 = 71;
@@ -46,7 +46,7 @@ pub const TABLE: &[(&str, &str)] = &[
     ("other", "the exit code of the command after `--`"),
 ];
 
-/// The table as text.
+/// Formats the table of exit codes as text.
 pub fn help() -> String {
     TABLE.iter().fold("Exit codes:\n".to_owned(), |text, (code, meaning)| text + &format!("  {code:<6} {meaning}\n"))
 }

@@ -3,22 +3,22 @@
 
 use crate::exit;
 
-/// Why the program ends without having done what it was asked.
+/// An error that ends the program, with its exit code.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
-    /// One of [`crate::exit`].
+    /// The exit code, from [`crate::exit`].
     pub code: u8,
     /// A stable upper-case name, for `--json`.
     pub reason: String,
     /// The message, on one line.
     pub message: String,
-    /// The reader's next step.
+    /// A hint about what the user can do next.
     pub next: String,
 }
 
 impl Failure {
-    /// A failure with this exit code, stable name and message, and the next step that fits the
-    /// code.
+    /// Creates a failure with this exit code, stable name and message. It gets the default hint for
+    /// the exit code.
     pub fn new(code: u8, reason: &str, message: impl Into<String>) -> Self {
         Self { code, reason: reason.to_owned(), message: message.into(), next: usual_step(code).to_owned() }
     }
@@ -28,7 +28,7 @@ impl Failure {
         Self::new(exit::USAGE, "USAGE", message)
     }
 
-    /// The answer is no.
+    /// A negative answer, such as a missing key or a failed comparison.
     pub fn no(reason: &str, message: impl Into<String>) -> Self {
         Self::new(exit::NO, reason, message)
     }
@@ -44,7 +44,7 @@ impl Failure {
         self
     }
 
-    /// Whether the reader of standard output has gone. That isn't an error, so the program exits
+    /// Whether standard output was closed by its reader. That isn't an error, so the program exits
     /// silently.
     pub fn is_closed_output(&self) -> bool {
         self.reason == CLOSED_OUTPUT
@@ -59,7 +59,7 @@ impl Failure {
     }
 }
 
-/// The next step if only the exit code is known.
+/// The default hint for an exit code.
 fn usual_step(code: u8) -> &'static str {
     match code {
         exit::USAGE => "`ringfence help NOUN VERB` shows the usage, with examples",

@@ -16,12 +16,12 @@ use crate::failure::Failure;
 use crate::output::{Object, Table, escape};
 use crate::signals::{Signals, exit_code};
 
-/// Maximum size of a route file. It is well above a record's limit, whose check gives a better
-/// message.
+/// Maximum size of a route file. It is well above the limit for a stored route, so that an
+/// oversized route gets that check's clearer message.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const DRAIN_DEFAULT: Duration = Duration::from_secs(1);
 
-/// Serves, or runs a verb of `route`.
+/// Runs the gateway, or a `gateway route` subcommand.
 pub async fn run(context: &Context, args: GatewayArgs) -> Done {
     let Some(GatewayCommand::Route(command)) = args.command else { return serve(context, args).await };
     match command {

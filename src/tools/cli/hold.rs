@@ -20,13 +20,13 @@ use crate::signals::Signals;
 use crate::surroundings;
 use crate::waiting;
 
-/// How long before the end of its lease a command gets KILL, after `--max-hold`.
+/// After `--max-hold`, the command gets KILL at the latest this long before the lease expires.
 const KILL_MARGIN: Duration = Duration::from_millis(100);
 
 /// A claim that was granted, with a session of its own.
 pub struct Held {
     noun: Noun,
-    /// Names the claim in a message.
+    /// The claim's description for messages.
     words: String,
     session: Session,
     guard: LockGuard,
@@ -40,7 +40,7 @@ pub struct Held {
 /// Why the work under a claim must stop.
 pub enum End {
     Lost(Loss),
-    /// This candidate is next, and has a higher priority.
+    /// The given candidate is next in line and has a higher priority, so this leader must yield.
     Outranked(Box<Claim>),
 }
 
@@ -74,7 +74,8 @@ impl Held {
         &self.guard
     }
 
-    /// Runs a command until it exits or must stop. `variable` is the one for the claim's name.
+    /// Runs a command until it exits or must stop. `variable` is the environment variable that gets
+    /// the claim's name.
     pub async fn run(
         &self,
         context: &Context,
@@ -109,7 +110,7 @@ impl Held {
         let Some(after) = self.yield_after else { return pending().await };
         match self.guard.successor(after).await {
             Ok(successor) => return successor,
-            // The guard reports the loss itself.
+            // The lock was lost. `ended` learns that from `guard.lost()`, so don't report it here.
             Err(Error::NotHeld { .. } | Error::SessionLost { .. }) => {}
             Err(error) => output.warn(&format!("--yield-after has no effect during this term: {error}")),
         }
@@ -123,7 +124,7 @@ impl Held {
         sleep(self.session.remaining().saturating_sub(KILL_MARGIN)).await;
     }
 
-    /// The failure that reports an end.
+    /// Returns the failure that explains why the work had to stop.
     pub fn failure(&self, end: &End) -> Failure {
         let failure = |message| Failure::new(exit::LOST, self.noun.lost_reason(), format!("{} {message}", self.words));
         let why = match end {
@@ -169,7 +170,7 @@ impl Held {
     /// then ends with its session.
     ///
     /// # Errors
-    /// The claim was lost before.
+    /// If the claim was already lost, or `--max-hold` has passed.
     pub async fn give_up(self, output: Output) -> Result<(), Failure> {
         let overrun = self.overrun_after_exit();
         let Self { noun, words, session, guard, .. } = self;
@@ -201,8 +202,8 @@ impl Held {
 
 async fn release(guard: LockGuard, session: &Session) -> Result<(), Error> {
     let released = guard.release().await;
-    // A session outlives a forced release. If the release didn't reach the cluster, neither would
-    // the close.
+    // Close the session even after a forced release, which leaves it open. If the release didn't
+    // reach the cluster, don't try: the close would fail too.
     let closed = match &released {
         Ok(()) | Err(Error::NotHeld { .. }) => session.close().await,
         Err(_) => Ok(()),
@@ -222,14 +223,14 @@ pub fn cluster_variables(context: &Context) -> Vec<(&'static str, String)> {
 }
 
 /// Runs a command while, and only while, the claim is held. The exit code is the command's. A
-/// candidate that loses the leadership stands again, and the command is started anew when it leads.
+/// candidate that loses the leadership campaigns again, and restarts the command when it wins.
 pub async fn run_command(context: &Context, request: &Request<'_>, args: &RunArgs, variable: &'static str) -> Done {
     let mut signals = Signals::new()?;
     let mut lost = None;
     loop {
         let held = match (acquire(context, &mut signals, request).await, lost) {
-            // Report the lost leadership, which is more useful than the failure of the wait after
-            // it.
+            // If the new campaign fails, report the earlier loss of the leadership, which is the
+            // more useful error.
             (Err(failure), Some(lost)) if [exit::NOT_GRANTED, exit::UNAVAILABLE].contains(&failure.code) => {
                 return Err(lost);
             }

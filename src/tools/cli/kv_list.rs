@@ -97,7 +97,7 @@ fn row(kv: &KeyValue) -> Vec<String> {
     cells
 }
 
-/// Which keys are still to come.
+/// The keys that remain to be listed.
 enum Selection {
     Children(Vec<u8>),
     Prefix(Vec<u8>),

@@ -63,7 +63,7 @@ async fn keep_lock(context: &Context, request: &Request<'_>, keep: KeepArgs) -> 
     let mut signals = Signals::new()?;
     let held = hold::acquire(context, &mut signals, request).await?;
     if let Err(failure) = announce(context, request, &held, keep) {
-        // Nobody learnt the token, so nobody can use the lock.
+        // The token couldn't be printed, so nobody can use the lock. Release it.
         let _ = held.give_up(context.output).await;
         return Err(failure);
     }
@@ -79,7 +79,8 @@ async fn keep_lock(context: &Context, request: &Request<'_>, keep: KeepArgs) -> 
     };
     if let Some(end) = end {
         let failure = held.failure(&end);
-        // The work runs in another process, which gets the rest of the lease to stop.
+        // Don't release the lock: the protected work runs in another process, which needs the rest
+        // of the lease to stop.
         held.leave();
         return Err(failure);
     }
@@ -274,7 +275,7 @@ pub async fn release(context: &Context, args: ReleaseArgs) -> Done {
     Ok(exit::DONE)
 }
 
-/// The claims that a session has under a name, the oldest first; at least one.
+/// Returns a session's claims on a name, oldest first. Fails if there are none.
 pub async fn claims_of(context: &Context, name: &str, session: u64) -> Result<Vec<Claim>, Failure> {
     let queue = context.client.locks().describe(name, 0).await?;
     let all = queue.owners.into_iter().chain(queue.waiters);

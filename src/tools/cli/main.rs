@@ -158,7 +158,7 @@ async fn command(context: &Context, command: Command) -> Done {
         Command::Zookeeper(command) => zookeeper::run(context, command).await,
         Command::Import(command) => import::run(context, command).await,
         Command::Bench(args) => bench::run(context, args).await,
-        // These need no cluster and were done before.
+        // These commands need no cluster, and were handled before the client was created.
         Command::Completions { .. } | Command::ManPages { .. } | Command::ExitCodes | Command::Fence(_) => {
             Ok(exit::DONE)
         }
@@ -207,8 +207,8 @@ fn usage(error: &clap::Error) -> u8 {
     u8::try_from(error.exit_code()).unwrap_or(exit::USAGE)
 }
 
-/// Clap takes the `-1s` of `--wait -1s` for unknown flags; this names the option whose value it was
-/// meant to be.
+/// Returns an error message for a negative value such as `--wait -1s`. Clap would report `-1s` as
+/// an unknown flag, without naming the option.
 fn negative_value(arguments: &[String]) -> Option<String> {
     let begins_with_digit = |text: &str| text.starts_with(|first: char| first.is_ascii_digit() || first == '.');
     arguments.windows(2).find_map(|pair| match pair {
@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_negative_value_is_told_with_its_option() {
+    fn a_negative_value_is_reported_with_its_option() {
         let arguments = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
         let message = negative_value(&arguments("lock run x --wait -1s")).expect("there is one");
         assert!(message.contains("'-1s' for '--wait'"), "{message}");
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_complaint_about_the_command_line_fits_on_one_line() {
+    fn a_usage_error_fits_on_one_line() {
         let error = Cli::read(["ringfence", "elect", "run", "n"]).expect_err("incomplete");
         let line = one_line(&error.to_string());
         assert_eq!(line, "the following required arguments were not provided: --value <V> <CMD>...");

@@ -1,4 +1,4 @@
-//! The user's next step after an error of the client or a refusal of the cluster.
+//! Hints that tell the user what to do after a client error or a refusal of the cluster.
 
 use ringfence_client::Error;
 
@@ -6,7 +6,7 @@ const VERSIONS: &str = "compare `ringfence --version` with the versions in `ring
 const SESSIONS: &str = "`ringfence session list` shows the live sessions";
 const OWNERS: &str = "`ringfence lock show NAME` shows its owners and waiters";
 
-/// The next step after an error.
+/// Returns the hint for an error.
 pub fn next_step(error: &Error) -> &'static str {
     match error {
         Error::Unavailable { .. } => {
@@ -42,8 +42,7 @@ pub fn next_step(error: &Error) -> &'static str {
     }
 }
 
-/// The next step after a refusal, by the reason that the protocol lists; `None` for one that it
-/// doesn't.
+/// Returns the hint for a refusal's reason, or `None` if the reason is unknown.
 fn after_refusal(reason: &str) -> Option<&'static str> {
     Some(match reason {
         "ATTACHED_ELSEWHERE" | "PREDECESSOR_MISSING" => "open a session of your own",
@@ -109,7 +108,7 @@ fn after_refusal(reason: &str) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    /// The comments of the protocol, which list the reasons beside the calls.
+    /// The `.proto` files, whose comments list the refusal reasons of each call.
     const PROTOCOL: &[&str] = &[
         include_str!("../../../proto/ringfence/v1/access.proto"),
         include_str!("../../../proto/ringfence/v1/cluster.proto"),
@@ -119,8 +118,8 @@ mod tests {
         include_str!("../../../proto/ringfence/v1/session.proto"),
     ];
 
-    /// Reasons that the client words itself, as an error of another kind; names of gRPC's codes,
-    /// and of values.
+    /// Upper-case words in those files that need no hint: gRPC codes, enum values, and reasons that
+    /// the client converts to other errors.
     const NOT_REFUSALS: &[&str] = &[
         "ALREADY_EXISTS",
         "CLAIM_LOST",

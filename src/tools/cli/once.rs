@@ -27,8 +27,8 @@ pub async fn run(context: &Context, args: OnceArgs) -> Done {
     let request = Request::new(Noun::Run, &args.name, args.hold, program(&args.run.command));
     let Some((held, run)) = begin(context, &mut signals, &request, &args).await? else { return Ok(exit::DONE) };
     let ended = held.run(context, &args.run, surroundings::LOCK, &mut signals).await;
-    // Drain pending signals. A service manager signals the command too, which may exit before this
-    // program has seen its own signal.
+    // Drain pending signals. A service manager signals both this program and the command, and the
+    // command may exit before this program has handled its own signal.
     while signals.next().now_or_never().is_some() {}
     let code = match ended {
         Ok(Ended::Exited(exit::DONE)) if signals.asked_to_end() => Err(cut_short(&args)),
@@ -86,8 +86,8 @@ async fn begin(
                 let _ = held.give_up(context.output).await;
                 return finished_before(context, args, &run).map(|()| None);
             }
-            // This program was suspended, or cut off, before the command began: another caller may
-            // run it by now.
+            // The lock was lost before the command began, because this program was suspended or
+            // disconnected. Another caller may be running the command by now, so queue again.
             Err(Error::NotHeld { .. } | Error::SessionLost { .. } | Error::Unknown { .. }) => {}
             Err(error) => {
                 let _ = held.give_up(context.output).await;
@@ -97,7 +97,7 @@ async fn begin(
     }
 }
 
-/// Tells the cluster that the command has succeeded.
+/// Records in the cluster that the command has succeeded.
 async fn finish(context: &Context, signals: &mut Signals, args: &OnceArgs, held: Held, run: OnceRun) -> Done {
     let asked_to_end = async {
         let signal = signals.next_end().await;

@@ -37,8 +37,8 @@ pub fn forget(command: Pid) {
 pub fn collect() {
     let peek = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
     while let Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, ..)) = waitid(Id::All, peek) {
-        // An exited command hides later zombies only until `run` takes its status, which it does at
-        // once.
+        // Leave an exited command for `run` to reap. Until then it hides other zombies from
+        // `waitid`, but `run` reaps it at once.
         if commands().contains(&pid) || waitpid(pid, Some(WaitPidFlag::WNOHANG)).is_err() {
             return;
         }

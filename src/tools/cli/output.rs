@@ -12,14 +12,14 @@ use tabwriter::TabWriter;
 
 use crate::failure::Failure;
 
-/// Where results go, and in which form.
+/// Prints results, as text or as JSON.
 #[derive(Debug, Clone, Copy)]
 pub struct Output {
     json: bool,
 }
 
 impl Output {
-    /// With `json`, every result is one object on a line of its own.
+    /// Creates the output. With `json`, every result is one JSON object on a line.
     pub fn new(json: bool) -> Self {
         Self { json }
     }
@@ -85,7 +85,8 @@ impl Output {
         let _ = writeln!(std::io::stderr().lock(), "{text}");
     }
 
-    /// Prints a progress message on standard error, unless `--json` is set or it isn't a terminal.
+    /// Prints a progress message on standard error, unless `--json` is set or standard error isn't
+    /// a terminal.
     pub fn progress(self, message: &str) {
         if !self.json && std::io::stderr().is_terminal() {
             note(message);
@@ -127,11 +128,11 @@ pub async fn reader_gone() {
     let _ = receiver.await;
 }
 
-/// How rows of one kind look in a table.
+/// The layout of a table: its header, and how to format a row.
 pub struct Table<'a, T> {
     /// Column titles.
     pub header: &'a [&'a str],
-    /// The cells of one row, as many as titles.
+    /// Returns the cells of one row, one for each column.
     pub row: fn(&T) -> Vec<String>,
 }
 
@@ -139,8 +140,8 @@ fn note(message: &str) {
     let _ = writeln!(std::io::stderr().lock(), "{message}");
 }
 
-/// Lines of cells under a header (none if it is empty), in columns two spaces apart. Cells must not
-/// hold tabs or line ends; [`escape`] removes them.
+/// Formats rows as aligned columns, two spaces apart, under a header unless that is empty. Cells
+/// must not contain tabs or newlines; [`escape`] removes them.
 pub fn aligned(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let header = (!header.is_empty()).then(|| header.join("\t"));
     let text =
@@ -174,7 +175,7 @@ impl Object {
         self
     }
 
-    /// Sets `name` to a string if the bytes are UTF-8, else `name_base64`.
+    /// Sets the field `name` to a string if the bytes are UTF-8. Otherwise sets `name_base64`.
     pub fn bytes(self, name: &str, bytes: &[u8]) -> Self {
         match std::str::from_utf8(bytes) {
             Ok(text) => self.field(name, text),
@@ -205,18 +206,18 @@ pub fn session_hex(id: u64) -> String {
     format!("{id:016x}")
 }
 
-/// A session's id for JSON, null where there is none: a string, since numbers above 2^53 are cut by
-/// many readers.
+/// Formats a session id for JSON, or null for 0. It is a string, because many JSON parsers round
+/// numbers above 2^53.
 pub fn session_or_null(id: u64) -> Value {
     if id == 0 { Value::Null } else { Value::String(session_hex(id)) }
 }
 
-/// A session's id for a table, `-` where there is none.
+/// Formats a session id for a table, or `-` for 0.
 pub fn session_or_dash(id: u64) -> String {
     if id == 0 { "-".to_owned() } else { session_hex(id) }
 }
 
-/// The wall clock for people: `2026-01-31T12:00:00Z`, `-` for 0.
+/// Formats milliseconds since 1970 as `2026-01-31T12:00:00Z`, or `-` for 0.
 pub fn wall_time(ms: u64) -> String {
     if ms == 0 {
         return "-".to_owned();
@@ -229,12 +230,12 @@ pub fn wall_time(ms: u64) -> String {
     }
 }
 
-/// A duration in milliseconds for people: `1m 30s`.
+/// Formats milliseconds as a duration such as `1m 30s`.
 pub fn duration(ms: u64) -> String {
     humantime::format_duration(std::time::Duration::from_millis(ms)).to_string()
 }
 
-/// Bytes for people: `512B`, `1.5MiB`.
+/// Formats a number of bytes, such as `512B` or `1.5MiB`.
 pub fn size(bytes: u64) -> String {
     let mut value = bytes as f64;
     for unit in ["B", "KiB", "MiB", "GiB"] {
@@ -246,8 +247,8 @@ pub fn size(bytes: u64) -> String {
     format!("{value:.1}TiB")
 }
 
-/// Bytes for a terminal: printable text stays; control characters, backslashes and what isn't UTF-8
-/// are written as the escapes that `kv txn` reads inside quotes.
+/// Escapes bytes for a terminal. Control characters, backslashes and invalid UTF-8 become the
+/// escape sequences that `kv txn` accepts inside quotes.
 pub fn escape(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -277,13 +278,13 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_text_where_they_can_be() {
+    fn bytes_are_text_if_valid_utf8_and_otherwise_base64() {
         let object = Object::new().bytes("key", b"a\"b").bytes("value", &[0xff]).field("revision", 7);
         assert_eq!(object.to_line(), r#"{"key":"a\"b","value_base64":"/w==","revision":7}"#);
     }
 
     #[test]
-    fn columns_line_up_and_lines_end_clean() {
+    fn columns_are_aligned_without_trailing_spaces() {
         let rows = [vec!["a".to_owned(), "1".to_owned()], vec!["longer".to_owned(), String::new()]];
         assert_eq!(aligned(&["KEY", "REV"], rows.into_iter()), "KEY     REV\na       1\nlonger\n");
     }
@@ -295,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_read_well() {
+    fn sizes_are_formatted_with_units() {
         assert_eq!(size(0), "0B");
         assert_eq!(size(1023), "1023B");
         assert_eq!(size(1536 * 1024), "1.5MiB");
@@ -303,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_and_times_read_well() {
+    fn ids_and_times_are_formatted_for_people() {
         assert_eq!(session_hex(0x1f), "000000000000001f");
         assert_eq!(session_or_null(0), Value::Null);
         assert_eq!(session_or_dash(0), "-");

@@ -17,8 +17,8 @@ pub fn owner(purpose: &str) -> String {
     text.get(..end).unwrap_or_default().to_owned()
 }
 
-/// Returns the name of the program that a command starts. A first word that isn't a program's file
-/// isn't revealed, since it may be a quoted command line or a variable assignment.
+/// Returns the name of the program that a command starts. If the first word isn't an existing file,
+/// it is withheld: it may be a quoted command line or a variable assignment, with secrets.
 pub fn program(command: &[OsString]) -> String {
     let file = command.first().and_then(|word| file(word));
     let name = file.as_deref().and_then(Path::file_name);
@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_is_told_by_the_name_of_its_file_alone() {
+    fn a_program_is_described_only_by_its_file_name() {
         assert_eq!(program(&["sh".into(), "-c".into(), "hunter2".into()]), "sh");
         assert_eq!(program(&["/bin/sh".into()]), "sh");
         for typed in ["./job.sh --password=hunter2", "PASSWORD=hunter2", "/no/such/hunter2", "/", ""] {

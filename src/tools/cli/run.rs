@@ -28,8 +28,8 @@ const GROUP_POLL: Duration = Duration::from_millis(20);
 /// Interval for polling whether a shell has given this program the terminal. The system sends no
 /// notification.
 const TERMINAL_POLL: Duration = Duration::from_millis(200);
-/// Delay before resuming the command after this program was suspended, so that a loss or a signal
-/// from that time is seen first.
+/// Delay before resuming the command after this program was suspended, so that a lost lock or a
+/// signal that arrived meanwhile is handled first.
 const RESUME_DELAY: Duration = Duration::from_millis(10);
 
 /// How a command ended.
@@ -64,7 +64,8 @@ pub async fn run_with_deadline<L>(
     let mut terminal = Terminal::controlling();
     let mut children = signal(SignalKind::child()).map_err(|error| Failure::io("signals", &error))?;
     let mut lost = pin!(lost);
-    // This program may have been suspended since the claim was granted.
+    // Don't start the command if the claim is already lost. This program may have been suspended
+    // since the grant.
     if let Some(loss) = (&mut lost).now_or_never() {
         return Ok((Ended::Lost(loss), false));
     }
@@ -183,7 +184,7 @@ fn code(status: std::io::Result<Option<ExitStatus>>) -> Result<u8, Failure> {
     })
 }
 
-/// A process group, named by its first process.
+/// A process group, identified by its leader's process id.
 struct Group(Pid);
 
 impl Drop for Group {

@@ -16,9 +16,10 @@ use crate::run::{self, Ended};
 use crate::signals::{Signals, exit_code};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A starting command is checked more often, so that it gets calls soon.
+/// Interval between readiness checks while the command starts. It is short, so that the instance
+/// gets calls soon.
 const STARTING_INTERVAL: Duration = Duration::from_millis(100);
-/// A command that isn't ready by then gets a warning.
+/// The CLI prints a warning if the command isn't ready after this long.
 const STARTING_TIME: Duration = Duration::from_secs(5);
 
 /// Runs a `service` subcommand.
@@ -36,7 +37,8 @@ async fn run_registered(context: &Context, args: ServiceRunArgs) -> Done {
     let (mut signals, mut forwarded) = (Signals::new()?, Signals::new()?.delay_end(args.drain));
     let service = Service::new(&context.client, &args.name, &args.address).ttl(args.ttl.ttl);
     let registration = args.zone.iter().fold(service, Service::zone).register();
-    // A refusal stops the start, but an outage doesn't: callers may still know this address.
+    // Don't start the command if the cluster refuses the registration. Do start it during an
+    // outage, because callers may still have this address cached.
     tokio::select! {
         biased;
         signal = signals.next_end() => return Ok(exit_code(signal as i32)),

@@ -1,4 +1,4 @@
-//! The JSON shape of what several commands print. docs/cli.md lists the fields; they are never
+//! The JSON objects that several commands print. docs/cli.md lists their fields, which are never
 //! renamed.
 
 use ringfence_client::{Claim, DeleteResult, KeyValue, LockMode, OpResult, PutResult, RangeResult, TxnResult};
@@ -24,7 +24,7 @@ pub fn key_fields(object: Object, kv: &KeyValue) -> Object {
         .field("claim", kv.claim)
 }
 
-/// The version before, null if there was none.
+/// A key's previous version, or null if there was none.
 pub fn prev(prev: Option<&KeyValue>) -> Value {
     prev.map_or(Value::Null, |kv| key(kv).into())
 }
@@ -62,13 +62,13 @@ pub fn mode(mode: LockMode) -> &'static str {
     }
 }
 
-/// Answer to a put.
+/// The result of a put.
 pub fn put(result: &PutResult, with_prev: bool) -> Object {
     let object = Object::new().bytes("key", &result.key).field("revision", result.revision);
     if with_prev { object.field("prev", prev(result.prev.as_ref())) } else { object }
 }
 
-/// Answer to a deletion.
+/// The result of a deletion.
 pub fn delete(result: &DeleteResult, with_prev: bool) -> Object {
     let object = Object::new().field("deleted", result.deleted).field("revision", result.revision);
     if with_prev { object.list("prev", result.prev.iter().map(key)) } else { object }
@@ -78,7 +78,7 @@ fn range(result: &RangeResult) -> Object {
     Object::new().list("kvs", result.kvs.iter().map(key)).field("count", result.count).field("more", result.more)
 }
 
-/// Answer to a transaction.
+/// The result of a transaction.
 pub fn txn(result: &TxnResult) -> Object {
     let results = result.results.iter().map(|result| match result {
         OpResult::Put(result) => Object::new().field("put", put(result, true)),
@@ -90,12 +90,13 @@ pub fn txn(result: &TxnResult) -> Object {
     Object::new().field("succeeded", result.succeeded).field("revision", result.revision).list("results", results)
 }
 
-/// The titles of [`key_row`].
+/// The column titles for [`key_row`].
 pub const KEY_HEADER: &[&str] = &["KEY", "REVISION", "VERSION", "SESSION", "VALUE"];
 
 /// A key as a row of a table.
 pub fn key_row(kv: &KeyValue) -> Vec<String> {
-    // A child that only has deeper keys is no key itself, and has no numbers.
+    // With `--children`, an entry may be only the prefix of deeper keys. It has no revision or
+    // version, so print `-`.
     let number = |number: u64| {
         if kv.version == 0 { "-".to_owned() } else { number.to_string() }
     };

@@ -20,17 +20,17 @@ pub fn unblock() {
     let _ = SigSet::all().thread_unblock();
 }
 
-/// Whether a signal asks a program to end. The others are messages.
+/// Whether a signal asks a program to terminate. USR1 and USR2 don't.
 pub fn asks_to_end(signal: Signal) -> bool {
     !matches!(signal, Signal::SIGUSR1 | Signal::SIGUSR2)
 }
 
-/// Signals caught from its creation on.
+/// Catches signals from the moment it is created.
 pub struct Signals {
     streams: Vec<(Signal, unix::Signal)>,
     asked_to_end: bool,
     end_delay: Option<Duration>,
-    /// The signal that is held back, and until when.
+    /// The termination signal that is being delayed, and when to deliver it.
     delayed: Option<(Signal, Instant)>,
 }
 
@@ -52,7 +52,7 @@ impl Signals {
         Ok(Self { streams, asked_to_end: false, end_delay: None, delayed: None })
     }
 
-    /// Holds the first request to end back for this long. Later signals pass at once.
+    /// Delays the first termination signal by this long. Later signals are delivered at once.
     pub fn delay_end(mut self, delay: Duration) -> Self {
         self.end_delay = Some(delay);
         self
@@ -84,7 +84,8 @@ impl Signals {
             Poll::Pending
         })
         .await;
-        // SIGHUP doesn't count, because many programs reload their settings on it.
+        // SIGHUP doesn't count as a request to terminate, because many programs reload their
+        // settings on it.
         self.asked_to_end |= asks_to_end(signal) && signal != Signal::SIGHUP;
         signal
     }
@@ -106,7 +107,7 @@ impl Signals {
 }
 
 /// Resolves with an exit code if this program is PID 1 of a container and gets a termination
-/// signal. Signals without a handler end any other process, but never reach PID 1.
+/// signal. PID 1 needs this, because the kernel doesn't deliver signals to it that have no handler.
 pub async fn end_first_process() -> u8 {
     if std::process::id() == 1
         && let Ok(mut signals) = Signals::new()
@@ -116,13 +117,13 @@ pub async fn end_first_process() -> u8 {
     std::future::pending().await
 }
 
-/// The exit code of something that a signal ended.
+/// The exit code for a process that this signal terminated: 128 plus its number.
 pub fn exit_code(signal: i32) -> u8 {
     u8::try_from(signal).ok().and_then(|signal| exit::SIGNALLED.checked_add(signal)).unwrap_or(u8::MAX)
 }
 
-/// Signals that were ignored when this program started, as a bit mask; none where the system
-/// doesn't tell.
+/// Returns the signals that were ignored when this program started, as a bit mask. It is 0 if
+/// `/proc` isn't available.
 fn ignored() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

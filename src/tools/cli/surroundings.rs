@@ -17,10 +17,11 @@ pub const ELECTION: &str = "RINGFENCE_ELECTION";
 const TOKEN: &str = "RINGFENCE_TOKEN";
 const TOKENS: &str = "RINGFENCE_TOKENS";
 const SESSION: &str = "RINGFENCE_SESSION";
-/// Every claim around a command, the innermost last, as JSON.
+/// The variable that lists, as JSON, the claims of all enclosing `run` commands, the innermost
+/// last.
 const CLAIMS: &str = "RINGFENCE_CLAIMS";
 
-/// A claim that is held around a command.
+/// A claim that an enclosing `run` command holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Surrounding {
     name: String,
@@ -28,13 +29,14 @@ struct Surrounding {
     token: u64,
 }
 
-/// The variables for the command of a `run`. `variable` is the one for the name.
+/// Returns the environment variables for the child command of a `run`. `variable` is the variable
+/// that gets the claim's name.
 pub fn variables(variable: &'static str, name: &str, session: u64, token: u64) -> Vec<(&'static str, String)> {
     set_variables(variable, session, &[(name.to_owned(), token)])
 }
 
-/// As [`variables`], for the names and tokens of a lock set. The single variables describe its
-/// first lock.
+/// Like [`variables`], but for the names and tokens of a lock set. The variables that hold a single
+/// name or token describe the set's first lock.
 pub fn set_variables(variable: &'static str, session: u64, set: &[(String, u64)]) -> Vec<(&'static str, String)> {
     let session = session_hex(session);
     let mut claims = outer(&|name| std::env::var(name).ok());
@@ -60,8 +62,8 @@ fn outer(environment: Environment<'_>) -> Vec<Surrounding> {
     environment(CLAIMS).and_then(|claims| serde_json::from_str(&claims).ok()).unwrap_or_default()
 }
 
-/// Completes the session and the token of the claim to `name`. A missing one is taken from the
-/// environment, if that describes the same claim.
+/// Fills in a missing session or token of the claim to `name` from the environment, if the
+/// environment describes the same claim.
 pub fn complete(name: &str, session: Option<u64>, token: Option<u64>) -> Result<SessionAndToken, Failure> {
     complete_from(&|name| std::env::var(name).ok(), name, session, token)
 }
@@ -77,7 +79,7 @@ fn complete_from(
     }
     let around = around(environment, name)?;
     let same_session = around.iter().filter(|(known, _)| session.is_none() || known.is_none() || *known == session);
-    // One name may be claimed twice, with permits: then the token tells which claim it is.
+    // A session may hold several permits of one semaphore. The token then selects the claim.
     let mut candidates = same_session.rev();
     let first = candidates.clone().next();
     let found = candidates.find(|(_, known)| token.is_some() && *known == token).or(first);
@@ -85,7 +87,7 @@ fn complete_from(
     Ok((session.or(known_session), token.or(known_token)))
 }
 
-/// Session and token of the claims to `name` around this command, the innermost last.
+/// Returns the session and token of each enclosing claim to `name`, the innermost last.
 fn around(environment: Environment<'_>, name: &str) -> Result<Vec<SessionAndToken>, Failure> {
     let variable = |name: &str| environment(name).filter(|text| !bare(text).is_empty());
     let read = |name: &str, parse: fn(&str) -> Result<u64, String>| {
@@ -96,7 +98,8 @@ fn around(environment: Environment<'_>, name: &str) -> Result<Vec<SessionAndToke
     let session_and_token = |claim: &Surrounding| (session_id(&claim.session).ok(), Some(claim.token));
     let mut around: Vec<_> = claims.iter().filter(|claim| claim.name == name).map(session_and_token).collect();
     let names: Vec<_> = [LOCK, ELECTION].into_iter().filter_map(variable).collect();
-    // Variables that were set by hand apply if they name no claim, or this one.
+    // The user may set the session and token variables by hand. They apply if no variable names a
+    // lock or an election, or if one names this claim.
     if names.is_empty() || names.iter().any(|known| known == name) {
         let innermost = (read(SESSION, session_id)?, read(TOKEN, any_number)?);
         if claims.last().is_none_or(|last| session_and_token(last) != innermost) {
@@ -119,7 +122,7 @@ mod tests {
     const NONE: SessionAndToken = (None, None);
 
     #[test]
-    fn variables_count_for_the_name_that_they_were_set_for() {
+    fn variables_apply_only_to_their_own_name() {
         let outer = [(LOCK, "outer"), (SESSION, "a"), (TOKEN, "7")];
         assert_eq!(found(&outer, "outer", NONE), (Some(10), Some(7)));
         assert_eq!(found(&outer, "inner", NONE), NONE);
@@ -128,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn options_win_and_what_is_combined_belongs_together() {
+    fn options_override_variables_and_claims_are_never_mixed() {
         let outer = [(LOCK, "outer"), (SESSION, "a"), (TOKEN, "7")];
         assert_eq!(found(&outer, "outer", (Some(10), None)), (Some(10), Some(7)));
         assert_eq!(found(&outer, "outer", (Some(11), None)), (Some(11), None), "another session's token is unknown");
@@ -150,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_set_by_hand_count_for_any_name() {
+    fn variables_set_by_hand_apply_to_any_name() {
         assert_eq!(found(&[(SESSION, "a")], "l", NONE), (Some(10), None));
         assert_eq!(found(&[(SESSION, "\"a\""), (TOKEN, "")], "l", (None, Some(7))), (Some(10), Some(7)));
         assert_eq!(found(&[(TOKEN, "7")], "l", (Some(10), None)), (Some(10), Some(7)));

@@ -1,9 +1,9 @@
-//! The terminal, lent to the command of a `run`.
+//! Lends the terminal to the child command of a `run`.
 //!
-//! The command has a process group of its own, so that all of it can be ended. A terminal lets only
-//! one group read from it and sends Ctrl-C and Ctrl-Z only to that one: so that
-//! `ringfence lock run NAME -- bash` works, the command's group gets it whenever this program has
-//! it, and it is taken back afterwards.
+//! The command has its own process group, so that all its processes can be stopped together. But
+//! only the foreground group can read from a terminal, and only it gets Ctrl-C and Ctrl-Z. So this
+//! program makes the command's group the foreground group whenever it is in the foreground itself,
+//! and takes the terminal back afterwards. That makes `ringfence lock run NAME -- bash` work.
 
 use std::fs::File;
 
@@ -11,11 +11,12 @@ use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::{Pid, getpgrp, tcgetpgrp, tcsetpgrp};
 
-/// The terminal that controls this program's processes.
+/// This program's controlling terminal.
 pub struct Terminal {
     terminal: File,
     own: Pid,
-    /// The command reads from it, or tried to.
+    /// Whether the command's standard input is the terminal, or the command has tried to use the
+    /// terminal.
     wanted: bool,
     lent: bool,
 }
@@ -33,7 +34,7 @@ pub enum Stop {
 }
 
 impl Terminal {
-    /// The terminal, if there is one.
+    /// Opens the controlling terminal, if there is one.
     pub fn controlling() -> Option<Self> {
         let terminal = File::open("/dev/tty").ok()?;
         // `tcgetpgrp` succeeds only if standard input is the controlling terminal.
@@ -51,7 +52,7 @@ impl Terminal {
     /// wait for it.
     pub fn offer(&mut self, command: Pid) {
         if self.wanted && tcgetpgrp(&self.terminal) == Ok(self.own) {
-            // Without a terminal the command still runs, it only can't read from it.
+            // If this fails, the command still runs, but can't read from the terminal.
             self.lent = tcsetpgrp(&self.terminal, command).is_ok();
             let _ = killpg(command, Signal::SIGCONT);
         }
@@ -73,8 +74,8 @@ impl Terminal {
 
     /// If the command was stopped while it had the terminal (Ctrl-Z), stops this program too, so
     /// that the shell regains control. Returns when the shell resumes it. The session isn't renewed
-    /// meanwhile, so the lock is lost after the TTL. The caller must check for that before it
-    /// resumes the command.
+    /// meanwhile, so the lock is lost after the TTL. The caller must check for a lost lock before
+    /// it resumes the command.
     pub fn follow_stop(&mut self, command: Pid) -> Stop {
         let stopped = waitid(Id::Pid(command), WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG);
         let Ok(WaitStatus::Stopped(_, signal)) = stopped else {

@@ -1,4 +1,4 @@
-//! Stores the tokens from `ringfence login`. Each named member has its own file, so that no token
+//! Stores the tokens from `ringfence login`. Each endpoint has its own token file, so that no token
 //! is sent to another cluster.
 
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -32,8 +32,8 @@ pub struct Token {
 }
 
 impl Token {
-    /// Reads a token of this cluster or a JSON web token; `None` for any other, and for those
-    /// without an end.
+    /// Parses a Ringfence token or a JWT. Returns `None` for any other format, and for a token
+    /// without an expiry.
     pub fn read(token: &str) -> Option<Self> {
         let mut parts = token.trim().split('.');
         let first = parts.next()?;
@@ -89,7 +89,7 @@ impl Login {
                 return failure;
             }
             let members: Vec<String> = endpoints.iter().map(|endpoint| name(endpoint)).collect();
-            // This message names the refused user more clearly.
+            // Drop the subject of the cluster's message, and say instead that nobody is logged in.
             let refused = failure.message.split_once(" may not ").map_or(&*failure.message, |(_, what)| what);
             let message = format!(
                 "nobody is logged in for {}, and without a login you may not {refused}; {}",
@@ -133,14 +133,14 @@ fn looked_in() -> String {
     format!("{place} has tokens for {} alone", others.join(", "))
 }
 
-/// Keeps a token for these members. Only this user can read it.
+/// Saves a token for these endpoints, in files that only this user can read.
 pub fn keep(endpoints: &[String], token: &str) -> io::Result<()> {
     let directory = directory().ok_or_else(|| io::Error::other("there is no HOME to save the token in"))?;
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
     endpoints.iter().try_for_each(|endpoint| write(&directory.join(name(endpoint)), token))
 }
 
-/// Writes a token into a file that only this user can read, in one step.
+/// Atomically writes a token to a file that only this user can read.
 pub fn write(file: &Path, token: &str) -> io::Result<()> {
     let mut new = file.as_os_str().to_owned();
     new.push(".new");
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_says_whose_it_is_and_until_when() {
+    fn a_token_reveals_its_user_and_expiry() {
         let said = [&1_800_000_000_u64.to_be_bytes()[..], b"web"].concat();
         let own = format!("rf.{}.c2lnbmVk\n", URL_SAFE_NO_PAD.encode(said));
         let jwt = format!("e30.{}.c2lnbmVk", URL_SAFE_NO_PAD.encode(r#"{"sub":"web","exp":1800000000}"#));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_written_for_its_user_alone() {
+    fn a_token_file_is_readable_only_by_its_owner() {
         let place = tempfile::tempdir().expect("a directory");
         let file = place.path().join(name("http://127.0.0.1:7601"));
         fs::write(&file, "old").expect("writes");

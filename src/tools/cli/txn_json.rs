@@ -29,7 +29,7 @@ use crate::values;
 /// Why a JSON transaction can't be read.
 #[derive(Debug, thiserror::Error)]
 pub enum JsonError {
-    /// Not JSON, or not of this form.
+    /// The input isn't JSON, or doesn't have a transaction's structure.
     #[error("the transaction is not acceptable JSON: {error}{hint}")]
     Form {
         /// The parser's error, with its position.
@@ -40,8 +40,8 @@ pub enum JsonError {
     /// The input is empty, as after a failed export.
     #[error("the transaction is empty; {{}} is one that does nothing")]
     Empty,
-    /// A field is missing, given twice in two forms, or doesn't fit the others: in which list and
-    /// entry, such as `if[0]`, and what is wrong.
+    /// A field is missing, is given in two forms, or conflicts with another. The message names the
+    /// entry, such as `if[0]`, and the cause.
     #[error("{0}")]
     Field(String),
 }
@@ -144,7 +144,7 @@ impl<'de> Deserialize<'de> for Number {
     }
 }
 
-/// A session id, either as printed text or as gRPC's number. 0 means no session.
+/// A session id, either as the text that the CLI prints or as a number. 0 means no session.
 #[derive(Clone, Copy)]
 struct Session(u64);
 
@@ -391,8 +391,7 @@ fn bytes(name: &str, text: Option<String>, base64: Option<String>) -> Result<Opt
     }
 }
 
-/// Decodes base64 as programs write it: in lines, with the letters for URLs, with or without `=` at
-/// the end.
+/// Decodes base64 leniently: it accepts line breaks, the URL-safe alphabet and missing padding.
 pub fn decode(coded: &[u8]) -> Result<Vec<u8>, DecodeError> {
     const PADDED_OR_NOT: GeneralPurposeConfig =
         GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
@@ -431,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_may_stand_in_another() {
+    fn transactions_can_be_nested() {
         let read = txn(r#"{"then": [{"txn": {
             "if": [{"prefix": "jobs/", "version": 0}],
             "then": [{"put": {"key": "idle", "keep_value": true}}, {"list": {"prefix": "", "sort": "mod", "reverse": true}}]
@@ -476,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_json_says_what_it_looks_like() {
+    fn invalid_json_gets_a_hint_about_the_cause() {
         let wrong = |text: &str| txn(text).expect_err(text).to_string();
         assert!(wrong(" \n").starts_with("the transaction is empty"));
         assert!(wrong("```json\n{}\n```").contains("fence"));

@@ -25,7 +25,7 @@ pub enum SyntaxError {
     /// A quote that is never closed.
     #[error("the quote opened at column {0} is not closed")]
     OpenQuote(usize),
-    /// An escape that means nothing.
+    /// An unknown escape sequence.
     #[error("unknown escape at column {0}; \\n \\t \\r \\0 \\\" \\' \\\\ \\xNN \\u{{N}} are known")]
     Escape(usize),
     /// Text right after a closing quote.
@@ -39,68 +39,68 @@ pub enum SyntaxError {
     Brackets {
         /// The function.
         function: String,
-        /// Key, or name of a lock.
+        /// What belongs in the brackets: a key, or a lock's name.
         what: &'static str,
     },
     /// A relation is missing or unknown.
     #[error("after `{0}(…)` one of = != < > is expected")]
     Relation(String),
-    /// `holds` only knows equality.
+    /// `holds` was used with a relation other than `=`.
     #[error("holds(…) takes = only: the token owns the lock, or it doesn't")]
     HoldsRelation,
     /// `exists` and `absent` take no operand.
     #[error("`{0}(…)` stands alone, without a relation")]
     StandsAlone(String),
-    /// The operand is no number.
+    /// The operand isn't a number.
     #[error("`{0}` is not a number from 0 to 18446744073709551615")]
     Number(String),
     /// A list's sort order is unknown.
     #[error("{0}")]
     Order(String),
-    /// The operand is no session's id.
+    /// The operand isn't a session id.
     #[error("`{id}`: {why}")]
     Session {
-        /// What was given.
+        /// The operand as it was given.
         id: String,
-        /// What is wrong with it.
+        /// Why the operand is invalid.
         why: String,
     },
     /// No such operation.
     #[error("`{0}` is no operation; put, get, list and delete are")]
     Operation(String),
-    /// A word is missing.
+    /// An operation lacks an argument.
     #[error("`{operation}` wants {wants}")]
     Missing {
         /// The operation.
         operation: &'static str,
-        /// What comes after it.
+        /// The arguments that the operation needs.
         wants: &'static str,
     },
-    /// A word that the operation doesn't know.
+    /// An option that the operation doesn't accept.
     #[error("`{operation}` doesn't know `{word}`; it takes {takes}")]
     Option {
         /// The operation.
         operation: &'static str,
-        /// The word.
+        /// The unknown option.
         word: String,
-        /// The words that the operation accepts.
+        /// The options that the operation accepts.
         takes: &'static str,
     },
 }
 
-/// Which argument was wrong, for the message.
+/// A syntax error, with the argument that contains it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{flag} '{text}': {error}")]
 pub struct ArgumentError {
     /// `--if`, `--then` or `--else`.
     pub flag: &'static str,
-    /// What was given.
+    /// The argument as it was given.
     pub text: String,
-    /// What is wrong with it.
+    /// The syntax error.
     pub error: SyntaxError,
 }
 
-/// Reads the three lists of arguments.
+/// Builds a transaction from the arguments of `--if`, `--then` and `--else`.
 pub fn txn(compare: &[String], then: &[String], otherwise: &[String]) -> Result<Txn, ArgumentError> {
     let named = |flag, text: &String| {
         let text = text.clone();
@@ -132,7 +132,7 @@ pub enum Relation {
     Greater,
 }
 
-/// Compares a number of a key.
+/// Builds a comparison of a key's version, revision or session.
 pub fn number(left: CompareNumber, relation: Relation, right: u64) -> Compare {
     match relation {
         Relation::Equal => left.equals(right),
@@ -142,7 +142,7 @@ pub fn number(left: CompareNumber, relation: Relation, right: u64) -> Compare {
     }
 }
 
-/// Compares the value of a key.
+/// Builds a comparison of a key's value.
 pub fn value(key: &[u8], relation: Relation, right: &[u8]) -> Compare {
     let left = Compare::value(key);
     match relation {
@@ -168,7 +168,8 @@ pub fn comparison(text: &str) -> Result<Compare, SyntaxError> {
     single(text, text, false)
 }
 
-/// Reads a comparison of one key, which begins at `rest` of `text`. A prefix may be empty.
+/// Parses a comparison without its `every`. `rest` is the unparsed tail of `text`. With `prefix`,
+/// the key is a prefix, and may be empty.
 fn single(text: &str, rest: &str, prefix: bool) -> Result<Compare, SyntaxError> {
     let (function, rest) = rest.split_once('(').map_or((rest, None), |(name, rest)| (name.trim(), Some(rest)));
     let what = match function {
@@ -310,7 +311,7 @@ fn session_id(bytes: &[u8]) -> Result<u64, SyntaxError> {
     values::session_id(&id).map_err(|why| SyntaxError::Session { id, why })
 }
 
-/// Splits a text into words; quotes hold blanks together.
+/// Splits a text into words at whitespace, except inside quotes.
 pub fn words(text: &str) -> Result<Vec<Vec<u8>>, SyntaxError> {
     let mut reader = Reader::new(text, text);
     let mut words = Vec::new();
@@ -364,8 +365,8 @@ impl<'a> Reader<'a> {
         Some(next)
     }
 
-    /// A bare or quoted word up to the closing bracket, which is taken too; `None` if there is no
-    /// such bracket.
+    /// Reads a bare or quoted word, and consumes the closing bracket after it. Returns `None` if
+    /// that bracket is missing.
     fn until_bracket(&mut self) -> Result<Option<Vec<u8>>, SyntaxError> {
         self.blanks();
         if self.rest.starts_with(['"', '\'']) {
@@ -390,11 +391,12 @@ impl<'a> Reader<'a> {
         ];
         let (sign, relation) = known.into_iter().find(|(sign, _)| self.rest.starts_with(sign))?;
         self.take(sign.len());
-        // `<=` and `>=` are no relations; without this they would compare with "=5".
+        // Refuse `<=` and `>=`, which aren't supported. Otherwise `<=5` would be read as `<` with
+        // the operand "=5".
         (!(matches!(relation, Relation::Less | Relation::Greater) && self.rest.starts_with('='))).then_some(relation)
     }
 
-    /// The operand: quoted, or everything to the end.
+    /// Reads the operand: a quoted word, or else the rest of the text.
     fn operand(&mut self) -> Result<Vec<u8>, SyntaxError> {
         if !self.rest.starts_with(['"', '\'']) {
             return Ok(self.take(self.rest.len()).as_bytes().to_vec());

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn comparisons_name_what_they_look_at() {
+fn each_kind_of_comparison_is_parsed() {
     let cases = [
         ("version(k)=0", Compare::version("k").equals(0)),
         (" version( a/b ) > 3 ", Compare::version("a/b").greater_than(3)),
@@ -26,7 +26,7 @@ fn comparisons_name_what_they_look_at() {
 }
 
 #[test]
-fn comparisons_that_mean_nothing_say_why() {
+fn invalid_comparisons_report_the_cause() {
     let brackets = |function: &str, what| SyntaxError::Brackets { function: function.to_owned(), what };
     let cases = [
         ("", SyntaxError::Empty),
@@ -54,7 +54,7 @@ fn comparisons_that_mean_nothing_say_why() {
 }
 
 #[test]
-fn operations_take_their_words() {
+fn operations_are_parsed_with_their_options() {
     let cases = [
         ("put k v", Op::put("k", "v")),
         ("put k ''", Op::put("k", "")),
@@ -79,7 +79,7 @@ fn operations_take_their_words() {
 }
 
 #[test]
-fn operations_that_mean_nothing_say_why() {
+fn invalid_operations_report_the_cause() {
     let wrong = |text: &str| operation(text).expect_err(text);
     assert_eq!(wrong("  "), SyntaxError::Empty);
     assert_eq!(wrong("drop k"), SyntaxError::Operation("drop".to_owned()));
@@ -99,7 +99,7 @@ fn operations_that_mean_nothing_say_why() {
 }
 
 #[test]
-fn what_escape_writes_a_quoted_word_reads() {
+fn escaped_output_parses_back_as_a_quoted_word() {
     for bytes in [&b"a\tb\nc\\d\x1b"[..], &[0xff, 0x00, b'z', 0xc3], "größe \u{202e}".as_bytes()] {
         let quoted = format!("\"{}\"", crate::output::escape(bytes));
         assert_eq!(words(&quoted), Ok(vec![bytes.to_vec()]), "{quoted}");

@@ -1,4 +1,5 @@
-//! Parsers for typed values: those that all interfaces share, and names.
+//! Parsers for argument values: those that all interfaces share, and those for sort orders,
+//! revision ranges and names.
 
 use std::{ffi::OsString, ops::RangeInclusive};
 
@@ -19,7 +20,7 @@ pub fn sort(text: &str) -> Result<SortBy, String> {
     })
 }
 
-/// Reads the first and the last of some revisions: `5..9`, `5..`, `..9`, or `5` alone.
+/// Parses an inclusive range of revisions: `5..9`, `5..`, `..9`, or `5` alone.
 pub fn revisions(text: &str) -> Result<RangeInclusive<u64>, String> {
     let (first, last) = text.split_once("..").unwrap_or((text, text));
     let number = |text: &str, open: u64| match text.trim() {
@@ -32,8 +33,8 @@ pub fn revisions(text: &str) -> Result<RangeInclusive<u64>, String> {
     Ok(number(first, 0)?..=number(last, u64::MAX)?)
 }
 
-/// Reads the name of a lock or an election. The cluster judges it; only what can't be sent is
-/// refused here.
+/// Parses the name of a lock or an election. It checks only that the name is UTF-8; the cluster
+/// validates the rest.
 pub fn name() -> impl TypedValueParser<Value = String> {
     let parse = |name: OsString| name.into_string().map_err(|_| "a name must be valid UTF-8");
     OsStringValueParser::new().try_map(parse)

@@ -20,20 +20,20 @@ use crate::signals::Signals;
 /// After this long, the CLI tells the user what it is waiting for.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long a program that ends tries to take its claim back.
+/// Timeout for withdrawing the claim when this program exits.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Why one attempt has ended without a grant.
 enum Miss {
     Signal(Signal),
-    /// No member that could open a session has answered.
+    /// No member answered the request to open a session.
     Unreachable(Error),
     /// The claim is gone: its session wasn't renewed in time, or the cluster was restored.
     Lapsed(Error),
     Fatal(Failure),
 }
 
-/// A wait, which may take several attempts.
+/// The state of a wait for a claim, which may take several attempts.
 struct Wait<'a> {
     context: &'a Context,
     request: &'a Request<'a>,
@@ -89,7 +89,8 @@ impl Wait<'_> {
             &pending,
             Err(Miss::Signal(_) | Miss::Fatal(Failure { code: exit::NOT_GRANTED | exit::REFUSED, .. }))
         ) {
-            // The cluster may have opened the session, which the client closes in the background.
+            // The cluster may have opened the session anyway. The client closes it in the
+            // background, so give it time for that.
             let _ = tokio::time::timeout(CLOSE_TIME_MAX, self.context.client.flush()).await;
         }
         let pending = pending?;
@@ -161,8 +162,8 @@ impl Wait<'_> {
             Err(error) => error,
         };
         let is_gone = matches!(error, Error::SessionLost { .. } | Error::NotHeld { .. });
-        // An operator who removes a waiting claim means to end the wait. A candidate campaigns
-        // again anyway.
+        // Retry if the claim was lost to an outage or a restore. If an operator removed it, end the
+        // wait, except for a candidate, which always campaigns again.
         let is_restored = self.context.client.cluster_changes() != changes;
         if is_gone && (is_candidate || is_restored || (!session.is_valid() && session.lost().await == Loss::Lapsed)) {
             return Err(Miss::Lapsed(error));
@@ -170,7 +171,7 @@ impl Wait<'_> {
         Err(Miss::Fatal(self.not_granted(error)))
     }
 
-    /// The failure of a wait whose time was over before the claim could be made anew.
+    /// The failure for a wait that timed out after its claim was lost, before it could claim again.
     fn lapsed(&self, error: Error) -> Failure {
         if self.request.wait.is_none() || self.only_tries() {
             return self.not_granted(error);
@@ -186,7 +187,7 @@ impl Wait<'_> {
         }
     }
 
-    /// Names the owner of the first lock that the session waits for.
+    /// Prints what this program is waiting for, with the owner of the first lock that blocks it.
     async fn report_queue(&self, session: &Session) {
         let what = self.request.words();
         let mut line = format!("waiting for {what}");

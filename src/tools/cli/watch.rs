@@ -12,7 +12,7 @@ use crate::kv::bytes_of;
 use crate::output::{Object, Output, escape, reader_gone};
 use crate::shapes;
 
-/// Time between lines that say that nothing happened.
+/// Interval between progress lines while no key changes.
 const PROGRESS: Duration = Duration::from_secs(10);
 
 /// Prints events until `--count` is reached or standard output is closed.

@@ -5,7 +5,7 @@ use crate::context::{Context, Done};
 use crate::exit;
 use crate::output::Object;
 
-/// Runs one of the commands.
+/// Runs a `zookeeper` subcommand.
 pub async fn run(context: &Context, command: ZookeeperCommand) -> Done {
     let ZookeeperCommand::SetAcl(SetAclArgs { path, acl, recursive }) = command;
     let acl = acl.into_iter().flat_map(|entries| entries.0).collect();

@@ -1,4 +1,4 @@
-//! HTTP in front of the patterns: the gateway, and saga steps that call services.
+//! The HTTP parts of the patterns: an API gateway, and saga steps that call HTTP services.
 
 #![warn(missing_docs)]
 

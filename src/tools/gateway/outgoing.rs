@@ -21,10 +21,11 @@ use tower::util::MapResponse;
 use crate::socket::Socket;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Below the 2 s and 5 s after which common servers close idle connections. A request that meets
-/// such a close fails, and may not be safe to repeat.
+/// Idle timeout for pooled connections. It is below the 2 s or 5 s after which common servers close
+/// idle connections. A request that races with such a close fails, and may not be safe to retry.
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Headers in one request or response, as in nginx. hyper's own limit is 100.
+/// Maximum number of headers in a request or response, the same as in nginx. hyper's default is
+/// 100.
 pub(crate) const HEADERS_MAX: usize = 1000;
 
 pub(crate) type BoxError = Box<dyn Error + Send + Sync>;
@@ -32,7 +33,7 @@ pub(crate) type BoxError = Box<dyn Error + Send + Sync>;
 /// The body of a request or response, which may be a stream.
 pub type Body = UnsyncBoxBody<Bytes, BoxError>;
 
-/// Makes a body of bytes.
+/// Creates a body from bytes that are already in memory.
 pub fn full(bytes: impl Into<Bytes>) -> Body {
     Full::new(bytes.into()).map_err(BoxError::from).boxed_unsync()
 }
@@ -56,7 +57,7 @@ pub enum HttpError {
     /// The URL is invalid. Nothing was sent.
     #[error("{0}")]
     Address(String),
-    /// There was no connection. Nothing was sent.
+    /// Connecting failed. Nothing was sent.
     #[error("can't connect: {0}")]
     Connect(String),
     /// The connection broke. The service may have processed the request.
@@ -75,7 +76,8 @@ type TlsClient = Client<HttpsConnector<Connector>, Body>;
 #[derive(Clone, Debug)]
 pub struct HttpClient {
     plain: Client<Connector, Body>,
-    /// Built at first use: a machine without certificate authorities can still use plain HTTP.
+    /// The TLS client. It is built at first use, so that a machine without CA certificates can
+    /// still use plain HTTP.
     tls: Arc<OnceLock<Result<TlsClient, HttpError>>>,
 }
 
@@ -109,7 +111,7 @@ impl HttpClient {
     /// Sends a request, and reads a response of at most `bytes_max` bytes.
     ///
     /// # Errors
-    /// As [`HttpClient::send`], and [`HttpError::TooLarge`].
+    /// The errors of [`HttpClient::send`], and [`HttpError::TooLarge`].
     pub async fn fetch(&self, request: Request<Bytes>, bytes_max: usize) -> Result<Response<Bytes>, HttpError> {
         let (head, body) = self.send(request.map(full)).await?.into_parts();
         match Limited::new(body, bytes_max).collect().await {

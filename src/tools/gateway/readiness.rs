@@ -9,7 +9,8 @@ use crate::outgoing::{HttpClient, HttpError, full, uri};
 
 const CHECK_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// A GET that must answer with 2xx, or a connection that must be accepted.
+/// A readiness check: either a GET that must answer with 2xx, or a TCP connection that must be
+/// accepted.
 #[derive(Debug)]
 pub struct ReadinessCheck {
     url: Uri,
@@ -17,7 +18,8 @@ pub struct ReadinessCheck {
 }
 
 impl ReadinessCheck {
-    /// Describes a GET of `path` at `address`, or without a path a connection to it.
+    /// Creates a check that sends a GET for `path` to `address`. Without a path, the check only
+    /// connects.
     ///
     /// # Errors
     /// An invalid URL, or an address such as `0.0.0.0` that callers can't use.
@@ -38,7 +40,7 @@ impl ReadinessCheck {
     /// Checks once, for at most 3 s.
     ///
     /// # Errors
-    /// The URL, and why it doesn't count as ready.
+    /// A message with the URL, and why the program isn't ready.
     pub async fn run(&self) -> Result<(), String> {
         let checked = timeout(CHECK_TIME_MAX, self.ask()).await;
         let checked = checked.unwrap_or_else(|_| Err(format!("no answer within {CHECK_TIME_MAX:?}")));
@@ -53,7 +55,8 @@ impl ReadinessCheck {
         let mut request = Request::new(full(""));
         *request.uri_mut() = self.url.clone();
         let (head, mut body) = http.send(request).await.map_err(|error| error.to_string())?.into_parts();
-        // Servers log an error if their client leaves in the middle of a response.
+        // Read the whole body, because servers log an error if their client disconnects in the
+        // middle of a response.
         while let Some(Ok(_)) = http_body_util::BodyExt::frame(&mut body).await {}
         if head.status.is_success() { Ok(()) } else { Err(format!("the answer is {}", head.status)) }
     }

@@ -1,4 +1,4 @@
-//! A connection to a service that lets its early answer be read.
+//! A TCP stream that can still read a service's response after a write has failed.
 //!
 //! A service may refuse an upload and close before it has read the body. The next write then fails,
 //! and hyper would give up without reading the answer that is already there.

@@ -8,14 +8,14 @@ pub(crate) struct Load {
     pub keys: u64,
     pub value: Vec<u8>,
     pub clients: usize,
-    /// The writers of the watched keys.
+    /// The number of clients that write the watched keys.
     pub writers: usize,
     /// Don't delete the written keys at the end.
     pub keep: bool,
 }
 
 impl Load {
-    /// One of the keys.
+    /// Returns the key with this number, modulo the number of keys.
     pub fn key(&self, number: u64) -> String {
         workload::key(workload::PREFIX, number, self.keys)
     }

@@ -22,7 +22,7 @@ struct Arguments {
     system: System,
     /// A workload of `ringfence bench`.
     workload: Workload,
-    /// `host:port` of its nodes.
+    /// `host:port` of the system's nodes.
     #[arg(long, value_delimiter = ',', required = true)]
     endpoints: Vec<String>,
     #[arg(long, default_value_t = workload::CLIENTS, value_parser = clap::value_parser!(u32).range(1..=100_000))]

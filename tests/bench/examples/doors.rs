@@ -2,9 +2,9 @@
 //! open, with tracing, and with access rules enforced.
 //!
 //! It runs three members, and clients in a closed loop with a connection each. The variants take
-//! turns, and each is compared with another from the same round, so that both see the same machine.
-//! The figure is the CPU time of all servers together, which other load changes little. This is a
-//! benchmark; it asserts nothing.
+//! turns, and each is compared with another from the same round, so that both run under the same
+//! machine load. The figure is the CPU time of all servers together, which other load changes
+//! little. This is a benchmark; it asserts nothing.
 
 use std::{
     fs,
@@ -35,12 +35,12 @@ use tonic::{Request, Response, Status, transport::Server};
 const CLIENTS: u64 = 64;
 /// Puts of all clients together in one turn.
 const PUTS: u64 = 20_000;
-/// The same for Ringfence's own client, whose puts are cheaper.
+/// Puts in one turn of Ringfence's own client. There are more, because they are cheaper.
 const LINK_PUTS: u64 = 60_000;
 /// The default number of turns for each variant.
 const ROUNDS: usize = 5;
 const PAGES: usize = 100;
-/// The page's refresh interval.
+/// The refresh interval of the operators' page.
 const PAGE_PAUSE: Duration = Duration::from_secs(2);
 const VALUE: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
@@ -51,13 +51,13 @@ enum Variant {
     Etcd,
     /// Over etcd's API, with a read after each put.
     EtcdReads,
-    /// By gRPC, with pages open.
+    /// Over gRPC, with operators' pages open.
     Pages,
     /// By gRPC, each put in a trace of its own.
     Traced,
-    /// Through Ringfence's own client.
+    /// Through Ringfence's own client, which uses its link protocol instead of gRPC.
     Links,
-    /// The same with enforced access rules, for a user whose role has ten rules.
+    /// Like `Links`, but with access rules enforced, for a user whose role has ten rules.
     Rules,
 }
 
@@ -86,8 +86,8 @@ async fn main() -> Result<()> {
     let endpoint = format!("http://{}", listener.local_addr()?);
     let collector = Server::builder().add_service(TraceServiceServer::new(Taken));
     tokio::spawn(collector.serve_with_incoming(TcpListenerStream::new(listener)));
-    // Use the variable, because earlier versions, which may be measured too, don't know the
-    // setting.
+    // Set the collector through the environment, because earlier server versions, which may be
+    // measured too, would refuse the setting.
     let cluster = Cluster::builder().nodes(3).environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint).start().await?;
     let ruled = Cluster::builder().nodes(3).start().await?;
     enforce_rules(&ruled).await?;
@@ -111,7 +111,7 @@ async fn main() -> Result<()> {
                 Variant::Links | Variant::Rules => turn_of_links(cluster).await?,
                 _ => turn(variant, &address).await?,
             };
-            // The first round warms up.
+            // The first round is a warm-up, and isn't measured.
             if round > 0 {
                 costs[index].push((processor_ms(cluster)? - before) as f64 * 1000.0 / puts as f64);
             }
@@ -140,8 +140,8 @@ fn sorted(figures: impl Iterator<Item = f64>) -> Vec<f64> {
     figures
 }
 
-/// Gives the anonymous user write access by one of ten rules. Clients with a token wouldn't use
-/// links.
+/// Enforces access rules, and gives the anonymous user write access through one of ten rules. The
+/// clients stay anonymous, because with a token they would use gRPC instead of the link protocol.
 async fn enforce_rules(cluster: &Cluster) -> Result<()> {
     let access = Client::connect(cluster.endpoints()).await?.access();
     let rule = |keys: String, rights| Rule { keys: Keys::Prefix(keys.into()), rights };
@@ -228,7 +228,7 @@ async fn turn(variant: Variant, address: &str) -> Result<u64> {
     Ok(PUTS)
 }
 
-/// Sends the requests of an open page, at its pace.
+/// Polls a member as an open operators' page does.
 async fn poll_page(address: String, page: usize) -> Result<()> {
     tokio::time::sleep(PAGE_PAUSE * u32::try_from(page)? / u32::try_from(PAGES)?).await;
     let mut connection = Connection::open(&address).await?;
@@ -239,7 +239,7 @@ async fn poll_page(address: String, page: usize) -> Result<()> {
     }
 }
 
-/// A connection that is kept open, as browsers and libraries do.
+/// An HTTP keep-alive connection, as browsers and libraries use.
 struct Connection {
     stream: BufReader<TcpStream>,
     address: String,

@@ -1,9 +1,9 @@
 //! One client's latency on a local cluster of three, against the disk's own sync time, measured in
 //! one run.
 //!
-//! Puts, locks and `fdatasync`s of a small write take turns, so that all of them see the same
-//! machine. It prints a table, or with `--json` one object on each line. This is a benchmark; it
-//! asserts nothing.
+//! Puts, locks and `fdatasync`s of a small write take turns, so that all of them run under the same
+//! machine load. It prints a table, or with `--json` one object on each line. This is a benchmark;
+//! it asserts nothing.
 
 use std::fs::File;
 use std::io::Write;
@@ -18,7 +18,7 @@ use ringfence_cluster::{
 
 /// The default number of rounds, which take about half a minute.
 const ROUNDS: usize = 2000;
-/// As in the comparisons with other systems.
+/// The value to write. It has the same size as in the comparisons with other systems.
 const VALUE: [u8; 256] = [0x5a; 256];
 
 #[tokio::main]
@@ -48,7 +48,7 @@ async fn main() -> anyhow::Result<()> {
         let lock = begun.elapsed();
         guard.release().await?;
 
-        // The first tenth warms up.
+        // The first tenth of the rounds is a warm-up, and isn't measured.
         if round >= rounds / 10 {
             syncs.push(sync);
             puts.push(put);

@@ -10,9 +10,9 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// The directory for the cluster's data.
 const HOME: &str = ".ringfence";
-/// Each measured snapshot takes about half a minute.
+/// Maximum number of snapshots to measure. Each takes about half a minute.
 const TIMES_MAX: usize = 1000;
-/// Each server holds all keys in memory.
+/// Maximum for `--keys`, because each server holds all keys in memory.
 const KEYS_MAX: usize = 10_000_000;
 /// The exit code after Ctrl-C or TERM.
 const INTERRUPTED: u8 = 130;

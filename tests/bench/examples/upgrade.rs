@@ -1,5 +1,6 @@
-//! Upgrades a cluster member by member while clients work, a leader dies and one member goes back:
-//! see `scripts/upgrade`. The argument is the earlier server; `RINGFENCED` names this version's.
+//! Upgrades a cluster member by member while clients work, a leader is killed, and one member is
+//! rolled back: see `scripts/upgrade`. The argument is the earlier server's binary, and
+//! `RINGFENCED` names this version's binary.
 
 use std::{
     collections::BTreeSet,
@@ -15,11 +16,11 @@ use ringfence_harness::{TestCluster, binaries, load::Load};
 
 /// The number of clients that compete for the lock.
 const CLIENTS: u32 = 4;
-/// The number of completed turns that shows that the cluster works.
+/// The number of times that the clients must take the lock to show that the cluster works.
 const TURNS: u64 = 10;
 /// The feature level that added nested transactions.
 const LEVEL_OF_NESTED: u32 = 2;
-/// Longer than the whole run, so that only a fault could end the session.
+/// A session TTL that is longer than the whole run, so that only a bug could end the session.
 const TTL: Duration = Duration::from_secs(600);
 
 /// The program with which nodes start. It is a symlink, so that each start can use another version.

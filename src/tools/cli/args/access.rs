@@ -24,10 +24,10 @@ pub struct PasswordArgs {
     pub password_file: Option<PathBuf>,
 }
 
-/// The user who logs in.
+/// The arguments of `login`.
 #[derive(Debug, Clone, Args)]
 pub struct LoginArgs {
-    /// The user.
+    /// Name of the user.
     pub name: String,
     #[command(flatten)]
     pub password: PasswordArgs,
@@ -37,7 +37,7 @@ pub struct LoginArgs {
     /// Write the token to this file, `-` for standard output, instead of saving the login.
     #[arg(long, value_name = "FILE")]
     pub out: Option<PathBuf>,
-    /// Keep running, and replace the token whenever a third of its life is left.
+    /// Keep running, and replace the token whenever a third of its lifetime is left.
     #[arg(long, requires = "password_file")]
     pub renew: bool,
 }
@@ -49,7 +49,7 @@ pub struct CanArgs {
     pub who: String,
     /// The action.
     pub verb: Verb,
-    /// The key or the name; a `*` at the end makes it a prefix. Not for `admin`.
+    /// The key or the lock's name; a `*` at the end makes it a prefix. Omit it for `admin`.
     #[arg(required_if_eq_any([("verb", "read"), ("verb", "write"), ("verb", "lock")]))]
     pub key: Option<OsString>,
 }
@@ -63,7 +63,7 @@ pub enum Verb {
     Write,
     /// Claim and release locks, and campaign in elections.
     Lock,
-    /// Everything else: members, rules, backups, release by force.
+    /// Administer the cluster: members, access rules, backups and forced releases.
     Admin,
 }
 
@@ -78,7 +78,8 @@ Examples:
 
 This command first makes you an admin, so you can't lock yourself out. Check other users' rights with `ringfence can` before you run it.")]
     On {
-        /// Your user from now on, if no certificate or token identifies you.
+        /// Make this user an admin and log in as it. Needed if no certificate or token identifies
+        /// you.
         #[arg(long, value_name = "NAME")]
         admin: Option<String>,
         #[command(flatten)]
@@ -97,7 +98,7 @@ Examples:
     Status,
 }
 
-/// The verbs of `user`.
+/// The subcommands of `user`.
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
     /// List users and their roles.
@@ -112,14 +113,14 @@ Examples:
   ringfence user add web-1 --role app --no-password  a certificate's name, or a token's subject
   ringfence user add \"\" --role reader --no-password anonymous clients")]
     Add {
-        /// Its name.
+        /// Name of the user.
         name: String,
-        /// A role that it has; may be repeated.
+        /// A role to grant; may be repeated.
         #[arg(long = "role", value_name = "NAME")]
         roles: Vec<String>,
         #[command(flatten)]
         password: PasswordArgs,
-        /// Identify the user by a certificate or a token instead.
+        /// Set no password. A certificate or a token then identifies the user.
         #[arg(long, conflicts_with = "password_file")]
         no_password: bool,
     },
@@ -128,7 +129,7 @@ Examples:
 Examples:
   ringfence user delete alice")]
     Delete {
-        /// Its name.
+        /// Name of the user.
         name: String,
     },
     /// Give a user roles.
@@ -136,9 +137,9 @@ Examples:
 Examples:
   ringfence user grant alice reader")]
     Grant {
-        /// Its name.
+        /// Name of the user.
         name: String,
-        /// The roles.
+        /// The roles to grant.
         #[arg(required = true)]
         roles: Vec<String>,
     },
@@ -147,13 +148,13 @@ Examples:
 Examples:
   ringfence user revoke alice reader")]
     Revoke {
-        /// Its name.
+        /// Name of the user.
         name: String,
-        /// The roles.
+        /// The roles to revoke.
         #[arg(required = true)]
         roles: Vec<String>,
     },
-    /// Change a user's password. Tokens issued for the old one become invalid.
+    /// Change a user's password. Tokens issued for the old password become invalid.
     ///
     /// Admins can change any password. Other users must enter their current password.
     #[command(after_help = "\
@@ -162,7 +163,7 @@ Examples:
   ringfence user password alice --password-file new.txt
   ringfence user password alice --present-password-file old.txt --password-file new.txt")]
     Password {
-        /// Its name.
+        /// Name of the user.
         name: String,
         #[command(flatten)]
         password: PasswordArgs,
@@ -175,7 +176,7 @@ Examples:
     },
 }
 
-/// The verbs of `role`.
+/// The subcommands of `role`.
 #[derive(Debug, Subcommand)]
 pub enum RoleCommand {
     /// List the roles and their rules.
@@ -183,7 +184,7 @@ pub enum RoleCommand {
 Examples:
   ringfence role list")]
     List,
-    /// Add a role, or replace the one with this name.
+    /// Add a role, or replace an existing role of this name.
     #[command(after_help = "\
 Examples:
   ringfence role put app --read 'app/*' --write 'app/*' --lock 'locks/app/*'
@@ -192,7 +193,7 @@ Examples:
 
 A `*` at the end makes a prefix. A user may do anything that one of its roles allows.")]
     Put {
-        /// Its name.
+        /// Name of the role.
         name: String,
         /// Keys that may be read and watched; may be repeated, like --write and --lock.
         #[arg(long, value_name = "KEYS")]
@@ -203,16 +204,16 @@ A `*` at the end makes a prefix. A user may do anything that one of its roles al
         /// Locks and elections that may be claimed.
         #[arg(long, value_name = "NAMES")]
         lock: Vec<OsString>,
-        /// May administer: members, rules, backups, release by force.
+        /// Allow administration: members, access rules, backups and forced releases.
         #[arg(long)]
         admin: bool,
     },
-    /// Remove a role, also from all users.
+    /// Delete a role, and revoke it from all users.
     #[command(after_help = "\
 Examples:
   ringfence role delete app")]
     Delete {
-        /// Its name.
+        /// Name of the role.
         name: String,
     },
 }

@@ -19,7 +19,7 @@ pub struct BenchArgs {
     /// Duration of the measurement.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = positive_duration)]
     pub duration: Duration,
-    /// The same in whole seconds.
+    /// Duration of the measurement in whole seconds, instead of --duration.
     #[arg(long, value_name = "S", conflicts_with = "duration", allow_negative_numbers = true, value_parser = number::<u64>(1..=1_000_000))]
     pub seconds: Option<u64>,
     /// Duration of the warm-up, which isn't measured.
@@ -38,7 +38,7 @@ pub struct BenchArgs {
     /// Number of keys to write and read.
     #[arg(long, value_name = "N", default_value_t = workload::KEYS, allow_negative_numbers = true, value_parser = number::<u32>(1..=10_000_000))]
     pub keys: u32,
-    /// Bytes of each value.
+    /// Size of each value in bytes.
     #[arg(long, value_name = "BYTES", default_value_t = workload::VALUE_BYTES, allow_negative_numbers = true, value_parser = number::<u32>(16..=1_048_576))]
     pub value_size: u32,
     /// Leave the keys that were written, instead of deleting them at the end.

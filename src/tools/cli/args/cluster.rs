@@ -4,7 +4,7 @@ use clap::Subcommand;
 
 use super::{ReadArgs, any_number, number};
 
-/// The verbs of `cluster`.
+/// The subcommands of `cluster`.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
     /// Show the leader and the status of each member.
@@ -23,19 +23,19 @@ Examples:
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// Add a member that receives the log and doesn't vote yet.
+    /// Add a learner: a member that receives the log but doesn't vote yet.
     #[command(after_help = "\
 Examples:
   ringfence cluster add 4 --client 10.0.0.4:7601 --peer 10.0.0.4:7701
   ringfence cluster promote 4                        once it has caught up")]
     Add {
-        /// Node id, never one that this cluster had before.
+        /// Node id of the new member. The cluster must never have used it before.
         #[arg(value_parser = number::<u64>(1..=i64::MAX as u64))]
         id: u64,
-        /// Its address for clients.
+        /// The new member's address for clients.
         #[arg(long, value_name = "HOST:PORT")]
         client: String,
-        /// Its address for members.
+        /// The new member's address for other members.
         #[arg(long, value_name = "HOST:PORT")]
         peer: String,
     },
@@ -47,7 +47,7 @@ Examples:
         /// Node id.
         #[arg(value_parser = any_number)]
         id: u64,
-        /// Even if it lags, or doesn't answer.
+        /// Promote the learner even if it lags or doesn't answer.
         #[arg(long)]
         force: bool,
     },
@@ -67,17 +67,18 @@ aren't within a few seconds, the command ends with exit code 76, and the change 
         /// Node id.
         #[arg(value_parser = any_number)]
         id: u64,
-        /// Even if the remaining voters don't answer. The cluster may then stop taking writes.
+        /// Remove the member even if the remaining voters don't answer. The cluster may then stop
+        /// taking writes.
         #[arg(long)]
         force: bool,
     },
-    /// Hand leadership over.
+    /// Transfer the leadership to another voter.
     #[command(after_help = "\
 Examples:
   ringfence cluster transfer-leader                  to the most up-to-date voter
   ringfence cluster transfer-leader 2")]
     TransferLeader {
-        /// Node id.
+        /// Node id of the new leader. By default, the most up-to-date voter.
         #[arg(value_parser = any_number)]
         id: Option<u64>,
     },

@@ -10,23 +10,24 @@ use crate::values::{any_number, duration};
 /// How fresh a read must be.
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub struct ReadArgs {
-    /// Answer at once from one member's state, even if it is old or the member is cut off.
+    /// Read one member's local state without a quorum. The result may be out of date.
     #[arg(long)]
     pub stale: bool,
-    /// Like --stale, but not older than this revision.
+    /// Like --stale, but read a state that has at least this revision.
     #[arg(long, value_name = "REV", value_parser = any_number)]
     pub min_revision: Option<u64>,
 }
 
-/// How long a claim outlives its holder.
+/// The TTL option of commands that open a session.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct TtlArgs {
-    /// Time after which the cluster frees the claims of a dead `ringfence`; 500ms to 1day.
+    /// Session TTL: if `ringfence` dies, the cluster frees its claims after this time; 500ms to
+    /// 1day.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub ttl: Duration,
 }
 
-/// The command of a `run`.
+/// The child command of `lock run` and similar commands, and its grace period.
 #[derive(Debug, Clone, Args)]
 pub struct RunArgs {
     /// Time between TERM and KILL for a command that must stop.

@@ -9,10 +9,10 @@ use super::holding::HoldArgs;
 use super::lock::{ClaimArgs, ReleaseArgs};
 use super::{ReadArgs, RunArgs, duration, name, number};
 
-/// The verbs of `elect`.
+/// The subcommands of `elect`.
 #[derive(Debug, Subcommand)]
 pub enum ElectCommand {
-    /// Run a command while, and only while, this candidate leads, again and again.
+    /// Run a command only while this candidate leads, and restart it in each new term.
     #[command(after_help = "\
 If the candidate loses the leadership, it stops the command and campaigns again. It restarts the command in its next term.
 --wait limits each campaign; the exit code is then 75 if it led before. Otherwise `ringfence` ends with the command.
@@ -40,7 +40,7 @@ Examples:
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// Print the leader now, and after every change of it or of its value.
+    /// Print the current leader, and then each change of the leader or its value.
     #[command(after_help = "\
 Examples:
   ringfence elect observe scheduler
@@ -49,11 +49,11 @@ Examples:
         /// Name of the election.
         #[arg(value_parser = name())]
         name: String,
-        /// End after this many lines.
+        /// Exit after this many lines.
         #[arg(long, value_name = "N", value_parser = number::<u64>(1..=u64::MAX))]
         count: Option<u64>,
     },
-    /// Change the value that observers see, as the leader.
+    /// As the leader, change the value that observers see.
     #[command(after_help = "\
 Inside `elect run`, even with another `run` in between, the name and value are enough. Elsewhere give --session; --token is
 optional. Exit code 3 if that session doesn't lead.
@@ -72,7 +72,7 @@ Inside `elect run`, its own election needs neither --session nor --token.")]
     Resign(ReleaseArgs),
 }
 
-/// `elect proclaim`.
+/// The arguments of `elect proclaim`.
 #[derive(Debug, Args)]
 pub struct ProclaimArgs {
     #[command(flatten)]
@@ -82,7 +82,7 @@ pub struct ProclaimArgs {
     pub value: OsString,
 }
 
-/// `elect run`.
+/// The arguments of `elect run`.
 #[derive(Debug, Args)]
 pub struct ElectRunArgs {
     /// Name of the election.
@@ -91,10 +91,10 @@ pub struct ElectRunArgs {
     /// The value that observers see while this candidate leads, such as its address.
     #[arg(long, value_name = "V")]
     pub value: OsString,
-    /// This candidate's priority, 0 to 65535; higher is better. Give all candidates one.
+    /// This candidate's priority, 0 to 65535; higher is better. Set a priority on all candidates.
     #[arg(long, value_name = "N", value_parser = number::<u16>(0..=65_535))]
     pub priority: Option<u16>,
-    /// Hand over once a candidate with a higher priority has been next in line for this time.
+    /// Resign once a candidate with a higher priority has been next in line for this time.
     #[arg(long, value_name = "DURATION", requires = "priority", value_parser = duration)]
     pub yield_after: Option<Duration>,
     #[command(flatten)]

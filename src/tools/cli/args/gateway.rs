@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 
 use super::{TtlArgs, duration, name, number, positive_duration, service::trimmed};
 
-/// The help below the options.
+/// The text that `--help` prints after the options.
 pub const HELP: &str = "\
 All gateways with the same NAME share their routes, and follow changes at once. While the cluster
 is unreachable, they keep the last routes and instances.
@@ -38,7 +38,7 @@ fn pair(separator: char, example: &'static str) -> impl Fn(&str) -> Result<(Stri
     }
 }
 
-/// The source of the keys for tokens.
+/// Where the public keys for verifying JWTs come from.
 #[derive(Clone, Debug)]
 pub enum Keys {
     File(PathBuf),
@@ -52,7 +52,7 @@ fn keys() -> impl TypedValueParser<Value = Keys> {
     })
 }
 
-/// `gateway`.
+/// The arguments of `gateway`.
 #[derive(Debug, Args)]
 #[command(subcommand_negates_reqs = true)]
 pub struct GatewayArgs {
@@ -64,24 +64,24 @@ pub struct GatewayArgs {
     /// Address for requests.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8080", value_parser = trimmed)]
     pub listen: String,
-    /// Address for /health, /metrics, /prometheus and /traefik. It asks for no token, so keep it
-    /// private.
+    /// Address for /health, /metrics, /prometheus and /traefik. It has no authentication, so keep
+    /// it private.
     #[arg(long, value_name = "HOST:PORT", value_parser = trimmed)]
     pub admin: Option<String>,
     /// Serve HTTPS with this certificate chain, in PEM.
     #[arg(long, value_name = "FILE", requires = "listen_key", value_parser = file())]
     pub listen_cert: Option<PathBuf>,
-    /// The key of that certificate.
+    /// The private key for --listen-cert, in PEM.
     #[arg(long, value_name = "FILE", requires = "listen_cert", value_parser = file())]
     pub listen_key: Option<PathBuf>,
-    /// Public keys for routes with --jwt, as a PEM or JWKS file, or a JWKS URL. The gateway follows
-    /// their changes.
+    /// Public keys for routes with --jwt, as a PEM or JWKS file, or a JWKS URL. The gateway reloads
+    /// them when they change.
     #[arg(long, value_name = "FILE|URL", requires_all = ["jwt_issuer", "jwt_audience"], value_parser = keys())]
     pub jwt_keys: Option<Keys>,
-    /// The `iss` that tokens must have.
+    /// Required JWT issuer (`iss`).
     #[arg(long, value_name = "ISS", requires = "jwt_keys", value_parser = trimmed)]
     pub jwt_issuer: Option<String>,
-    /// The `aud` that tokens must have.
+    /// Required JWT audience (`aud`).
     #[arg(long, value_name = "AUD", requires = "jwt_keys", value_parser = trimmed)]
     pub jwt_audience: Option<String>,
     /// Trust the X-Forwarded-* headers of requests. Use it if only your own proxy can connect.
@@ -103,7 +103,7 @@ pub struct GatewayArgs {
     pub ttl: TtlArgs,
 }
 
-/// The nouns below `gateway`.
+/// The subcommands of `gateway`.
 #[derive(Debug, Subcommand)]
 pub enum GatewayCommand {
     /// The stored routes: put, list, delete.
@@ -111,7 +111,7 @@ pub enum GatewayCommand {
     Route(RouteCommand),
 }
 
-/// The verbs of `gateway route`.
+/// The subcommands of `gateway route`.
 #[derive(Debug, Subcommand)]
 pub enum RouteCommand {
     /// Create a route, or replace it as a whole.
@@ -144,7 +144,7 @@ Examples:
     },
 }
 
-/// `gateway route put`.
+/// The arguments of `gateway route put`.
 #[derive(Debug, Args)]
 pub struct RoutePutArgs {
     /// Name of the gateway.
@@ -165,7 +165,7 @@ pub struct RouteOptions {
     /// Match this path and all below it.
     #[arg(long, required_unless_present = "file", value_parser = trimmed)]
     pub path: Option<String>,
-    /// Take only these methods.
+    /// Match only these methods.
     #[arg(long, alias = "methods", value_delimiter = ',', value_parser = trimmed)]
     pub method: Vec<String>,
     /// Match only requests for this host.
@@ -180,19 +180,19 @@ pub struct RouteOptions {
     /// Remove --path from the forwarded request.
     #[arg(long)]
     pub strip: bool,
-    /// Time for an instance to begin its response; 30s by default.
+    /// Timeout for an instance to begin its response; 30s by default.
     #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
     pub within: Option<Duration>,
-    /// Open the breaker when this fraction of the calls fails.
+    /// Open the circuit breaker when this fraction of the calls fails.
     #[arg(long, value_name = "FRACTION", value_parser = fraction)]
     pub breaker: Option<f64>,
-    /// Limit the fleet's concurrent calls.
+    /// Maximum number of concurrent calls, across all gateways.
     #[arg(long, value_name = "N", value_parser = calls)]
     pub at_once: Option<u32>,
-    /// Limit the fleet's calls a second.
+    /// Maximum number of calls a second, across all gateways.
     #[arg(long, value_name = "N", value_parser = calls)]
     pub per_second: Option<u32>,
-    /// Rate of each gateway while it can't reach the cluster; without it, no call passes then.
+    /// Calls a second that each gateway allows while it can't reach the cluster. By default, none.
     #[arg(long, value_name = "N", requires = "per_second", value_parser = calls)]
     pub local_per_second: Option<u32>,
     /// Require a valid bearer token.
@@ -204,13 +204,14 @@ pub struct RouteOptions {
     /// Require this claim in the token. Repeat a name to allow several values.
     #[arg(long, value_name = "NAME=VALUE", requires = "jwt", value_parser = pair('=', "role=admin"))]
     pub claim: Vec<(String, String)>,
-    /// Limit each token's subject, or without --jwt each address, across all gateways.
+    /// Maximum requests a minute for each token's subject, or without --jwt for each client
+    /// address, across all gateways.
     #[arg(long, value_name = "N", value_parser = calls)]
     pub consumer_per_minute: Option<u32>,
     /// Let pages from these origins call the route; '*' for all.
     #[arg(long, value_name = "ORIGIN", value_delimiter = ',', value_parser = trimmed)]
     pub cors: Vec<String>,
-    /// Let those pages send cookies.
+    /// Let the pages that --cors allows send cookies.
     #[arg(long, requires = "cors")]
     pub cors_credentials: bool,
     /// Send the client's Host header, instead of the instance's address.
@@ -231,7 +232,7 @@ pub struct RouteOptions {
     /// Cache responses as their Cache-Control allows.
     #[arg(long)]
     pub cache: bool,
-    /// Close a WebSocket or a response that is silent for this long; 5m by default.
+    /// Close a WebSocket or a response that is idle for this long; 5m by default.
     #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
     pub idle: Option<Duration>,
 }

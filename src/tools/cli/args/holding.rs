@@ -10,10 +10,10 @@ use crate::values::{duration, name, positive_duration};
 /// How long a claim may last.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct LeaseArgs {
-    /// Time after which the cluster frees the lock of a dead `ringfence`; 500ms to 1day.
+    /// Session TTL: if `ringfence` dies, the cluster frees the lock after this time; 500ms to 1day.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub ttl: Duration,
-    /// Longest hold, counted from the grant. After it, the lock counts as lost.
+    /// Maximum time to hold the lock, counted from the grant. After that, the lock counts as lost.
     #[arg(long, value_name = "DURATION", value_parser = positive_duration)]
     pub max_hold: Option<Duration>,
 }
@@ -23,7 +23,8 @@ pub struct LeaseArgs {
 pub struct HoldArgs {
     #[command(flatten)]
     pub lease: LeaseArgs,
-    /// Longest wait for the grant, outages included; 0s tries once. Without it the wait has no end.
+    /// Maximum time to wait for the grant, including outages; 0s tries once. By default there is no
+    /// limit.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub wait: Option<Duration>,
 }

@@ -48,26 +48,26 @@ compacts the cluster's history. While access rules are enforced, it needs an adm
     Zookeeper(ZookeeperArgs),
 }
 
-/// `import etcd`.
+/// The arguments of `import etcd`.
 #[derive(Debug, Args)]
 pub struct EtcdArgs {
-    /// Members of the etcd, written as --endpoints are.
+    /// The etcd members to copy from, in the format of --endpoints.
     #[arg(long, value_name = "LIST", value_parser = members)]
     pub from: Endpoints,
     /// Copy only the keys with this prefix.
     #[arg(long, value_name = "KEYS", default_value = "")]
     pub prefix: OsString,
-    /// Copy users with their roles, too, without passwords: `ringfence user password` sets them.
-    /// Adds to those that the cluster has.
+    /// Also copy users and roles, and add them to the cluster's. Passwords aren't copied: set them
+    /// with `ringfence user password`.
     #[arg(long)]
     pub users: bool,
-    /// End the import once all keys are here. Refused while programs still write to etcd.
+    /// End the import once all keys are copied. Refused while programs still write to etcd.
     #[arg(long)]
     pub switch: bool,
     /// Replace the cluster's keys with etcd's.
     #[arg(long)]
     pub replace: bool,
-    /// CAs of etcd's certificates, a PEM file; switches TLS on towards etcd.
+    /// CAs of etcd's certificates, a PEM file; enables TLS for connections to etcd.
     #[arg(long, value_name = "FILE", value_parser = file("--from-cacert"))]
     pub from_cacert: Option<PathBuf>,
     /// This client's certificate for etcd, a PEM file.
@@ -76,8 +76,8 @@ pub struct EtcdArgs {
     /// The certificate's key, a PEM file.
     #[arg(long, value_name = "FILE", requires = "from_cert", value_parser = file("--from-cert-key"))]
     pub from_cert_key: Option<PathBuf>,
-    /// The user that logs in to etcd, where it asks for a password. It must be able to read all of
-    /// the keys.
+    /// The user that logs in to etcd, if etcd requires a login. It must be able to read all of the
+    /// keys.
     #[arg(long, value_name = "NAME")]
     pub from_user: Option<String>,
     /// Read that user's password from this file, `-` for standard input, instead of asking for it.
@@ -89,13 +89,13 @@ fn members(text: &str) -> Result<Endpoints, String> {
     endpoints::parse(text).map_err(|error| error.describe("--from"))
 }
 
-/// `import zookeeper`.
+/// The arguments of `import zookeeper`.
 #[derive(Debug, Args)]
 pub struct ZookeeperArgs {
     /// The connect string: hosts with optional ports (2181), then an optional path.
     #[arg(long, value_name = "HOSTS", value_parser = ensemble)]
     pub from: Ensemble,
-    /// End the import once all nodes are here. Refused while they still change, or while clients
+    /// End the import once all nodes are copied. Refused while they still change, or while clients
     /// hold ephemeral nodes.
     #[arg(long)]
     pub switch: bool,
@@ -116,7 +116,7 @@ pub struct ZookeeperArgs {
     /// Maximum number of nodes to read each second, 1 to 1000000.
     #[arg(long, value_name = "N", default_value_t = 5000, value_parser = number::<u32>(1..=1_000_000))]
     pub rate: u32,
-    /// CAs of ZooKeeper's certificates, a PEM file; switches TLS on towards ZooKeeper.
+    /// CAs of ZooKeeper's certificates, a PEM file; enables TLS for connections to ZooKeeper.
     #[arg(long, value_name = "FILE", value_parser = file("--from-cacert"))]
     pub from_cacert: Option<PathBuf>,
     /// This client's certificate for ZooKeeper, a PEM file.

@@ -10,7 +10,7 @@ use ringfence_client::SortBy;
 
 use super::{ReadArgs, any_number, holds, number, revisions, session_id, sort, tls::file};
 
-/// The verbs of `kv`.
+/// The subcommands of `kv`.
 #[derive(Debug, Subcommand)]
 pub enum KvCommand {
     /// Write one key.
@@ -69,17 +69,17 @@ Examples:
   ringfence kv history config/rate
   ringfence kv history config/rate --limit 1")]
     History(HistoryArgs),
-    /// Compare, then do all of one list of operations or all of the other, in one revision.
+    /// Run a transaction: apply --then if all comparisons hold, and otherwise --else.
     #[command(after_help = TXN_HELP)]
     Txn(TxnArgs),
-    /// Forget all versions that are not the newest at a revision.
+    /// Discard the history before a revision.
     #[command(after_help = "\
 Examples:
   ringfence kv compact 1000
 
 Reads and watches from below the revision are refused afterwards.")]
     Compact {
-        /// The revision: 1 to the newest.
+        /// The oldest revision that stays readable, from 1 to the current revision.
         #[arg(allow_negative_numbers = true, value_parser = any_number)]
         revision: u64,
     },
@@ -113,12 +113,12 @@ Without --if, --then, --else and --file the transaction is read from standard in
 operation may be a transaction, too.
 Exit code 3 if a comparison doesn't hold, even if --else was applied.";
 
-/// `kv put`.
+/// The arguments of `kv put`.
 #[derive(Debug, Args)]
 pub struct PutArgs {
     /// The key; with --sequential, its prefix.
     pub key: OsString,
-    /// The value. Without it: standard input.
+    /// The value. If omitted, it is read from standard input.
     pub value: Option<OsString>,
     /// Read the value from this file, byte for byte; `-` is standard input.
     #[arg(long, value_name = "PATH", conflicts_with = "value", value_parser = file("--file"))]
@@ -132,13 +132,13 @@ pub struct PutArgs {
     /// Keep the session of an existing key.
     #[arg(long, conflicts_with_all = ["session", "sequential"])]
     pub keep_session: bool,
-    /// Append twenty digits of a counter that never goes back, and print the key.
+    /// Append a 20-digit counter that only increases to the key, and print the resulting key.
     #[arg(long)]
     pub sequential: bool,
-    /// Print the version that was replaced, too.
+    /// Also print the previous version.
     #[arg(long)]
     pub prev: bool,
-    /// Write only if this token is a current owner of this lock.
+    /// Write only if this token currently holds this lock.
     #[arg(long, value_name = "LOCK=TOKEN", value_parser = holds)]
     pub holds: Option<(String, u64)>,
     /// KEY and VALUE are base64.
@@ -146,15 +146,15 @@ pub struct PutArgs {
     pub base64: bool,
 }
 
-/// `kv get`.
+/// The arguments of `kv get`.
 #[derive(Debug, Args)]
 pub struct GetArgs {
     /// The key.
     pub key: OsString,
-    /// As of this revision.
+    /// Read the key as of this revision.
     #[arg(long, value_name = "REV", allow_negative_numbers = true, value_parser = any_number)]
     pub revision: Option<u64>,
-    /// Print the value's bytes and nothing else, no line end either.
+    /// Print only the value's bytes, without a trailing newline.
     #[arg(long, conflicts_with = "json")]
     pub raw: bool,
     #[command(flatten)]
@@ -164,21 +164,21 @@ pub struct GetArgs {
     pub base64: bool,
 }
 
-/// `kv list`.
+/// The arguments of `kv list`.
 #[derive(Debug, Args)]
 pub struct ListArgs {
     /// The keys' prefix; with --children, their parent path.
     pub prefix: Option<OsString>,
-    /// Keys from this one on.
+    /// First key of the range (inclusive).
     #[arg(long, value_name = "KEY", conflicts_with_all = ["prefix", "children"])]
     pub from: Option<OsString>,
-    /// Keys below this one.
+    /// End of the range (exclusive).
     #[arg(long, value_name = "KEY", conflicts_with_all = ["prefix", "children"], requires = "from")]
     pub to: Option<OsString>,
     /// Only the direct children of the path PREFIX.
     #[arg(long, requires = "prefix")]
     pub children: bool,
-    /// Leave values out.
+    /// Print only the keys, without values.
     #[arg(long)]
     pub keys_only: bool,
     /// Print only the number of keys.
@@ -187,10 +187,11 @@ pub struct ListArgs {
     /// Maximum number of keys. By default, all of them.
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = any_number)]
     pub limit: Option<u64>,
-    /// Greatest first.
+    /// List in descending order.
     #[arg(long)]
     pub reverse: bool,
-    /// Sort by version, create or mod revision, or value. Lists only one answer's worth of keys.
+    /// Sort by version, create or mod revision, or value. Lists only as many keys as fit in one
+    /// response.
     #[arg(long, value_name = "ORDER", conflicts_with_all = ["children", "count"], value_parser = sort)]
     pub sort: Option<SortBy>,
     /// Only keys that were created in these revisions: 5..9 (both included), 5.., ..9.
@@ -199,7 +200,7 @@ pub struct ListArgs {
     /// Only keys that were last changed in these revisions.
     #[arg(long, value_name = "REVS", conflicts_with_all = ["children", "count"], value_parser = revisions)]
     pub modified: Option<RangeInclusive<u64>>,
-    /// As of this revision.
+    /// List the keys as of this revision.
     #[arg(long, value_name = "REV", allow_negative_numbers = true, value_parser = any_number)]
     pub revision: Option<u64>,
     #[command(flatten)]
@@ -209,21 +210,21 @@ pub struct ListArgs {
     pub base64: bool,
 }
 
-/// `kv delete`.
+/// The arguments of `kv delete`.
 #[derive(Debug, Args)]
 pub struct DeleteArgs {
-    /// The key, the prefix, or the first key.
+    /// The key; with --prefix, the prefix; with --to, the first key of the range.
     pub key: OsString,
-    /// All keys that begin with KEY.
+    /// Delete all keys that begin with KEY.
     #[arg(long, conflicts_with = "to")]
     pub prefix: bool,
-    /// All keys from KEY on and below this one.
+    /// Delete the range from KEY (inclusive) to this key (exclusive).
     #[arg(long, value_name = "END")]
     pub to: Option<OsString>,
     /// Print the deleted keys.
     #[arg(long)]
     pub prev: bool,
-    /// Delete only if this token is a current owner of this lock.
+    /// Delete only if this token currently holds this lock.
     #[arg(long, value_name = "LOCK=TOKEN", value_parser = holds)]
     pub holds: Option<(String, u64)>,
     /// KEY and --to are base64.
@@ -231,7 +232,7 @@ pub struct DeleteArgs {
     pub base64: bool,
 }
 
-/// `kv history`.
+/// The arguments of `kv history`.
 #[derive(Debug, Args)]
 pub struct HistoryArgs {
     /// The key.
@@ -246,16 +247,16 @@ pub struct HistoryArgs {
     pub base64: bool,
 }
 
-/// `kv txn`.
+/// The arguments of `kv txn`.
 #[derive(Debug, Args)]
 pub struct TxnArgs {
     /// A comparison; may be repeated, all must hold.
     #[arg(long = "if", value_name = "COMPARISON")]
     pub compare: Vec<String>,
-    /// An operation to do if all hold; may be repeated.
+    /// An operation to apply if all comparisons hold; may be repeated.
     #[arg(long, value_name = "OPERATION")]
     pub then: Vec<String>,
-    /// An operation to do if not; may be repeated.
+    /// An operation to apply if a comparison fails; may be repeated.
     #[arg(long = "else", value_name = "OPERATION")]
     pub otherwise: Vec<String>,
     /// Read the transaction from this file, as JSON; `-` is standard input.

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use super::holding::{HoldArgs, LeaseArgs, OtherLocks};
 use super::{ReadArgs, RunArgs, any_number, name, number, session_id};
 
-/// The verbs of `lock`.
+/// The subcommands of `lock`.
 #[derive(Debug, Subcommand)]
 pub enum LockCommand {
     /// Run a command while, and only while, the lock is held.
@@ -16,7 +16,7 @@ pub enum LockCommand {
     /// Take a lock, print its token, and hold it until interrupted.
     #[command(after_help = ACQUIRE_HELP)]
     Acquire(LockAcquireArgs),
-    /// Take a lock if it is free; else exit code 74 at once. Like `acquire --wait 0s`.
+    /// Take a lock if it is free, or exit with 74 at once. Like `acquire --wait 0s`.
     #[command(after_help = "\
 Examples:
   ringfence lock try deploy
@@ -51,7 +51,7 @@ Examples:
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// Check whether a token is a current owner; exit code 3 if not.
+    /// Check whether a token currently holds a lock; exit code 3 if not.
     #[command(after_help = "\
 Examples:
   ringfence lock validate deploy 42 && echo still mine")]
@@ -65,7 +65,7 @@ Examples:
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// Set the number of a semaphore's owners, overriding its users' --permits.
+    /// Set a semaphore's number of permits, overriding its clients' --permits.
     #[command(after_help = "\
 Examples:
   ringfence lock permits gpu 30        from now on, even while it is unused
@@ -79,7 +79,8 @@ This limit overrides the one that clients pass. If you lower it, the current own
         /// Number of owners, 1 to 1048576.
         #[arg(value_name = "N", required_unless_present = "unset", value_parser = number::<u32>(1..=1_048_576))]
         permits: Option<u32>,
-        /// Let --permits count again. Refused while claims rely on the number that was set.
+        /// Remove the override, so that --permits applies again. Refused while claims rely on the
+        /// override.
         #[arg(long, conflicts_with = "permits")]
         unset: bool,
     },
@@ -135,18 +136,18 @@ pub struct ModeArgs {
     /// Share the lock with other shared holders.
     #[arg(long, conflicts_with = "permits")]
     pub shared: bool,
-    /// Be one of up to N owners, 1 to 1048576. All callers must give the same N, unless
-    /// `lock permits` has set one.
+    /// Use the lock as a semaphore with N permits, 1 to 1048576. All callers must give the same N,
+    /// unless `lock permits` has set one.
     #[arg(long, value_name = "N", value_parser = number::<u32>(1..=1_048_576))]
     pub permits: Option<u32>,
     #[command(flatten)]
     pub others: OtherLocks,
-    /// Text for people to read in `lock show`.
+    /// A note that `lock show` displays.
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub value: OsString,
 }
 
-/// `lock run`.
+/// The arguments of `lock run`.
 #[derive(Debug, Args)]
 pub struct LockRunArgs {
     /// Name of the lock.
@@ -160,7 +161,7 @@ pub struct LockRunArgs {
     pub run: RunArgs,
 }
 
-/// `lock acquire`.
+/// The arguments of `lock acquire`.
 #[derive(Debug, Args)]
 pub struct LockAcquireArgs {
     /// Name of the lock.
@@ -174,7 +175,7 @@ pub struct LockAcquireArgs {
     pub keep: KeepArgs,
 }
 
-/// `lock try`.
+/// The arguments of `lock try`.
 #[derive(Debug, Args)]
 pub struct LockTryArgs {
     /// Name of the lock.
@@ -191,10 +192,10 @@ pub struct LockTryArgs {
 /// How long an acquired lock is kept.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct KeepArgs {
-    /// End at once and leave the lock to its TTL.
+    /// Exit at once without releasing the lock, which then expires after its TTL.
     #[arg(long, conflicts_with_all = ["stdin", "max_hold"])]
     pub detach: bool,
-    /// Give the lock up when standard input ends, too.
+    /// Also release the lock when standard input ends.
     #[arg(long)]
     pub stdin: bool,
 }
@@ -205,7 +206,7 @@ pub struct ClaimArgs {
     /// Name of the lock or the election.
     #[arg(value_parser = name())]
     pub name: String,
-    /// The claim's token. Without it, the session's claims on this name.
+    /// The claim's token. Without it, the command applies to the session's claims on this name.
     #[arg(long, value_name = "TOKEN", value_parser = any_number)]
     pub token: Option<u64>,
     /// The claim's session, which proves that the claim is yours.
@@ -213,12 +214,13 @@ pub struct ClaimArgs {
     pub session: Option<u64>,
 }
 
-/// `lock release` and `elect resign`.
+/// The arguments of `lock release` and `elect resign`.
 #[derive(Debug, Args)]
 pub struct ReleaseArgs {
     #[command(flatten)]
     pub claim: ClaimArgs,
-    /// Release another session's claim. Needs --token, so that it can't hit the next owner's.
+    /// Release another session's claim. Needs --token, so that the next owner's claim can't be
+    /// released by mistake.
     #[arg(long)]
     pub force: bool,
     /// The reason, for the audit trail and the operators' page; at most 1024 bytes.

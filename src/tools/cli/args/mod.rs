@@ -61,14 +61,14 @@ pub struct Cli {
 }
 
 impl Cli {
-    /// Parses a command line. No option is named by a digit, so `-1` is always a value.
+    /// Parses a command line. No option's name is a digit, so `-1` is always a value.
     pub fn read(words: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, clap::Error> {
         let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
         let mut command = allowing(Self::command(), clap::Arg::allow_negative_numbers);
         if words.iter().any(is_unusual_negative) {
-            // Clap accepts these numbers only if it accepts every word with a hyphen as a value. So
-            // first parse the line with `-1` in their place, which keeps a misspelled option an
-            // error.
+            // Clap accepts numbers such as `-.5` only if it accepts every word with a leading
+            // hyphen as a value, including misspelled options. So first check the line with `-1` in
+            // place of those numbers, and relax the parser only if that succeeds.
             let plain = words.iter().map(|word| if is_unusual_negative(word) { "-1".into() } else { word.clone() });
             if command.try_get_matches_from_mut(plain).is_ok() {
                 command = allowing(Self::command(), clap::Arg::allow_hyphen_values);
@@ -79,7 +79,8 @@ impl Cli {
     }
 }
 
-/// Whether a word is a number such as `-.5` or `-1e-3`, which clap doesn't know as one.
+/// Whether a word is a number such as `-.5` or `-1e-3`, which clap doesn't recognize as a negative
+/// number.
 fn is_unusual_negative(word: &OsString) -> bool {
     let digits = word.to_str().and_then(|word| word.strip_prefix('-')).unwrap_or_default();
     digits.parse::<f64>().is_ok()
@@ -111,11 +112,10 @@ pub struct Global {
     pub tls: tls::TlsArgs,
     #[command(flatten)]
     pub token: access::TokenArgs,
-    /// Print one JSON object a line, and errors as one on standard error.
+    /// Print results as JSON, one object a line, and errors as JSON on standard error.
     #[arg(long, global = true)]
     pub json: bool,
-    /// Longest time for one request, retries included. Waiting for a lock or for events isn't
-    /// counted.
+    /// Timeout for one request, including retries. Waiting for a lock or for events isn't counted.
     #[arg(long, global = true, value_name = "DURATION", default_value = "10s", value_parser = positive_duration)]
     pub timeout: Duration,
 }
@@ -124,7 +124,7 @@ fn members(text: &str) -> Result<Endpoints, String> {
     endpoints::parse(text).map_err(|error| error.describe("--endpoints or RINGFENCE_ENDPOINTS"))
 }
 
-/// The nouns.
+/// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Keys and values: put, get, list, delete, history, txn, compact.
@@ -135,7 +135,7 @@ pub enum Command {
     /// Fenced locks: run a command under one, acquire, try, show, list, validate, release.
     #[command(subcommand)]
     Lock(lock::LockCommand),
-    /// Run a command to success once, whichever machine of a fleet comes first: the way for cron.
+    /// Run a command until it succeeds once, on whichever machine comes first. Made for cron jobs.
     #[command(after_help = once::HELP)]
     Once(once::OnceArgs),
     /// Make PostgreSQL or MySQL refuse the writes of a lock's former owners: sql.
@@ -144,19 +144,19 @@ pub enum Command {
     /// Numbered shares of work, spread evenly over a fleet: run, show.
     #[command(subcommand)]
     Shards(shards::ShardsCommand),
-    /// Workflows that outlive their workers: work, start, list, show, retry, skip, undo.
+    /// Workflows that survive the crash of a worker: work, start, list, show, retry, skip, undo.
     #[command(subcommand)]
     Saga(saga::SagaCommand),
-    /// Events with versions: append, read, follow, parked.
+    /// Event streams: append, read, follow, parked.
     #[command(subcommand)]
     Stream(stream::StreamCommand),
     /// Elections: run a command as the leader, ask for the leader, observe, proclaim, resign.
     #[command(subcommand)]
     Elect(elect::ElectCommand),
-    /// Instances of services: run a command as one, list.
+    /// Service registry: run a command as an instance, list instances.
     #[command(subcommand)]
     Service(service::ServiceCommand),
-    /// Show the circuit breaker and the limits on calls to a service, or force the breaker.
+    /// Show the circuit breaker and the limits on calls to a service, or override the breaker.
     #[command(after_help = service::UPSTREAM_HELP)]
     Upstream(service::UpstreamArgs),
     /// Forward HTTP requests to services, by routes that are stored in the cluster.
@@ -201,10 +201,10 @@ Examples:
     Can(access::CanArgs),
     /// Write a backup of the whole state into a file, or inspect one.
     Backup(backup::BackupArgs),
-    /// Move in from another system while it runs: etcd or ZooKeeper.
+    /// Migrate the data of a running etcd or ZooKeeper.
     #[command(subcommand)]
     Import(import::ImportCommand),
-    /// Nodes of ZooKeeper's clients: set-acl.
+    /// Manage the nodes that ZooKeeper's clients use: set-acl.
     #[command(subcommand)]
     Zookeeper(zookeeper::ZookeeperCommand),
     /// Measure a cluster's throughput and latency.
@@ -216,7 +216,7 @@ Examples:
   ringfence completions zsh  > ~/.zfunc/_ringfence
   ringfence completions fish > ~/.config/fish/completions/ringfence.fish")]
     Completions {
-        /// For which shell.
+        /// The shell to print the script for.
         shell: clap_complete::Shell,
     },
     /// Write a man page for each command.

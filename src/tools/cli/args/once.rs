@@ -7,7 +7,7 @@ use clap::Args;
 use super::holding::HoldArgs;
 use super::{RunArgs, duration, name};
 
-/// The help below the options.
+/// The text that `--help` prints after the options.
 pub const HELP: &str = "\
 Put the same cron line on every machine. NAME identifies one run, so include the date or another id of the run.
 
@@ -30,7 +30,7 @@ Examples:
 
 In a crontab write \\% for each %.";
 
-/// `once`.
+/// The arguments of `once`.
 #[derive(Debug, Args)]
 pub struct OnceArgs {
     /// Name of the run, and of its lock.
@@ -38,7 +38,8 @@ pub struct OnceArgs {
     pub name: String,
     #[command(flatten)]
     pub hold: HoldArgs,
-    /// How long the cluster remembers the run. A machine that comes later repeats it.
+    /// How long the cluster remembers that the run succeeded. A caller after that time runs the
+    /// command again.
     #[arg(long, value_name = "DURATION", default_value = "7days", value_parser = duration)]
     pub keep: Duration,
     /// Print nothing if the run has already succeeded.

@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args, Subcommand};
 
 use super::{TtlArgs, duration, name, number};
 
-/// The verbs of `saga`.
+/// The subcommands of `saga`.
 #[derive(Debug, Subcommand)]
 pub enum SagaCommand {
     /// Execute the runs of a saga whose steps are HTTP calls.
@@ -56,7 +56,7 @@ Examples:
 Examples:
   ringfence saga show shop/order 4711")]
     Show(RunName),
-    /// Try a run's current step, or its undo, again now.
+    /// Retry a run's current step, or its undo, now.
     #[command(
         override_usage = "ringfence saga retry [OPTIONS] <NAME> <ID...|--stuck|--all>",
         after_help = "\
@@ -65,7 +65,7 @@ Examples:
   ringfence saga retry shop/order --stuck        after a service was repaired"
     )]
     Retry(AskArgs),
-    /// Count a run's current step, or its undo, as done, and continue.
+    /// Mark a run's current step, or its undo, as done, and continue.
     #[command(
         override_usage = "ringfence saga skip [OPTIONS] <NAME> <ID...|--stuck|--all>",
         after_help = "\
@@ -73,7 +73,7 @@ Examples:
   ringfence saga skip shop/order 4711        after you did the step by hand"
     )]
     Skip(AskArgs),
-    /// Give up an open run, and undo its steps in reverse order.
+    /// Cancel an open run, and undo its steps in reverse order.
     #[command(
         override_usage = "ringfence saga undo [OPTIONS] <NAME> <ID...|--stuck|--all>",
         after_help = "\
@@ -84,7 +84,7 @@ Examples:
     Undo(AskArgs),
 }
 
-/// `saga retry`, `skip` and `undo`.
+/// The arguments of `saga retry`, `skip` and `undo`.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("runs").required(true).args(["ids", "stuck", "all"])))]
 pub struct AskArgs {
@@ -94,10 +94,10 @@ pub struct AskArgs {
     /// Ids of the runs.
     #[arg(value_name = "ID", value_parser = name())]
     pub ids: Vec<String>,
-    /// All stuck runs.
+    /// Select all stuck runs.
     #[arg(long)]
     pub stuck: bool,
-    /// All open runs. A retry leaves out those that have no error and have a worker.
+    /// Select all open runs. `retry` skips runs that have a worker and no error.
     #[arg(long)]
     pub all: bool,
     /// With --stuck or --all: only the runs that are at this step.
@@ -111,7 +111,7 @@ pub struct AskArgs {
     pub dry_run: bool,
 }
 
-/// `saga signal`.
+/// The arguments of `saga signal`.
 #[derive(Debug, Args)]
 pub struct SignalArgs {
     #[command(flatten)]
@@ -138,20 +138,20 @@ pub struct RunName {
     pub id: String,
 }
 
-/// `saga work`.
+/// The arguments of `saga work`.
 #[derive(Debug, Args)]
 pub struct WorkArgs {
     /// The saga's definition in TOML; - is standard input.
     pub file: PathBuf,
     #[command(flatten)]
     pub ttl: TtlArgs,
-    /// Most steps that this worker executes at the same time.
+    /// Maximum number of steps that this worker executes concurrently.
     #[arg(long, value_name = "N", default_value = "256", value_parser = number::<usize>(1..=10_000))]
     pub at_once: usize,
-    /// Time that calls get to finish after TERM. Without it, each gets its step's `within`.
+    /// Time that calls get to finish after TERM. By default, each call gets its step's `within`.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub grace: Option<Duration>,
-    /// Serve /metrics and /health on this address. It has no login, so keep it private.
+    /// Serve /metrics and /health on this address. It has no authentication, so keep it private.
     #[arg(long, value_name = "HOST:PORT")]
     pub admin: Option<String>,
     /// Send spans to this collector, with OTLP over gRPC. Default: OTEL_EXPORTER_OTLP_ENDPOINT.
@@ -162,7 +162,7 @@ pub struct WorkArgs {
     pub check: bool,
 }
 
-/// `saga start`.
+/// The arguments of `saga start`.
 #[derive(Debug, Args)]
 pub struct StartArgs {
     #[command(flatten)]
@@ -178,7 +178,7 @@ pub struct StartArgs {
     pub wait: bool,
 }
 
-/// `saga list`.
+/// The arguments of `saga list`.
 #[derive(Debug, Args)]
 pub struct ListArgs {
     /// Name of the saga.
@@ -190,7 +190,7 @@ pub struct ListArgs {
     /// List the runs that have ended, newest first.
     #[arg(long)]
     pub ended: bool,
-    /// Most runs to list. Without it: all open runs, or 100 ended ones.
+    /// Maximum number of runs to list. By default, all open runs or 100 ended runs.
     #[arg(long, value_name = "N", value_parser = number::<u32>(1..=10_000))]
     pub limit: Option<u32>,
 }

@@ -11,7 +11,7 @@ pub fn trimmed(text: &str) -> Result<String, String> {
     Ok(crate::values::bare(text).to_owned())
 }
 
-/// The verbs of `service`.
+/// The subcommands of `service`.
 #[derive(Debug, Subcommand)]
 pub enum ServiceCommand {
     /// Run a command, and keep it registered as an instance of a service.
@@ -38,7 +38,7 @@ Examples:
     },
 }
 
-/// `service run`.
+/// The arguments of `service run`.
 #[derive(Debug, Args)]
 pub struct ServiceRunArgs {
     /// Name of the service.
@@ -47,13 +47,14 @@ pub struct ServiceRunArgs {
     /// This instance's address for callers: host:port, or a URL without a path.
     #[arg(long, value_parser = trimmed)]
     pub address: String,
-    /// A path at that address that answers GET with 2xx while the instance is ready.
+    /// A path at --address that answers GET with 2xx while the instance is ready.
     #[arg(long, value_name = "PATH", value_parser = trimmed)]
     pub ready: Option<String>,
     /// Callers in the same zone prefer this instance.
     #[arg(long, value_parser = trimmed)]
     pub zone: Option<String>,
-    /// Time for callers to move away before the command is asked to end.
+    /// Time between deregistering the instance and signalling the command, so that callers can move
+    /// away.
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration)]
     pub drain: Duration,
     #[command(flatten)]
@@ -62,17 +63,17 @@ pub struct ServiceRunArgs {
     pub run: RunArgs,
 }
 
-/// The help below the options of `upstream`.
+/// The text that `upstream --help` prints after the options.
 pub const UPSTREAM_HELP: &str = "\
 Examples:
   ringfence upstream shop/bank                            show the breaker and the limits
   ringfence upstream shop/bank open --reason migration    stop all calls at once
   ringfence upstream shop/bank auto                       let the callers decide again";
 
-/// `upstream`.
+/// The arguments of `upstream`.
 #[derive(Debug, Args)]
 pub struct UpstreamArgs {
-    /// Name of the upstream, which is that of its service.
+    /// Name of the upstream, which is the name of its service.
     #[arg(value_parser = name())]
     pub name: String,
     /// Override the breaker in all processes.

@@ -4,7 +4,7 @@ use clap::Subcommand;
 
 use super::{ReadArgs, session_id};
 
-/// The verbs of `session`.
+/// The subcommands of `session`.
 #[derive(Debug, Subcommand)]
 pub enum SessionCommand {
     /// List the sessions.
@@ -21,7 +21,7 @@ Examples:
 Examples:
   ringfence session show 1f0c9a7be23d4455")]
     Show {
-        /// The session's id: hex digits as `session list` prints them, or 17 to 19 decimal ones.
+        /// The session's id: hex digits as `session list` prints them, or 17 to 19 decimal digits.
         #[arg(value_parser = session_id)]
         id: u64,
         #[command(flatten)]
@@ -34,7 +34,7 @@ Examples:
 
 The session's client loses its locks, and gets notified.")]
     Close {
-        /// The session's id: hex digits as `session list` prints them, or 17 to 19 decimal ones.
+        /// The session's id: hex digits as `session list` prints them, or 17 to 19 decimal digits.
         #[arg(value_parser = session_id)]
         id: u64,
     },

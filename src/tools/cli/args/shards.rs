@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 
 use super::{RunArgs, TtlArgs, name, number};
 
-/// The verbs of `shards`.
+/// The subcommands of `shards`.
 #[derive(Debug, Subcommand)]
 pub enum ShardsCommand {
     /// Take an even part of the shares, and run a command for each of them.
@@ -37,13 +37,13 @@ Examples:
     },
 }
 
-/// `shards run`.
+/// The arguments of `shards run`.
 #[derive(Debug, Args)]
 pub struct ShardsRunArgs {
     /// Name of the work, such as shop/reports.
     #[arg(value_parser = name())]
     pub name: String,
-    /// Number of shares in the whole fleet, 1 to 1024. The first use of a name fixes it.
+    /// Number of shares in the whole fleet, 1 to 1024. It can't change after the name's first use.
     #[arg(long, value_name = "N", value_parser = number::<u32>(1..=1024))]
     pub shares: u32,
     #[command(flatten)]

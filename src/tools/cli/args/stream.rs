@@ -16,10 +16,10 @@ fn position(text: &str) -> Result<Position, String> {
     Ok(Position { revision, index: index.into() })
 }
 
-/// The verbs of `stream`.
+/// The subcommands of `stream`.
 #[derive(Debug, Subcommand)]
 pub enum StreamCommand {
-    /// Append events to a stream, all or none, and print its new version.
+    /// Append events to a stream atomically, and print its new version.
     #[command(after_help = "\
 With --expect, the exit code is 3 if another writer appended first: read again, and decide again.
 
@@ -57,7 +57,7 @@ Examples:
     Parked(ParkedArgs),
 }
 
-/// `stream append`.
+/// The arguments of `stream append`.
 #[derive(Debug, Args)]
 pub struct AppendArgs {
     /// Name of the store, such as shop/stock.
@@ -68,7 +68,7 @@ pub struct AppendArgs {
     /// Kind of the event, such as Reserved.
     #[arg(required_unless_present = "file")]
     pub kind: Option<String>,
-    /// Its data, as JSON.
+    /// The event's data, as JSON.
     pub data: Option<String>,
     /// Read up to 100 events such as {"kind":"Added","data":5}, one a line; - for standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "kind", value_parser = file())]
@@ -78,7 +78,7 @@ pub struct AppendArgs {
     pub expect: Option<u64>,
 }
 
-/// `stream read`.
+/// The arguments of `stream read`.
 #[derive(Debug, Args)]
 pub struct ReadArgs {
     /// Name of the store.
@@ -86,26 +86,27 @@ pub struct ReadArgs {
     pub name: String,
     /// Name of the stream.
     pub stream: String,
-    /// First version. Without it, a stream whose first events were deleted is an error.
+    /// First version to print. Without it, the command fails if the stream's first events were
+    /// deleted.
     #[arg(long, value_name = "VERSION", value_parser = any_number)]
     pub from: Option<u64>,
-    /// Last version.
+    /// Last version to print.
     #[arg(long, value_name = "VERSION", value_parser = any_number)]
     pub to: Option<u64>,
 }
 
-/// `stream follow`.
+/// The arguments of `stream follow`.
 #[derive(Debug, Args)]
 pub struct FollowArgs {
     /// Name of the store.
     #[arg(value_parser = name())]
     pub name: String,
-    /// Leave out the events of other streams.
+    /// Follow only this stream.
     pub stream: Option<String>,
     /// Begin after the event at this position, instead of with the oldest.
     #[arg(long, value_name = "POSITION", conflicts_with = "consumer", value_parser = position)]
     pub after: Option<Position>,
-    /// End after this many events.
+    /// Exit after this many events.
     #[arg(long, value_name = "N", conflicts_with = "consumer", value_parser = number::<u64>(1..=u64::MAX))]
     pub count: Option<u64>,
     /// Run the command as this consumer.
@@ -124,7 +125,7 @@ pub struct FollowArgs {
     pub command: Vec<OsString>,
 }
 
-/// `stream parked`.
+/// The arguments of `stream parked`.
 #[derive(Debug, Args)]
 pub struct ParkedArgs {
     /// Name of the store.
@@ -135,10 +136,10 @@ pub struct ParkedArgs {
     /// Only the events at these positions.
     #[arg(value_name = "POSITION", value_parser = position)]
     pub positions: Vec<Position>,
-    /// Ask the consumer to handle them again.
+    /// Ask the consumer to handle the parked events again.
     #[arg(long, conflicts_with = "dismiss")]
     pub retry: bool,
-    /// Forget them. This needs their positions.
+    /// Discard the parked events at the given positions.
     #[arg(long, requires = "positions")]
     pub dismiss: bool,
 }

@@ -14,14 +14,14 @@ pub fn file(option: &'static str) -> impl TypedValueParser<Value = PathBuf> {
 /// The files for TLS. With a CA, the client never connects in plain text.
 #[derive(Debug, Clone, Default, Args)]
 pub struct TlsArgs {
-    /// CAs of the members' certificates, a PEM file; switches TLS on.
+    /// CAs of the members' certificates, a PEM file; enables TLS.
     #[arg(long, global = true, env = "RINGFENCE_CACERT", value_name = "FILE", value_parser = file("--cacert or RINGFENCE_CACERT"))]
     pub cacert: Option<PathBuf>,
     /// This client's certificate, a PEM file, for members that require one; with --cert-key.
     #[arg(long, global = true, env = "RINGFENCE_CERT", value_name = "FILE", value_parser = file("--cert or RINGFENCE_CERT"))]
     pub cert: Option<PathBuf>,
     /// The certificate's key, a PEM file.
-    // `ringfence watch` has a `--key` of its own.
+    // Not named `--key`, because `ringfence watch` has an option of that name.
     #[arg(long, global = true, env = "RINGFENCE_CERT_KEY", value_name = "FILE", value_parser = file("--cert-key or RINGFENCE_CERT_KEY"))]
     pub cert_key: Option<PathBuf>,
 }

@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::number;
 
-/// `watch`.
+/// The arguments of `watch`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -20,9 +20,9 @@ Examples:
 Every event arrives once and in order, even across reconnections. The watch ends at Ctrl-C, after --count events, or with exit code 1
 if the revisions that are needed next were compacted away.")]
 pub struct WatchArgs {
-    /// The keys' prefix; with --key, the one key.
+    /// The prefix to watch; with --key, a single key.
     pub prefix: OsString,
-    /// Watch the one key.
+    /// Watch a single key instead of a prefix.
     #[arg(long)]
     pub key: bool,
     /// First revision to print.
@@ -31,19 +31,19 @@ pub struct WatchArgs {
     /// First print the current keys.
     #[arg(long)]
     pub snapshot: bool,
-    /// Leave deletions out.
+    /// Don't print deletions.
     #[arg(long, conflicts_with = "no_put")]
     pub no_delete: bool,
-    /// Leave puts out.
+    /// Don't print puts.
     #[arg(long)]
     pub no_put: bool,
     /// Also print the previous version.
     #[arg(long)]
     pub prev: bool,
-    /// Print the current revision while nothing changes.
+    /// Print the current revision periodically while nothing changes.
     #[arg(long)]
     pub progress: bool,
-    /// End after this many events. A snapshot's keys don't count.
+    /// Exit after this many events. A snapshot's keys don't count.
     #[arg(long, value_name = "N", allow_negative_numbers = true, value_parser = number::<u64>(1..=u64::MAX))]
     pub count: Option<u64>,
     /// PREFIX is base64.

@@ -3,13 +3,14 @@
 use clap::{Args, Subcommand};
 use ringfence_client::NodeAclEntry;
 
-/// zkCli's letters, in the order of their bits.
+/// The permission letters of zkCli, in the order of their bits.
 const PERMISSIONS: &str = "rwcda";
 
-/// The verbs.
+/// The subcommands of `zookeeper`.
 #[derive(Debug, Subcommand)]
 pub enum ZookeeperCommand {
-    /// Replace a node's ACL, whatever it allows. With roles on, only an admin may.
+    /// Replace a node's ACL, regardless of its current ACL. Needs an admin while roles are
+    /// enforced.
     #[command(after_help = "\
 Examples:
   ringfence zookeeper set-acl /app world:anyone:cdrwa
@@ -28,12 +29,12 @@ pub struct SetAclArgs {
     /// a(dmin).
     #[arg(required = true, value_name = "ENTRY", value_parser = entries)]
     pub acl: Vec<Entries>,
-    /// Also replace the ACLs of all nodes below it.
+    /// Also replace the ACLs of all nodes below the path.
     #[arg(long, short = 'R')]
     pub recursive: bool,
 }
 
-/// The entries in one argument.
+/// The ACL entries in one argument.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entries(pub Vec<NodeAclEntry>);
 
@@ -64,7 +65,7 @@ fn entry(text: &str) -> Result<NodeAclEntry, String> {
     let (scheme, (id, letters)) = parts.ok_or_else(|| wrong("an entry has a scheme, an id and permissions"))?;
     let bits = letters.chars().try_fold(0, |bits, letter| Some(bits | 1_u32 << PERMISSIONS.find(letter)?));
     let permissions = bits.ok_or_else(|| wrong("permissions are the letters c, d, r, w and a"))?;
-    // An entry that matches nobody would lock the node again.
+    // Refuse an entry that can match no client, because it would lock everybody out of the node.
     let is_valid = match scheme {
         "world" => id == "anyone",
         "digest" => id.split_once(':').is_some_and(|(_, hash)| hash.len() == 28 && hash.ends_with('=')),

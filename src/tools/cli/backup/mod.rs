@@ -19,8 +19,8 @@ use crate::output::{Object, escape, size, wall_time};
 
 /// Minimum interval between updates of the progress line.
 const PROGRESS_PERIOD: Duration = Duration::from_millis(200);
-/// Number of parts queued for the writer. A longer queue would fetch more parts while a slow pipe
-/// blocks the writer.
+/// Maximum number of backup chunks queued for the writer thread. It is small, so that a slow pipe
+/// slows the download too.
 const PARTS_WAITING: usize = 2;
 
 /// Runs a `backup` command.
@@ -80,7 +80,8 @@ async fn write_file(context: &Context, file: &Path, force: bool, stale: bool) ->
     Ok(summary)
 }
 
-/// Writes the parts as they arrive and verifies them on the way, because a pipe can't be read back.
+/// Streams a backup to a pipe or device. It verifies the chunks as they pass, because a pipe can't
+/// be read back.
 async fn pass(context: &Context, mut backup: Backup, out: File, name: &Path) -> Result<BackupSummary, Failure> {
     let (parts, taken) = channel(PARTS_WAITING);
     // Write on another thread, so that a full pipe doesn't block the connection.
@@ -105,7 +106,7 @@ async fn pass(context: &Context, mut backup: Backup, out: File, name: &Path) -> 
     summary.map_err(|error| unreadable(name, &error))
 }
 
-/// A reader that yields the backup's parts, and writes each one to `out` first.
+/// A reader that yields the backup's chunks, and copies each chunk to `out` first.
 struct TeeReader {
     taken: Receiver<Vec<u8>>,
     part: Vec<u8>,

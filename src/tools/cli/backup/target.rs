@@ -13,7 +13,7 @@ use crate::failure::Failure;
 
 /// Maximum number of symbolic links to follow, the same as the kernel's.
 const LINKS_MAX: usize = 40;
-/// The advice if the partial file can't be created or renamed beside the target.
+/// The hint to print if the temporary file can't be created or renamed.
 const BESIDE: &str = "a backup is written to a temporary file in the same directory, and then renamed: choose another directory, or redirect it with \
                       `ringfence backup - > FILE`";
 
@@ -113,8 +113,8 @@ impl Partial {
         path.push(".partial");
         let path = PathBuf::from(path);
         let failed = |error: &io::Error| Failure::io(&path.display().to_string(), error).next(BESIDE);
-        // Overwrite the leftover of an interrupted backup, but not a file that is still being
-        // written.
+        // Reuse a file that an interrupted backup left behind. Truncate it only once it is locked,
+        // because another process may still be writing it.
         let file = File::options().create(true).truncate(false).write(true).open(&path);
         let file = file.map_err(|error| failed(&error))?;
         if file.try_lock().is_err() {
@@ -142,13 +142,13 @@ impl Partial {
     }
 }
 
-/// Syncs all directories above a file, so that its path survives a power cut. Any of them may be as
-/// new as the file.
+/// Syncs all directories above a file, so that its path survives a power cut. Any of the
+/// directories may have just been created.
 fn sync_names(file: &Path) -> io::Result<()> {
     let names = [std::path::absolute(file)?, fs::canonicalize(file)?];
     for directory in names.iter().flat_map(|name| name.ancestors().skip(1)) {
         match File::open(directory).and_then(|directory| directory.sync_all()) {
-            // The directory belongs to another user, or has nothing to sync.
+            // Ignore directories that this user may not open, or that don't support syncing.
             Err(error)
                 if matches!(
                     error.kind(),
@@ -163,7 +163,7 @@ fn sync_names(file: &Path) -> io::Result<()> {
 impl Drop for Partial {
     fn drop(&mut self) {
         if !self.finished {
-            // The next backup to the same file writes over it if this can't remove it.
+            // Ignore errors: the next backup to the same file overwrites the leftover.
             let _ = fs::remove_file(&self.path);
         }
     }

@@ -17,7 +17,8 @@ impl Dataset {
         workload::key(&self.prefix, number, self.keys)
     }
 
-    /// Returns a lock's name. Each workload has its own, because a lock has only one mode.
+    /// Returns a lock's name. Each workload uses a different name, because a lock has only one
+    /// mode.
     pub fn name(&self, what: &str) -> String {
         format!("{}{what}", self.prefix)
     }

@@ -23,7 +23,8 @@ pub async fn prepare(context: &Context, dataset: &Dataset, workload: Workload) -
     Ok(())
 }
 
-/// Deletes the benchmark's keys, a thousand per request, because one request has a limit.
+/// Deletes the benchmark's keys, a thousand per request, because the cluster limits the keys that
+/// one request may delete.
 pub async fn clear(context: &Context, dataset: &Dataset) -> Result<(), Error> {
     let kv = context.client.kv();
     let deletes = stream::iter(thousands(&dataset.prefix, dataset.keys))

@@ -69,7 +69,7 @@ fn print_progress(context: &Context, workload: Workload, plan: &Plan, progress: 
             .field("at_s", progress.at.as_secs())
             .field("ops_per_s", progress.since_last)
             .field("errors", progress.errors);
-        // If the reader is gone, printing the result reports it.
+        // Ignore errors: if standard output is closed, printing the final result reports that.
         let _ = context.output.object(object);
         return;
     }

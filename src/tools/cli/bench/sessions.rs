@@ -9,10 +9,10 @@ use tokio::time::Instant;
 
 use super::{Failure, Meter, Plan, Progress, Report, Workload, drive};
 
-/// Interval between checks of a session that renews itself.
+/// Interval between samples of a session's age in the `hold` workload.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 
-/// Opens a session for each client, has them renewed, and closes them.
+/// Opens a session for each client, runs the `renew` or `hold` workload, and closes the sessions.
 pub async fn run(
     plan: &Plan,
     workload: Workload,
@@ -33,7 +33,7 @@ pub async fn run(
             }
         }
     };
-    // Sampling doesn't slow the workload down.
+    // `--rate` applies only to `renew`. In `hold`, it would throttle the sampling and not the load.
     let rate = plan.rate.filter(|_| workload == Workload::Renew);
     let report = drive(&Plan { rate, ..plan.clone() }, worker, show).await;
     // Ignore errors: a lost session is already in the report, and an unclosed one expires.
@@ -52,8 +52,8 @@ async fn renew(session: &Session, meter: &Meter) {
     }
 }
 
-/// Samples a session at a fixed interval, regardless of the rate. Each client needs only one timer,
-/// so that 100 000 clients leave the CPU to the cluster.
+/// Samples the age of a session's last renewal at a fixed interval. Each client needs only one
+/// timer, so that 100 000 clients leave the CPU to the cluster.
 async fn hold(session: &Session, number: usize, meter: &Meter) {
     // Stagger the clients' checks.
     let mut sample_at = Instant::now() + SAMPLE_PERIOD.mul_f64((number % 1000) as f64 / 1000.0);
@@ -69,8 +69,8 @@ async fn hold(session: &Session, number: usize, meter: &Meter) {
     }
 }
 
-/// Returns the time since the last acknowledged renewal was sent. This is the used part of the
-/// lease, which is the TTL less 1 %.
+/// Returns the time since the last acknowledged renewal was sent. The client's lease lasts 99 % of
+/// the TTL, so the age is that time minus the remaining lease.
 fn age(session: &Session) -> Duration {
     session.ttl().mul_f64(0.99).saturating_sub(session.remaining())
 }

@@ -1,4 +1,4 @@
-//! The fan-out of watches.
+//! The watch workload, which measures the fan-out of events to many watchers.
 
 use futures::stream::{self, StreamExt, TryStreamExt};
 use ringfence_bench::{
@@ -10,7 +10,8 @@ use tokio::time::Instant;
 
 use super::{Dataset, Failure, Meter, Plan, Progress, Report};
 
-/// Runs the watch workload: all clients watch, and `writers` more write over the same connections.
+/// Runs the watch workload: all clients watch, while `writers` additional clients write over the
+/// same connections.
 pub async fn run(
     plan: &Plan,
     writers: usize,

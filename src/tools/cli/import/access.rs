@@ -11,10 +11,10 @@ use super::error::ImportError;
 use super::report::Report;
 use super::server::Member;
 
-/// The role that may do everything, on both sides.
+/// The superuser's role, in both etcd and the cluster.
 const ROOT: &str = "root";
 
-/// Whether etcd has users. If the caller may not ask, the answer is yes.
+/// Whether etcd has users. Assumes that it does if the import isn't allowed to list them.
 pub async fn has_users(etcd: &Member) -> bool {
     match etcd.auth().user_list(AuthUserListRequest {}).await {
         Ok(answer) => !answer.into_inner().users.is_empty(),
@@ -22,7 +22,8 @@ pub async fn has_users(etcd: &Member) -> bool {
     }
 }
 
-/// Adds roles with their permissions, and users with their roles, to those that the cluster has.
+/// Copies etcd's roles with their permissions, and its users with their roles. The cluster keeps
+/// its existing users and roles.
 pub async fn copy(etcd: &Member, cluster: &Member, report: &Report) -> Result<(), ImportError> {
     let here = |status: Status| ImportError::of("the cluster", &status);
     let roles = etcd.ask(async || etcd.auth().role_list(AuthRoleListRequest {}).await).await?.roles;

@@ -13,14 +13,14 @@ use crate::failure::Failure;
 
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(1);
-/// How often an import with `--switch` begins again before it gives up.
+/// Maximum number of attempts for an import with `--switch`.
 const SWITCHES_MAX: usize = 5;
 
 /// Decides whether an import tries again after a failure.
 pub struct Retries {
     is_switch: bool,
     failures: usize,
-    /// The cause that was reported last.
+    /// The last reported error, so that a repeated error is printed only once.
     reported: String,
 }
 
@@ -29,7 +29,8 @@ impl Retries {
         Self { is_switch, failures: 0, reported: String::new() }
     }
 
-    /// Pauses before the next attempt. Returns false if another import has taken over.
+    /// Handles a failed attempt. Returns true after a pause if the import should retry, false if
+    /// another import has taken over, and a failure if it must give up.
     pub async fn again(&mut self, error: ImportError, has_begun: bool, report: &Report) -> Result<bool, Failure> {
         self.failures += 1;
         match error {

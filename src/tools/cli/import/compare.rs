@@ -1,6 +1,7 @@
-//! Makes the cluster's keys those of etcd: reads both sides in order, and writes what differs.
+//! Makes the cluster's keys equal to etcd's: reads both sides in key order, and writes the
+//! differences.
 //!
-//! So a copy can be begun again at any time, whatever happened in between.
+//! The result doesn't depend on earlier attempts, so an import can restart at any time.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
@@ -21,7 +22,7 @@ const PAGE_BYTES: usize = 4 << 20;
 const PAGE_KEYS_MAX: i64 = 10_000;
 const FIRST_PAGE_KEYS: i64 = 16;
 
-/// The keys that are copied, as etcd writes ranges.
+/// The range of keys to copy, in etcd's `key` and `range_end` form.
 #[derive(Clone)]
 pub struct Scope {
     pub key: Bytes,
@@ -90,7 +91,8 @@ pub async fn compare(etcd: &Member, scope: &Scope, writer: &mut Writer<'_>) -> R
     let refused_before = writer.report.refusals();
     let mut done = Compared { revision, ..Compared::default() };
     let mut claims = Claims::default();
-    // Order doesn't matter yet: an incomplete copy matches no revision of etcd anyway.
+    // Writes may be reordered during the comparison, because an incomplete copy matches no revision
+    // of etcd anyway.
     writer.keeps_order = false;
     let mut here = Keys::new(writer.cluster, scope.clone());
     let mut there = Keys::new(etcd, scope.clone());
@@ -138,7 +140,8 @@ fn is_same(copy: &KeyValue, original: &KeyValue) -> bool {
     (&copy.value, copy.lease) == (&original.value, original.lease)
 }
 
-/// The owners and waiters of each lock, by its name, in the order of their keys' creation.
+/// The claims (owners and waiters) of each lock, by the lock's name. Each pair is etcd's key and
+/// the cluster's copy, if there is one.
 #[derive(Default)]
 struct Claims(BTreeMap<Bytes, Vec<(KeyValue, Option<KeyValue>)>>);
 

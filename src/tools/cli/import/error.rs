@@ -37,7 +37,7 @@ impl From<ringfence_client::Error> for ImportError {
 }
 
 impl ImportError {
-    /// Classifies an error status from one side.
+    /// Classifies a gRPC error as transient or fatal. `side` names its sender: etcd or the cluster.
     pub fn of(side: &str, status: &Status) -> Self {
         let text = status.message();
         let said = || format!("{side} says: {}", cause(status));
@@ -74,7 +74,7 @@ impl ImportError {
 
 /// Returns the message of an error's innermost cause, which is the most specific.
 pub fn cause(mut error: &(dyn Error + 'static)) -> String {
-    // A server's own answer has no further cause.
+    // A status without a source came from the server itself, so its message is the cause.
     if let Some(status) = error.downcast_ref::<Status>().filter(|status| status.source().is_none()) {
         return status.message().to_owned();
     }

@@ -19,7 +19,7 @@ use crate::failure::Failure;
 
 /// Interval between checks of the watch's progress, and of whether another import has taken over.
 const POLL_PERIOD: Duration = Duration::from_secs(1);
-/// Answers of etcd that the import takes before it waits for their changes to be written.
+/// Maximum number of watch responses to batch before waiting for their changes to be written.
 const ANSWERS_MAX: usize = 1000;
 /// How long etcd's keys must stay unchanged before an import ends.
 const QUIET: Duration = Duration::from_secs(2);
@@ -36,7 +36,7 @@ pub enum Until {
     Quiet,
 }
 
-/// How far the copy is.
+/// How far the import has followed etcd's changes.
 struct Progress {
     /// All changes up to this revision are written.
     complete: i64,
@@ -49,7 +49,7 @@ struct Progress {
 }
 
 impl Progress {
-    /// Whether the import may end. Called at each check.
+    /// Whether the import has caught up and etcd's keys have stopped changing. Called at each poll.
     fn is_quiet(&mut self) -> Result<bool, ImportError> {
         if self.complete < self.newest_before {
             return Ok(false);
@@ -87,7 +87,8 @@ pub async fn follow(
         ..WatchCreateRequest::default()
     }));
     let failed = |status| ImportError::of("etcd", &status);
-    // etcd cancels a watch whose token has expired. This call renews the token first.
+    // etcd cancels a watch whose token has expired. Counting the keys first renews the token if
+    // necessary.
     let (_, newest) = scope.count(etcd).await?;
     let mut answers = etcd.watch().watch(asked).await.map_err(failed)?.into_inner();
     let mut polls = interval(POLL_PERIOD);
@@ -110,7 +111,7 @@ pub async fn follow(
                 Some(answer) => {
                     let refusals = writer.report.refusals();
                     let mut copied = copy(answer, writer).await?;
-                    // Later changes that are here already go in the same transactions.
+                    // Batch the responses that have already arrived into the same transactions.
                     for _ in 0..ANSWERS_MAX {
                         let Some(answer) = answers.message().now_or_never() else { break };
                         let Some(answer) = answer.map_err(failed)? else { break };
@@ -130,7 +131,7 @@ pub async fn follow(
     }
 }
 
-/// The changes in some answers of a watch.
+/// A summary of the changes that were copied from one or more watch responses.
 struct Copied {
     /// The watch has delivered all changes up to this revision.
     complete: i64,

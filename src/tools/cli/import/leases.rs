@@ -15,13 +15,14 @@ use tonic::Code;
 use super::error::ImportError;
 use super::server::Member;
 
-/// Interval between listings of etcd's leases. The shortest lease lasts two seconds.
+/// Interval between listings of etcd's leases. It is well below the shortest lease, which lasts two
+/// seconds.
 const POLL_PERIOD: Duration = Duration::from_millis(600);
 /// Number of leases that are looked up concurrently.
 const ASKED_AT_ONCE: usize = 64;
 
-/// The leases that both sides have. The import never revokes one: without renewals a lease ends by
-/// itself, and another import that has taken over may keep it alive.
+/// The leases that are copied from etcd to the cluster. The import never revokes a copy: it expires
+/// without renewals, and another import that has taken over may still need it.
 pub struct Leases<'a> {
     etcd: &'a Member,
     cluster: &'a Member,
@@ -31,9 +32,9 @@ pub struct Leases<'a> {
 /// Whether a key can be bound to a lease.
 pub enum Binding {
     Possible,
-    /// The cluster can't have the lease.
+    /// The cluster refused the lease, for this reason.
     Refused(String),
-    /// The lease has just ended in etcd, and so have its keys.
+    /// The lease has just expired in etcd, which deleted its keys.
     Ended,
 }
 
@@ -50,7 +51,7 @@ impl<'a> Leases<'a> {
         Self { etcd, cluster, known: RefCell::default() }
     }
 
-    /// How many are copied.
+    /// The number of copied leases.
     pub fn count(&self) -> usize {
         self.known.borrow().values().filter(|known| matches!(known, LeaseState::Copied { .. })).count()
     }
@@ -93,7 +94,7 @@ impl<'a> Leases<'a> {
         Ok(binding)
     }
 
-    /// Copies new leases and renews those that live, until that fails.
+    /// Keeps copying new leases and renewing live ones. Returns only with an error.
     pub async fn keep(&self) -> ImportError {
         loop {
             if let Err(error) = self.poll().await {
@@ -116,7 +117,7 @@ impl<'a> Leases<'a> {
         self.renew(false).await
     }
 
-    /// Renews those that are due, or all.
+    /// Renews the copied leases that are due, or with `all` every copied lease.
     pub async fn renew(&self, all: bool) -> Result<(), ImportError> {
         let now = Instant::now();
         let is_due = |known: &LeaseState| matches!(known, LeaseState::Copied { due, .. } if all || *due <= now);

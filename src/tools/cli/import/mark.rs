@@ -15,8 +15,8 @@ use super::server::Member;
 /// The marker key. It is deleted when the import ends, and never treated as one of etcd's keys.
 pub const KEY: &[u8] = b"ringfence-import";
 
-/// The mark as this import has written it. Another import that writes it anew takes over: from then
-/// on the cluster refuses this one's writes.
+/// The revision at which this import wrote the marker key. If another import overwrites the key, it
+/// takes over, and the cluster refuses this import's writes.
 #[derive(Clone, Copy)]
 pub struct Mark(i64);
 
@@ -26,7 +26,7 @@ impl Mark {
         Ok(cluster.ask(async || cluster.kv().range(range.clone()).await).await?.kvs.pop())
     }
 
-    /// Writes the mark, which takes over from any other import. `source` describes what is
+    /// Writes the marker key, which takes over from any other import. `source` describes what is
     /// imported.
     pub async fn write(cluster: &Member, source: &str) -> Result<Self, ImportError> {
         let put = PutRequest {
@@ -61,7 +61,8 @@ impl Mark {
         Ok(cluster.kv().txn(txn).await?.into_inner().succeeded)
     }
 
-    /// The import is over: from now on the keys belong to the clients that write them.
+    /// Ends the import by deleting the marker key. From then on, the keys belong to the cluster's
+    /// clients.
     pub async fn remove(self, cluster: &Member) -> Result<(), ImportError> {
         let delete = DeleteRangeRequest { key: Bytes::from_static(KEY), ..DeleteRangeRequest::default() };
         match self.guard(cluster, vec![Op::RequestDeleteRange(delete)]).await {

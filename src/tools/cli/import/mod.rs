@@ -2,11 +2,12 @@
 //!
 //! `zookeeper` imports an ensemble's nodes. The rest of this file imports etcd.
 //!
-//! That import speaks etcd's API to both sides (`server`), so that leases keep their ids and the
-//! holders of locks their places. It first advances the cluster's `revisions` above those of etcd.
-//! Then it compares all keys (`compare`), writes the differences (`writer`) and copies each change
-//! (`follow`), while it renews the copied `leases`. After a failure it compares again. A `mark`
-//! reserves the cluster's keys until the import ends, and lets one import take over from another.
+//! The etcd import speaks etcd's API to both sides (`server`), so that leases keep their ids, and
+//! lock holders keep their places in the queue. It first advances the cluster's `revisions` above
+//! those of etcd. Then it compares all keys (`compare`), writes the differences (`writer`) and
+//! copies each change (`follow`), while it renews the copied `leases`. After a failure it compares
+//! again. A `mark` reserves the cluster's keys until the import ends, and lets one import take over
+//! from another.
 
 mod access;
 mod attempts;
@@ -46,7 +47,7 @@ use crate::failure::Failure;
 use crate::output::{Object, escape};
 use crate::tokens;
 
-/// Runs one of the commands.
+/// Runs an `import` subcommand.
 pub async fn run(context: &Context, command: ImportCommand) -> Done {
     match command {
         ImportCommand::Etcd(args) => run_etcd(context, args).await,
@@ -76,7 +77,7 @@ async fn run_etcd(context: &Context, args: EtcdArgs) -> Done {
     Ok(exit::DONE)
 }
 
-/// An import with both sides.
+/// An import from etcd: its source, its destination and its settings.
 struct Import {
     etcd: Server,
     cluster: Server,
@@ -88,7 +89,8 @@ struct Import {
 }
 
 impl Import {
-    /// Compares and follows. Returns once the import has ended.
+    /// Makes one attempt: compares all keys, and then follows etcd's changes. Returns `Ok` only
+    /// after a switch.
     async fn attempt(&self, mark: &mut Option<Mark>) -> Result<(), ImportError> {
         let (etcd, cluster) = (self.etcd.connect().await?, self.cluster.connect().await?);
         let mark = match *mark {
@@ -118,7 +120,8 @@ impl Import {
         }
     }
 
-    /// Takes over the cluster's keys, unless they belong to somebody else.
+    /// Writes the marker key that reserves the cluster's keys. Fails if clients or another import
+    /// already own them.
     async fn begin(&self, etcd: &Member, cluster: &Member) -> Result<Mark, ImportError> {
         let source = Object::new().field("from", format!("{:016x}", etcd.cluster));
         let source = source.bytes("prefix", self.args.prefix.as_bytes()).to_line();

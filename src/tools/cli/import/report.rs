@@ -14,25 +14,26 @@ use crate::output::{Object, Output, escape};
 pub struct Compared {
     /// etcd's revision before the first key was read. Later changes may be missing.
     pub revision: i64,
-    /// Keys of etcd that are in the cluster now.
+    /// The number of etcd's keys that the cluster has now.
     pub keys: u64,
     pub written: u64,
     pub deleted: u64,
-    /// Keys of etcd that the cluster doesn't take.
+    /// The number of etcd's keys that the cluster refused.
     pub refused: u64,
 }
 
-/// Time between two updates of the progress line, and between two lines that stay.
+/// Intervals between updates of the terminal's progress line, and between permanent log lines.
 const PROGRESS_PERIOD: Duration = Duration::from_millis(200);
 const LINE_PERIOD: Duration = Duration::from_secs(10);
-/// Refused keys that the report remembers, so that it prints each of them only once.
+/// Maximum number of refused keys that the report remembers, so that it prints each of them only
+/// once.
 const REFUSED_MAX: usize = 10_000;
 /// Maximum bytes of a refused key to show in text output.
 const SHOWN_MAX: usize = 200;
 
 pub struct Report {
     output: Output,
-    /// "keys" or "nodes".
+    /// The word for the copied items in messages: "keys" or "nodes".
     items: &'static str,
     state: RefCell<State>,
 }
@@ -40,9 +41,9 @@ pub struct Report {
 struct State {
     shown: Instant,
     said: Instant,
-    /// Changes since the last line.
+    /// The number of changes copied since the last log line.
     changes: u64,
-    /// How often the cluster refused a key.
+    /// The number of times that the cluster refused a key.
     refusals: u64,
     refused: BTreeMap<Vec<u8>, String>,
     left_out: BTreeSet<String>,
@@ -115,7 +116,7 @@ impl Report {
         })
     }
 
-    /// How often the cluster refused a key so far.
+    /// The number of times that the cluster has refused a key so far.
     pub fn refusals(&self) -> u64 {
         self.state.borrow().refusals
     }

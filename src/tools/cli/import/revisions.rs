@@ -10,13 +10,13 @@ use super::error::ImportError;
 use super::report::Report;
 use super::server::Member;
 
-/// The cluster's lead in revisions when an import begins. At a thousand changes a second, etcd
-/// needs ten days to catch up.
+/// How many revisions the cluster is put ahead of etcd when an import begins. At a thousand changes
+/// a second, etcd needs ten days to catch up.
 const AHEAD: i64 = 1_000_000_000;
-/// A later import doesn't advance the cluster again if it still has this lead.
+/// A later import doesn't advance the cluster again if it is still this many revisions ahead.
 const AHEAD_MIN: i64 = AHEAD / 2;
 
-/// Advances the cluster, unless it is far enough ahead.
+/// Advances the cluster's revision beyond etcd's, unless it is already far enough ahead.
 pub async fn advance(client: &Client, etcd: &Member, cluster: &Member, report: &Report) -> Result<(), ImportError> {
     let (theirs, ours) = (etcd.revision().await?, cluster.revision().await?);
     let least = theirs.saturating_add(AHEAD_MIN);

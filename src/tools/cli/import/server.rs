@@ -1,4 +1,4 @@
-//! One side of the copy. The import uses etcd's API for both the source and the destination.
+//! Connections to etcd and to the cluster. The import uses etcd's API for both.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -29,9 +29,9 @@ const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection that adds the caller's token to each call.
 pub type Channel = InterceptedService<transport::Channel, Signature>;
 
-/// The endpoints of one side, and the settings for connecting to them.
+/// The endpoints of etcd or of the cluster, and the settings for connecting to them.
 pub struct Server {
-    /// Its name in messages.
+    /// The system's name in messages.
     pub name: &'static str,
     pub endpoints: Vec<String>,
     pub tls: Option<Connector>,
@@ -39,32 +39,32 @@ pub struct Server {
     pub connect_timeout: Duration,
 }
 
-/// How the import authenticates to one side.
+/// How the import authenticates to etcd or to the cluster.
 pub enum Who {
     /// By a certificate, or not at all.
     Unsaid,
     /// By the token in this file.
     Token(PathBuf),
-    /// By a password, which etcd gives a token for.
+    /// By a password, which etcd exchanges for a token.
     Password { user: String, password: String },
 }
 
-/// A member that answers.
+/// A connection to a reachable member of etcd or of the cluster.
 pub struct Member {
     side: &'static str,
     pub endpoint: String,
     pub version: String,
     pub cluster: u64,
     channel: Channel,
-    /// The same connection, for logins.
+    /// The same connection without the token interceptor, for logins.
     connection: transport::Channel,
     who: Arc<Who>,
     token: Signature,
-    /// Held by the call that gets a new token, so that others don't ask for one, too.
+    /// Locked while a call fetches a new token, so that concurrent calls don't each fetch one.
     login: tokio::sync::Mutex<()>,
 }
 
-/// The name and the value of the metadata that has the token.
+/// The name and value of the gRPC metadata entry that carries the token.
 type Token = Option<(&'static str, MetadataValue<Ascii>)>;
 
 /// Adds the newest token to each call.
@@ -92,7 +92,7 @@ impl Interceptor for Signature {
 
 impl Member {
     /// Makes a call. If the token is rejected, gets a new one and makes the call again: etcd's
-    /// tokens end after minutes, and when users or roles change.
+    /// tokens expire after minutes, and when users or roles change.
     pub async fn ask<T>(&self, call: impl AsyncFn() -> Result<Response<T>, Status>) -> Result<T, ImportError> {
         let token = self.token.token();
         let mut answer = call().await;
@@ -102,7 +102,8 @@ impl Member {
         answer.map(Response::into_inner).map_err(|status| ImportError::of(self.side, &status))
     }
 
-    /// Gets a new token unless another call already has. Returns whether it differs from `used`.
+    /// Gets a new token unless another call already has. Returns whether the current token differs
+    /// from `used`.
     async fn renew_token(&self, used: &Token) -> Result<bool, ImportError> {
         let _login = self.login.lock().await;
         if self.token.token() == *used {

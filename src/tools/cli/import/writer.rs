@@ -1,4 +1,4 @@
-//! Writes the copied keys, many in one revision, and reports those that the cluster refuses.
+//! Writes the copied keys in batches, and reports the keys that the cluster refuses.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -17,17 +17,17 @@ use super::mark::Mark;
 use super::report::Report;
 use super::server::Member;
 
-/// Operations of one transaction, and the bytes after which it takes no more.
+/// Limits of one transaction: its number of operations, and the size after which it takes no more.
 const OPS_MAX: usize = 128;
 const BYTES_MAX: usize = 1 << 20;
 
-/// Transactions under way at a time, while their order doesn't matter.
+/// Maximum number of transactions in flight, while their order doesn't matter.
 const UNDERWAY_MAX: usize = 8;
 
-/// Longest key of the cluster. A key of etcd may be as long as a request.
+/// The cluster's maximum key length. In etcd, a key may be as long as a whole request.
 const KEY_BYTES_MAX: usize = 4096;
 
-/// Gathers changes into transactions, and writes the changes of one key in their order.
+/// Batches changes into transactions. Changes of the same key are always written in order.
 pub struct Writer<'a> {
     pub cluster: &'a Member,
     pub mark: Mark,
@@ -37,7 +37,7 @@ pub struct Writer<'a> {
     pub keeps_order: bool,
     pending: Pending,
     underway: FuturesOrdered<LocalBoxFuture<'a, Result<(), ImportError>>>,
-    /// The keys of each transaction under way.
+    /// The keys of each transaction in flight.
     keys_underway: VecDeque<BTreeSet<Bytes>>,
 }
 
@@ -45,7 +45,7 @@ pub struct Writer<'a> {
 pub enum Put {
     /// The put is accepted. It is written, or reported as refused, in order with earlier changes.
     Given,
-    /// Its lease has just ended in etcd, so that there is nothing to write.
+    /// The key's lease has just expired in etcd, so there is nothing to write.
     Gone,
 }
 
@@ -84,7 +84,7 @@ impl<'a> Writer<'a> {
             self.add(from.key, Op::RequestPut(put), bytes).await?;
             return Ok(Put::Given);
         }
-        // Claims of one name must have different revisions.
+        // A lock's claims queue by revision, so write each claim in a transaction of its own.
         self.flush().await?;
         self.add(from.key, joining(put), bytes).await?;
         self.flush().await?;
@@ -110,7 +110,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Sends the gathered transaction, beside those that are under way.
+    /// Sends the batched transaction, while earlier transactions may still be in flight.
     async fn begin(&mut self) -> Result<(), ImportError> {
         let Pending { ops, keys, .. } = std::mem::take(&mut self.pending);
         if ops.is_empty() {
@@ -138,7 +138,7 @@ impl<'a> Writer<'a> {
         written.unwrap_or(Ok(()))
     }
 
-    /// Returns when all changes are written.
+    /// Waits until all changes are written.
     pub async fn flush(&mut self) -> Result<(), ImportError> {
         self.begin().await?;
         while !self.underway.is_empty() {
@@ -148,7 +148,8 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Writes these operations in one revision, without those that the cluster refuses.
+/// Writes these operations in one transaction. If the cluster refuses it, writes them one by one,
+/// and reports the refused keys.
 async fn write(cluster: &Member, mark: Mark, report: &Report, ops: Vec<Op>) -> Result<(), ImportError> {
     match mark.guard(cluster, ops.clone()).await {
         Ok(true) => return Ok(()),
@@ -187,7 +188,8 @@ fn key(op: &Op) -> Bytes {
     }
 }
 
-/// Whether etcd's clients hold or await a lock with this key: `NAME/LEASE`, bound to that lease.
+/// Whether the key is a claim on one of etcd's locks: it is named `NAME/LEASE`, and is bound to
+/// that lease.
 pub fn is_claim(kv: &KeyValue) -> bool {
     name_of_claim(kv).is_some()
 }
@@ -216,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_is_known_by_its_lease() {
+    fn a_claim_is_recognized_by_its_lease() {
         let kv = |key: &'static str, lease| KeyValue { key: key.into(), lease, ..KeyValue::default() };
         assert_eq!(name_of_claim(&kv("/locks/a/1f", 0x1f)), Some("/locks/a".into()));
         for other in [kv("locks/a/1f", 0), kv("locks/a/1f", 0x1e), kv("1f", 0x1f), kv("locks/a/001f", 0x1f)] {

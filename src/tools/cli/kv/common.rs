@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use crate::output::escape;
 use crate::{exit, txn_json};
 
-/// The bytes of an argument.
+/// Returns an argument's bytes, and decodes them if `base64` is set.
 pub fn bytes_of(text: &OsStr, base64: bool) -> Result<Vec<u8>, Failure> {
     if !base64 {
         return Ok(text.as_bytes().to_vec());

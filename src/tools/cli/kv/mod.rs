@@ -20,8 +20,8 @@ use crate::kv_list;
 use crate::output::{Object, Output, Table, escape, wall_time};
 use crate::{shapes, txn_json, txn_syntax};
 
-/// Maximum bytes to read for a value or a transaction. The cluster's limit is far lower, and its
-/// error names it.
+/// Maximum bytes to read for a value or a transaction. The cluster's own limit is far lower, so
+/// oversized input normally gets the cluster's error, which names that limit.
 const INPUT_BYTES_MAX: u64 = 64 << 20;
 
 /// Runs a `kv` subcommand.
@@ -152,7 +152,7 @@ fn delete_line(result: &DeleteResult) -> String {
     line
 }
 
-/// Does one operation if the token holds the lock.
+/// Applies one operation, but only if the token holds the lock.
 async fn fenced(context: &Context, holds: &(String, u64), op: Op) -> Result<OpResult, Failure> {
     let (name, token) = holds;
     let result = context.client.kv().txn(Txn::new().when_holds(name, *token).then(op)).await?;

@@ -1,8 +1,9 @@
-//! Deletes a span that the cluster refuses to delete at once.
+//! Deletes a key range in several transactions, if the cluster refuses to delete it at once.
 //!
-//! Either it contains claims, which only their lock or election may delete, or it has more
-//! ZooKeeper nodes than one deletion takes. The sweep goes from the last key backwards, since
-//! children sort after their parents and the cluster keeps a node whose children stay.
+//! That happens if the range contains claims, which only their lock or election may delete, or if
+//! it has too many ZooKeeper nodes for one deletion. The sweep goes from the last key backwards,
+//! because children sort after their parents, and the cluster doesn't delete a node that still has
+//! children.
 
 use ringfence_client::{DeleteOptions, DeleteResult, GetOptions, Op, OpResult, Txn};
 
@@ -10,17 +11,18 @@ use super::common::{not_held, odd_answer};
 use crate::context::Context;
 use crate::failure::Failure;
 
-/// Deletions that one transaction takes.
+/// Maximum number of deletions in one transaction.
 const OPS_MAX: usize = 128;
 /// Nodes per transaction: half the cluster's limit, since clients may add some meanwhile.
 const NODES_MAX: u32 = 5000;
-/// How often to read again because claims or nodes were added between a read and its deletion.
+/// Maximum number of retries when claims or nodes are added between reading a range and deleting
+/// it.
 const TRIES_MAX: u32 = 50;
 
 /// A range of keys: start inclusive, end exclusive.
 type Span = (Vec<u8>, Vec<u8>);
 
-/// Whether a sweep can delete a span that the cluster refused in this way.
+/// Whether a sweep can delete a range whose plain deletion failed with this refusal.
 pub fn overcomes(refusal: &Failure, span: &Span) -> bool {
     let is_too_many = refusal.reason == "LIMIT_EXCEEDED" && refusal.message.contains("deleted keys");
     refusal.reason == "KEY_IS_CLAIM" || (is_too_many && is_in_tree(span))
@@ -85,8 +87,8 @@ fn after_some(mut failure: Failure, deleted: u64) -> Failure {
     failure
 }
 
-/// Returns the first key of the part to delete next, and the part's claims in descending order.
-/// Outside of ZooKeeper's tree, that part is the whole span.
+/// Returns the first key of the part of the range to delete next, and that part's claims in
+/// descending order. Only ZooKeeper's tree is split into parts; any other range is one part.
 async fn last_part(context: &Context, span: Span) -> Result<(Vec<u8>, Vec<Vec<u8>>), Failure> {
     let (is_paged, (start, mut end), mut claims) = (is_in_tree(&span), span, Vec::new());
     loop {
@@ -101,8 +103,8 @@ async fn last_part(context: &Context, span: Span) -> Result<(Vec<u8>, Vec<Vec<u8
     }
 }
 
-/// Returns as many gaps between descending claims as one transaction takes, and the key down to
-/// which they reach.
+/// Returns the ranges between the claims, which must be in descending order, and the lowest key
+/// that those ranges reach. It returns at most as many ranges as fit in one transaction.
 fn between(claims: &[Vec<u8>], (from, mut end): Span) -> (Vec<Span>, Vec<u8>) {
     let mut spans = Vec::new();
     for claim in claims {
@@ -120,7 +122,7 @@ fn between(claims: &[Vec<u8>], (from, mut end): Span) -> (Vec<Span>, Vec<u8>) {
     (spans, from)
 }
 
-/// The least key above this one.
+/// The smallest key that sorts after `key`.
 fn after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
@@ -142,12 +144,12 @@ mod tests {
         let (spans, rest) = between(&keys(&["a/5", "a/3"]), span("a/", "a0"));
         assert_eq!(spans, [span("a/5\0", "a0"), span("a/3\0", "a/5"), span("a/", "a/3")]);
         assert_eq!(rest, b"a/");
-        // Nothing lies before the first, or behind the last.
+        // A claim at both ends of the range leaves no gap to delete.
         assert_eq!(between(&keys(&["a/"]), span("a/", "a/\0")), (Vec::new(), b"a/".to_vec()));
     }
 
     #[test]
-    fn many_claims_take_several_transactions_that_join() {
+    fn many_claims_take_several_adjacent_transactions() {
         let claims: Vec<Vec<u8>> = (0..300).map(|number| format!("a/{number:03}").into_bytes()).collect();
         let (from, mut end) = span("a/", "a0");
         let mut covered = Vec::new();

@@ -9,15 +9,15 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::output::{Object, escape};
 
-/// Requests that are under way at a time.
+/// Maximum number of requests in flight.
 const AT_ONCE: usize = 32;
 
 /// The action that an operator asks for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Verb {
-    /// Try the present step again.
+    /// Retry the current step.
     Retry,
-    /// Count it as done.
+    /// Mark the current step as done.
     Skip,
     /// Undo the run.
     Undo,
@@ -41,7 +41,8 @@ impl Verb {
     }
 }
 
-/// Asks for each chosen run. One run's refusal doesn't keep the others from being asked.
+/// Sends the request for each selected run. If it fails for one run, the other runs still get
+/// theirs.
 pub async fn run(context: &Context, verb: Verb, args: AskArgs) -> Done {
     let (output, name, asked) = (context.output, args.name.as_str(), verb.as_str());
     let reason = args.reason.as_deref().or((verb == Verb::Undo).then_some("an operator undid it"));
@@ -59,7 +60,8 @@ pub async fn run(context: &Context, verb: Verb, args: AskArgs) -> Done {
         return Ok(exit::DONE);
     }
     let (runs, is_single) = (&runs, args.ids.len() == 1);
-    // Without a worker, each request takes its share's lock, and two of one share would collide.
+    // If the saga has no worker, each request takes the lock of its run's share, and two requests
+    // for the same share would conflict. So send them one at a time.
     let at_once = if is_single || runs.workers().await?.is_empty() { 1 } else { AT_ONCE };
     let mut answers = stream::iter(&ids).map(|id| async move { (id, verb.send(runs, id).await) }).buffered(at_once);
     let mut refused = 0;
@@ -93,7 +95,7 @@ async fn select(runs: &Runs, verb: Verb, args: &AskArgs) -> Result<Vec<String>, 
     open.retain(|run| {
         // A run that no worker has taken has no step to retry or skip.
         let can_obey = verb == Verb::Undo || run.state != RunState::Waiting;
-        // A retry drops the call under way, which would only disturb a healthy run.
+        // A retry cancels the call in flight, so don't retry a healthy run.
         let needs_it = verb != Verb::Retry || run.error.is_some();
         can_obey && needs_it && (args.all || run.stuck.is_some()) && (args.step.is_none() || run.step == args.step)
     });

@@ -1,4 +1,4 @@
-//! Reads the files and the JSON that the verbs of `saga` take.
+//! Reads the files and the JSON that the `saga` subcommands take.
 
 use std::path::Path;
 
@@ -6,10 +6,10 @@ use serde_json::value::RawValue;
 
 use crate::failure::Failure;
 
-/// Far above any definition or data, also in UTF-16.
+/// Maximum size of an input file. It is far above any valid definition or data, even in UTF-16.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Reads a file as text, whichever editor saved it.
+/// Reads a file as text, in any common encoding.
 pub fn text(file: &Path) -> Result<String, Failure> {
     let name = file.display().to_string();
     let path = ringfence_input::typed::file(file.as_os_str()).map_err(|why| Failure::usage(format!("{name} {why}")))?;

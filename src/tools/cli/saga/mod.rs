@@ -1,5 +1,5 @@
 //! Sagas: start, signal, list and show runs. `ask` retries, skips and undoes them, `work` is the
-//! worker, and `shown` has the forms in which runs are printed.
+//! worker, and `shown` formats runs for output.
 
 mod ask;
 mod file;
@@ -16,10 +16,10 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::output::{Object, escape};
 
-/// Ended runs that are listed without `--limit`.
+/// The default `--limit` for listing ended runs.
 const ENDED_LIMIT: u32 = 100;
 
-/// Runs one of the verbs.
+/// Runs a `saga` subcommand.
 pub async fn run(context: &Context, command: SagaCommand) -> Done {
     match command {
         SagaCommand::Work(args) => work::run(context, args).await,
@@ -75,7 +75,8 @@ async fn signal(context: &Context, args: SignalArgs) -> Done {
     Ok(exit::DONE)
 }
 
-/// Without a warning, the runs of a mistyped name would wait unnoticed.
+/// Warns if the saga has no worker. Otherwise, runs that were started under a mistyped name would
+/// wait unnoticed.
 async fn warn_without_workers(context: &Context, runs: &Runs, name: &str) {
     if runs.workers().await.is_ok_and(|workers| workers.is_empty()) {
         context.output.warn(&format!("`{name}` has no worker now; its runs wait for one"));

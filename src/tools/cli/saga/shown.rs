@@ -1,4 +1,4 @@
-//! A run as a table row, as lines for people, and as JSON.
+//! Formats a run as a table row, as text, or as JSON.
 
 use std::cmp::Ordering;
 
@@ -36,7 +36,7 @@ fn wait(run: &RunInfo) -> Option<String> {
     Some(wait.until_ms.map_or_else(|| subject.to_owned(), |ms| format!("{subject}{before_time} {}", wall_time(ms))))
 }
 
-/// All of a run but its history and its data.
+/// Returns a run as a JSON object, without its history and its data.
 pub fn object(name: &str, run: &RunInfo) -> Object {
     let refused = run.refused.as_ref();
     let refused = refused.map(|it| Object::new().field("step", it.step.as_str()).field("why", it.why.as_str()));
@@ -58,12 +58,14 @@ pub fn object(name: &str, run: &RunInfo) -> Object {
         .field("until_wall_ms", run.wait.and_then(|wait| wait.until_ms))
 }
 
-/// The data on one line. JSON has raw line ends and tabs only between its tokens.
+/// Returns the run's data on one line. Removing raw newlines and tabs is safe, because JSON has
+/// them only between tokens.
 fn data(run: &RunInfo) -> String {
     run.data.as_ref().map_or("null", |data| data.get()).replace(['\n', '\r', '\t'], "")
 }
 
-/// [`object`] with the history and the data. Parsing the data would round long numbers.
+/// Like [`object`], but adds the history and the data. The data is copied as text, because parsing
+/// it would round long numbers.
 pub fn json_with_data(name: &str, run: &RunInfo) -> String {
     let entry = |entry: &HistoryEntry| {
         let object =

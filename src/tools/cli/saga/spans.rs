@@ -22,12 +22,12 @@ const QUEUE_MAX: usize = 8192;
 const BATCH_MAX: usize = 1024;
 const BATCH_PAUSE: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a worker that stops waits for the collector.
+/// How long a stopping worker waits for the collector to accept the last spans.
 const END_PATIENCE: Duration = Duration::from_secs(2);
 /// The usual port for OTLP over gRPC.
 const PORT: u16 = 4317;
 
-/// Turns reports into spans.
+/// Converts a worker's progress reports into spans.
 #[derive(Clone)]
 pub struct Spans {
     saga: String,
@@ -37,7 +37,7 @@ pub struct Spans {
 /// The task that sends the spans.
 pub struct Export(JoinHandle<()>);
 
-/// Reads `OTEL_EXPORTER_OTLP_NAME`, or its form for traces alone.
+/// Reads `OTEL_EXPORTER_OTLP_TRACES_<name>`, or else `OTEL_EXPORTER_OTLP_<name>`.
 fn setting(name: &str) -> Option<String> {
     variable(&format!("OTEL_EXPORTER_OTLP_TRACES_{name}")).or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{name}")))
 }
@@ -106,7 +106,7 @@ impl Export {
 }
 
 impl Spans {
-    /// Queues a span for each attempt, and one around them for each run.
+    /// Queues a span for a step's attempt, or the parent span of a whole run.
     pub fn add(&self, report: Report<'_>) {
         let now = SystemTime::now();
         let span = match report {
@@ -129,7 +129,7 @@ impl Spans {
         }
     }
 
-    /// A span that ends now.
+    /// Builds a span that ends now.
     fn span(
         &self,
         name: String,

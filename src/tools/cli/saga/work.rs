@@ -15,10 +15,10 @@ use crate::output::{Object, Output, escape};
 use crate::signals::{Signals, exit_code};
 use crate::{exit, owner};
 
-/// The pause between attempts to join, and between checks of the worker's condition.
+/// Interval between attempts to start the worker, and between checks of its health.
 const POLL: Duration = Duration::from_secs(1);
 
-/// Works until a signal asks it to end.
+/// Runs the worker until it gets a termination signal.
 pub async fn run(context: &Context, args: WorkArgs) -> Done {
     let definition = Definition::parse(&file::text(&args.file)?, ringfence_input::typed::variable).map_err(|why| {
         Failure::usage(escape(format!("{}: {why}", args.file.display()).as_bytes()))
@@ -38,7 +38,8 @@ pub async fn run(context: &Context, args: WorkArgs) -> Done {
     };
     let (spans, export) = match spans::start(definition.name(), args.otlp_endpoint.as_deref()) {
         Err(why) if args.otlp_endpoint.is_some() => return Err(Failure::usage(format!("--otlp-endpoint: {why}"))),
-        // The variables may be meant for other programs on this machine.
+        // Only warn about invalid `OTEL_…` variables, because they may be meant for other programs
+        // on this machine.
         started => started.inspect_err(|why| tracing::warn!("no spans are sent: {why}")).ok().flatten().unzip(),
     };
     let counted = metrics.clone();
@@ -94,7 +95,8 @@ fn announce(output: Output, event: &str, definition: &Definition, admin: Option<
     output.either(|| admin.into_iter().fold(object, |object, admin| object.field("admin", admin)), || line)
 }
 
-/// Waits out an outage, unless no member answers at all: that is more likely a wrong address.
+/// Starts the worker, and retries during an outage. Fails if no member has ever answered, because a
+/// wrong address is then more likely than an outage.
 async fn join(context: &Context, definition: &Definition, saga: Saga<Caller, Data>) -> Result<Worker, Error> {
     let output = context.output;
     let caller = Arc::new(Caller::new(&context.client, definition, move |step, setback| report(output, step, setback)));
@@ -113,7 +115,8 @@ async fn join(context: &Context, definition: &Definition, saga: Saga<Caller, Dat
     }
 }
 
-/// Reports each change of the worker's condition, and returns when the worker gives up.
+/// Logs when the worker starts or stops waiting for the cluster. Returns the error if the worker
+/// fails for good.
 async fn supervise(output: Output, worker: &Worker, metrics: &Metrics) -> Error {
     let mut reported = None;
     loop {
@@ -134,7 +137,8 @@ async fn supervise(output: Output, worker: &Worker, metrics: &Metrics) -> Error 
 fn report(output: Output, step: &Step, setback: &Setback) {
     let (event, why) = match setback {
         Setback::Refused(why) => ("refused", why),
-        // A service that stays down must not flood the log.
+        // Log only attempts 1, 2, 4, 8 and so on, so that a service that stays down doesn't flood
+        // the log.
         Setback::Failed(_) if !step.attempt().is_power_of_two() => return,
         Setback::Failed(why) => ("failed", why),
     };
@@ -149,6 +153,6 @@ fn report(output: Output, step: &Step, setback: &Setback) {
 }
 
 fn log(output: Output, object: Object, line: &str) {
-    // A closed log is no reason to stop the runs.
+    // Ignore errors: a closed standard output must not stop the runs.
     let _ = output.either(|| object, || escape(line.as_bytes()));
 }

@@ -1,4 +1,5 @@
-//! Tells a broken machine, on which every share fails, from a bad share, which fails anywhere.
+//! Distinguishes a broken machine, on which every share fails, from a bad share, which fails on any
+//! machine.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -7,7 +8,7 @@ use parking_lot::Mutex;
 
 /// A share counts as failing after this many failures in a row.
 const FAILURES_MIN: u32 = 3;
-/// A command that has run this long has worked, however it ends.
+/// A command that has run this long counts as working, whatever its exit code.
 const WORKING_TIME: Duration = Duration::from_secs(120);
 
 /// The recent failures of each share that this process owns.
@@ -32,7 +33,8 @@ impl Failures {
         Tally { failures: self, share }
     }
 
-    /// Returns the cause of one failure if there are shares, and all of them keep failing.
+    /// If this process owns shares and all of them keep failing, returns the cause of one of the
+    /// failures.
     pub fn of_all_shares(&self, now: Instant) -> Option<String> {
         let is_failing = |streak: &Streak| streak.length >= FAILURES_MIN && now < streak.last + WORKING_TIME;
         let shares = self.0.lock();
@@ -42,7 +44,7 @@ impl Failures {
 }
 
 impl Tally<'_> {
-    /// Counts the end of a command. `failure` is `None` after exit code 0.
+    /// Records that a command has exited. `failure` is `None` after exit code 0.
     pub fn count(&self, failure: Option<&str>, started: Instant, now: Instant) {
         let mut shares = self.failures.0.lock();
         let streak = shares.entry(self.share).or_default();

@@ -27,12 +27,14 @@ use crate::{become_command, exit, hold, owner, surroundings};
 /// The pause before a restart doubles between these bounds while a command keeps ending early.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// A share stays owned this much longer than `--grace`, so that KILL comes before the next owner.
+/// A share that moves is released only this long after `--grace` has passed, so that its command is
+/// killed before the next owner starts.
 const KILL_TIME: Duration = Duration::from_secs(5);
-/// A machine whose commands keep failing takes no shares for a time that doubles between these.
+/// The backoff during which a machine whose commands keep failing takes no shares. It doubles from
+/// the minimum to the maximum.
 const REST_MIN: Duration = Duration::from_secs(30);
 const REST_MAX: Duration = Duration::from_secs(600);
-/// Such a machine looks for other processes this often.
+/// Interval at which a failing machine checks whether other processes can take its shares.
 const POLL_PERIOD: Duration = Duration::from_secs(1);
 
 /// Runs a `shards` subcommand.
@@ -70,7 +72,8 @@ async fn work(context: &Context, args: ShardsRunArgs) -> Done {
     }
 }
 
-/// Shows the reason to operators, and returns once no other process is left to do the work.
+/// Publishes why this machine takes no shares, for `shards show`. Returns once no other process is
+/// left to do the work.
 async fn rest(context: &Context, args: &ShardsRunArgs, reason: &str) {
     let options = SessionOptions::new().ttl(args.ttl.ttl).owner(owner::owner(&owner::program(&args.run.command)));
     let mut notice: Option<LockGuard> = None;
@@ -87,7 +90,8 @@ async fn rest(context: &Context, args: &ShardsRunArgs, reason: &str) {
     }
 }
 
-/// Waits until all commands here keep failing while another process could take their shares.
+/// Waits until all of this process's commands keep failing while another process could take their
+/// shares.
 async fn broken(context: &Context, name: &str, failures: &Failures) -> String {
     loop {
         sleep(POLL_PERIOD).await;
@@ -99,7 +103,8 @@ async fn broken(context: &Context, name: &str, failures: &Failures) -> String {
     }
 }
 
-/// Runs the commands until a signal ends them, or until they keep failing; then it returns why.
+/// Runs a command for each owned share. Returns after a termination signal, or with the reason if
+/// all commands keep failing.
 async fn take_shares(
     context: &Context,
     args: &ShardsRunArgs,
@@ -114,7 +119,8 @@ async fn take_shares(
         .run(move |share| shared.clone().own(share));
     let failed = async {
         match worker.ready().await {
-            // A cluster that never answers is more likely a wrong address than an outage.
+            // Give up if the cluster has never answered, because a wrong address is then more
+            // likely than an outage.
             Err(error) if !error.is_transient() || !context.is_answered().await => return error,
             Err(error) => context.output.warn(&format!("waiting for the cluster: {error}")),
             Ok(()) => {}
@@ -127,7 +133,7 @@ async fn take_shares(
         why = broken(context, &args.name, &commands.failures) => Ok(Some(why)),
     };
     worker.stop().await;
-    // The commands of lost shares may still be in their grace period.
+    // Wait for the commands of lost shares, which may still be in their grace period.
     for running in &commands.running {
         drop(running.lock().await);
     }
@@ -140,13 +146,14 @@ struct Commands {
     variables: Vec<(&'static str, String)>,
     output: Output,
     signals: broadcast::Sender<Signal>,
-    /// Locked while a share's command runs: a lost share may be back before its command has ended.
+    /// One mutex for each share, locked while its command runs. This process may regain a lost
+    /// share before the old command has exited.
     running: Vec<Mutex<()>>,
     failures: Failures,
 }
 
 impl Commands {
-    /// Passes signals on to the commands, until one asks this program to end.
+    /// Forwards signals to the commands, until a signal asks this program to exit.
     async fn pass_on(&self, signals: &mut Signals) {
         loop {
             match signals.next().await {
@@ -156,8 +163,9 @@ impl Commands {
         }
     }
 
-    /// `Shards` drops this future when the share is lost. Stopping a process takes time, so a task
-    /// does that, and learns of the loss from the dropped sender.
+    /// Runs a share's command. `Shards` drops this future when the share is lost. Stopping a
+    /// process takes time, so a spawned task runs the command, and learns of the loss when the
+    /// sender is dropped.
     async fn own(self: Arc<Self>, share: Share) {
         let (_owned, lost) = oneshot::channel();
         let _ = tokio::spawn(self.keep_running(share, lost)).await;
@@ -205,7 +213,7 @@ impl Commands {
 struct Row {
     share: u32,
     token: Option<u64>,
-    /// 0 if the share is free.
+    /// The owner's session, or 0 if the share has no owner.
     session: u64,
     owner: Option<String>,
 }

@@ -16,7 +16,7 @@ use crate::run::{Ended, run_in_background};
 use crate::signals::{Signals, asks_to_end};
 use crate::{become_command, hold, log};
 
-/// `EX_TEMPFAIL` of `sysexits.h`.
+/// The exit code with which the command reports an outage: `EX_TEMPFAIL` of `sysexits.h`.
 const OUTAGE: u8 = 75;
 
 struct Handler {
@@ -24,7 +24,8 @@ struct Handler {
     stream: Option<String>,
     variables: Vec<(&'static str, String)>,
     signals: broadcast::Sender<Signal>,
-    /// Locked while a command runs, which may be longer than its time limit.
+    /// Locked while a command runs. A command that has timed out may still be in its grace period
+    /// when the next event arrives.
     running: Arc<Mutex<()>>,
 }
 
@@ -44,7 +45,8 @@ pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<()
     let consumer = streams.react(name, move |event, then| shared.clone().handle(event).map(|done| done.map(|()| then)));
     let failed = async {
         match consumer.ready().await {
-            // A cluster that never answers is more likely a wrong address than an outage.
+            // Give up if the cluster has never answered, because a wrong address is then more
+            // likely than an outage.
             Err(error) if !error.is_transient() || !context.is_answered().await => error,
             _ => std::future::pending().await,
         }
@@ -68,8 +70,9 @@ pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<()
 }
 
 impl Handler {
-    /// The consumer drops this future at its time limit, or when it loses its lock. Stopping a
-    /// process takes time, so a task does that, and learns of it from the dropped sender.
+    /// Runs the command for one event. The consumer drops this future at its time limit, or when it
+    /// loses its lock. Stopping a process takes time, so a spawned task runs the command, and stops
+    /// it when the sender is dropped.
     async fn handle(self: Arc<Self>, event: RecordedEvent) -> Result<(), HandlerError> {
         if self.stream.as_ref().is_some_and(|stream| stream != event.stream()) {
             return Ok(());
@@ -87,7 +90,8 @@ impl Handler {
             Ok(Ended::Exited(OUTAGE)) => Err(Outage::new(format!("the command ended with exit code {OUTAGE}")).into()),
             Ok(Ended::Exited(code)) => Err(format!("the command ended with exit code {code}").into()),
             Ok(Ended::Lost(())) => Err("the command was stopped".into()),
-            // A command that can't start says nothing about the event.
+            // A command that can't start isn't the event's fault. Report an outage, so that the
+            // event isn't parked.
             Err(failure) => Err(Outage::new(failure.message).into()),
         }
     }

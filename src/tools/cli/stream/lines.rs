@@ -1,4 +1,4 @@
-//! Events as lines of output.
+//! Formats events as lines of output.
 
 use ringfence_patterns::RecordedEvent;
 

@@ -17,7 +17,7 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::output::{Object, Table, escape, reader_gone};
 
-/// Above the limit for an append, even in UTF-16.
+/// Maximum size of an input file. It is above the limit for an append, even in UTF-16.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -110,7 +110,8 @@ async fn follow(context: &Context, args: FollowArgs) -> Result<(), Failure> {
     while left > 0 {
         let events = match follower.next_events().await {
             Ok(events) => events,
-            // A cluster that never answers is more likely a wrong address than an outage.
+            // Retry only if the cluster has answered before. Otherwise a wrong address is more
+            // likely than an outage.
             Err(error) if error.is_transient() && context.is_answered().await => {
                 context.output.warn(&format!("waiting for the cluster: {error}"));
                 tokio::time::sleep(RETRY_PAUSE).await;

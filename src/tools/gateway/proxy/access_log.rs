@@ -1,4 +1,5 @@
-//! Writes the access log on a thread of its own, so that a slow disk or pipe holds up no request.
+//! Writes the access log on a thread of its own, so that a slow disk or pipe never blocks a
+//! request.
 
 use std::{
     io::Write,
@@ -14,7 +15,7 @@ use parking_lot::Mutex;
 use ringfence_metrics::Counter;
 use tokio::time::{sleep, timeout};
 
-/// Lines are dropped while this many bytes wait.
+/// Maximum bytes queued for the writer thread. Further lines are dropped.
 const QUEUED_BYTES_MAX: usize = 8 << 20;
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(2);
 

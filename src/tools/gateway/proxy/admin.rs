@@ -35,8 +35,9 @@ pub(super) fn answer<B>(request: &Request<B>, gateway: &Gateway) -> Response<Bod
     list.map_or_else(Refusal::into_response, |list| json_response(&list))
 }
 
-/// Problems alone don't fail the check: all gateways share them, and a load balancer would drop all
-/// of them while most routes work.
+/// Answers `/health`, which fails only while the gateway is stopping. Problems are listed but don't
+/// fail the check: all gateways share them, so a load balancer would drop every gateway although
+/// most routes work.
 fn health(gateway: &Gateway) -> Response<Body> {
     let is_serving = !gateway.is_stopping.load(Ordering::Relaxed);
     let mut response = json_response(&json!({ "serving": is_serving, "problems": gateway.problems() }));
@@ -53,7 +54,8 @@ fn instances(table: &Table) -> Result<Instances<'_>, Refusal> {
     let mut instances = Instances::new();
     for ((name, _), running) in &table.upstreams {
         let upstream = &running.upstream;
-        // A poller keeps its last list after an error, but would believe an empty one.
+        // Fail instead of returning an empty list. A poller such as Prometheus keeps its last list
+        // after an error, but would drop all targets after an empty list.
         if upstream.ready().now_or_never().is_none() {
             return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "LOADING", "the instances aren't loaded yet"));
         }
@@ -64,7 +66,7 @@ fn instances(table: &Table) -> Result<Instances<'_>, Refusal> {
     Ok(instances)
 }
 
-/// The format of Prometheus's `http_sd_configs`.
+/// Formats the instances for Prometheus's `http_sd_configs`.
 fn prometheus(instances: Instances<'_>) -> Value {
     let groups = instances.into_iter().flat_map(|(name, addresses)| {
         let group =
@@ -74,7 +76,7 @@ fn prometheus(instances: Instances<'_>) -> Value {
     groups.collect()
 }
 
-/// The format of Traefik's HTTP provider.
+/// Formats the instances for Traefik's HTTP provider.
 fn traefik(instances: Instances<'_>) -> Value {
     let services = instances.into_iter().filter(|(_, addresses)| !addresses.is_empty()).map(|(name, addresses)| {
         let servers: Value =
@@ -85,8 +87,8 @@ fn traefik(instances: Instances<'_>) -> Value {
     if services.is_empty() { json!({}) } else { json!({ "http": { "services": services } }) }
 }
 
-/// Writes `/` as `_`, and other punctuation but `-` as `__` and hex digits, so that names stay
-/// distinct. Traefik gives `@` and `.` meanings of its own.
+/// Escapes a name for Traefik, in which `@` and `.` have special meanings. `/` becomes `_`, and
+/// other punctuation except `-` becomes `__` and two hex digits, so that names stay distinct.
 fn traefik_name(name: &str) -> String {
     let escape = |byte: u8| match byte {
         b'/' => "_".to_owned(),

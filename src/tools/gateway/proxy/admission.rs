@@ -84,7 +84,8 @@ impl Gateway {
             exchange.set_cached();
             return Ok(response);
         }
-        // Another route of the same path may have cached the URL.
+        // A successful unsafe request invalidates the cached URL even if this route has no cache,
+        // because a route for other methods may have cached it.
         let changed = (!request.method().is_safe() && self.cache.bytes() > 0).then(|| cache::url(&request));
         let response = Call::prepare(&self.http, active, request, headers).await?.send().await?;
         if let Some(url) = changed.filter(|_| response.status().as_u16() < 400) {

@@ -20,7 +20,7 @@ use tokio::{
 
 use crate::outgoing::{Body, BoxError};
 
-/// The time at which bytes last moved.
+/// The time at which bytes were last transferred.
 #[derive(Clone)]
 pub(super) struct Activity(Arc<Mutex<Instant>>);
 
@@ -33,7 +33,7 @@ impl Activity {
         *self.0.lock() = Instant::now();
     }
 
-    /// Waits until nothing has moved for `limit`.
+    /// Waits until no bytes have been transferred for `limit`.
     pub async fn stalled(&self, limit: Duration) {
         loop {
             let deadline = *self.0.lock() + limit;
@@ -50,18 +50,20 @@ pub(super) struct InFlight {
     pub permit: Permit,
     /// Keeps the permit's session alive when the route is replaced.
     pub _upstream: Upstream,
-    /// The call is cut off after this long without a byte, so that it frees its slot.
+    /// Idle timeout: the call is aborted after this long without a byte, so that it frees its
+    /// concurrency slot.
     pub idle: Duration,
 }
 
 impl InFlight {
-    /// Streams a response. A task reads it, so that a lost slot ends the call even while the client
-    /// isn't reading.
+    /// Streams a response body to the client. A separate task reads the body, so that losing the
+    /// concurrency slot aborts the call even while the client isn't reading.
     pub fn download(self, mut body: Incoming) -> Body {
         if body.is_end_stream() {
             return body.map_err(BoxError::from).boxed_unsync();
         }
-        // `None` marks the end. Without it the client gets an error, and not a shortened body.
+        // `None` marks the regular end. If the channel closes without it, the client gets an error
+        // instead of a silently truncated body.
         let (sender, mut frames) = mpsc::channel::<Option<Frame<Bytes>>>(2);
         let idle = self.idle;
         self.spawn(async move {

@@ -25,14 +25,16 @@ use crate::outgoing::{Body, full};
 
 pub(super) const STATUS: HeaderName = HeaderName::from_static("cache-status");
 pub(super) const BYTES_MAX: usize = 64 << 20;
-/// Larger responses pass without being kept.
+/// Maximum size of a cached body. Larger responses are forwarded without being cached.
 const BODY_BYTES_MAX: usize = 1 << 20;
-/// Responses that are being collected at one time. Further ones pass without being kept.
+/// Maximum number of responses being buffered for the cache at once. Further responses are
+/// forwarded without being cached.
 const FILLS_MAX: usize = 64;
-/// An estimate of the memory that an entry, and each of its headers, takes beside their text.
+/// Estimated memory overhead of an entry, and of each of its headers.
 const ENTRY_BYTES: usize = 1024;
 const HEADER_BYTES: usize = 160;
-/// Headers that name no user. They still count if a response lists them in `Vary`.
+/// Headers that don't identify a user, and so aren't part of the cache key. They must still match
+/// if a response lists them in `Vary`.
 const NEUTRAL: [&str; 12] = [
     "cache-control",
     "if-modified-since",
@@ -50,7 +52,7 @@ const NEUTRAL: [&str; 12] = [
 /// Requests with these headers bypass the cache.
 const BYPASSING: [&str; 4] = ["range", "if-match", "if-unmodified-since", "upgrade"];
 
-/// The fingerprints of a URL, and of a route's version with the request's headers.
+/// A cache key: the hash of the URL, and the hash of the route's version and the request's headers.
 type Key = (u128, u128);
 
 struct Entry {
@@ -63,7 +65,7 @@ struct Entry {
 #[derive(Default)]
 struct Store {
     entries: BTreeMap<Key, Entry>,
-    /// The least recently used first.
+    /// The keys in LRU order, least recently used first.
     by_use: BTreeMap<u64, Key>,
     uses: u64,
     bytes: usize,
@@ -110,8 +112,8 @@ pub(super) fn url<B>(request: &Request<B>) -> u128 {
     fingerprint([host.as_deref().unwrap_or_default(), request.uri().path(), request.uri().query().unwrap_or_default()])
 }
 
-/// Copies headers out of their connection's buffer, which they would keep alive. It also lowercases
-/// `Cache-Control`, because `http-cache-semantics` reads only lower case.
+/// Deep-copies headers, so that a cache entry doesn't keep the connection's whole read buffer
+/// alive. Also lowercases `Cache-Control`, because `http-cache-semantics` reads only lower case.
 fn detached(headers: &HeaderMap) -> HeaderMap {
     let copy = |(name, value): (&HeaderName, &HeaderValue)| {
         let mut bytes = value.as_bytes().to_vec();
@@ -124,7 +126,9 @@ fn detached(headers: &HeaderMap) -> HeaderMap {
 }
 
 impl Lookup {
-    /// `headers` are those for the service. `route` and `version` keep routes' responses apart.
+    /// Builds a lookup, or returns `None` if the request bypasses the cache. `headers` are the
+    /// headers to forward. `route` and `version` are part of the key, so routes never share
+    /// responses.
     pub fn new(url: u128, route: &str, version: u64, headers: &HeaderMap) -> Option<Self> {
         if BYPASSING.iter().any(|name| headers.contains_key(*name)) {
             return None;
@@ -162,7 +166,7 @@ impl Cache {
         response
     }
 
-    /// Forgets all users' responses for a URL that a request may have changed.
+    /// Evicts all users' cached responses for a URL that a request may have changed.
     pub fn invalidate(&self, url: u128) {
         let mut store = self.store.lock();
         for key in store.entries.range((url, 0)..=(url, u128::MAX)).map(|(key, _)| *key).collect::<Vec<_>>() {
@@ -170,7 +174,7 @@ impl Cache {
         }
     }
 
-    /// Passes a response on, and keeps it once its body is complete, if the rules allow that.
+    /// Forwards a response, and caches it once its body is complete, if it is cacheable.
     pub fn fill(&self, lookup: Lookup, mut response: Response<Body>, now: SystemTime) -> Response<Body> {
         let entry = Self::entry(&lookup, &response, now).zip(self.fills.clone().try_acquire_owned().ok());
         response.headers_mut().append(STATUS, HeaderValue::from_static("ringfence; fwd=miss"));
@@ -199,8 +203,8 @@ impl Cache {
                     (Some(_), _) => filling = None,
                     (None, _) => {}
                 }
-                // With a known length, the server never polls for the body's end, so store it at
-                // its last byte.
+                // If the length is known, hyper never polls for the end of the body. So store the
+                // entry as soon as the last byte arrives.
                 if let Some((keep, kept)) = filling.take_if(|(_, kept)| frame.is_none() || Some(kept.len()) == length) {
                     keep(kept);
                 }
@@ -212,8 +216,8 @@ impl Cache {
 
     fn entry(lookup: &Lookup, response: &Response<Body>, now: SystemTime) -> Option<Entry> {
         let headers = response.headers();
-        // Don't cache a response that sets a cookie, or whose `Age` would overflow the crate's
-        // arithmetic.
+        // Don't cache a response that sets a cookie, or whose `Age` would overflow the arithmetic
+        // of `http-cache-semantics`.
         if headers.contains_key(header::SET_COOKIE) || headers.get(header::AGE).is_some_and(|age| age.len() > 9) {
             return None;
         }
@@ -291,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_recently_used_responses_make_way() {
+    fn the_least_recently_used_responses_are_evicted() {
         let cache = Cache::new(3 * BODY_BYTES_MAX);
         let has = |url| cache.get(&lookup(url, ""), NOW).is_some();
         for url in 0..10 {

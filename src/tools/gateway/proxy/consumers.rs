@@ -2,8 +2,8 @@
 //!
 //! The key `NAME~consumers/HASH` lists the requests that one consumer had admitted on one route in
 //! the last minute. A gateway adds to it by compare-and-swap before it admits a request, so the
-//! count is exact. Requests that wait together share a write. A refusal needs no call, because
-//! other gateways only add to the list.
+//! count is exact. Concurrent requests of one consumer share a write. A gateway can refuse a
+//! request from its cached list, because other gateways only add to the list.
 
 use std::{
     collections::HashMap,
@@ -26,32 +26,36 @@ pub(super) const LIMIT: HeaderName = HeaderName::from_static("ratelimit-limit");
 pub(super) const REMAINING: HeaderName = HeaderName::from_static("ratelimit-remaining");
 
 const WINDOW_MS: u64 = 60_000;
-/// Beyond this number the gateway forgets its consumers, and reads their counts again.
+/// Maximum number of consumers whose counts are cached. Beyond it, the gateway evicts the idle
+/// ones, and later reads their counts again.
 const CONSUMERS_MAX: usize = 50_000;
 /// Timeout for counting in the cluster, longer than a leader election. After it, the gateway counts
 /// locally until the cluster answers.
 const COUNT_TIME_MAX: Duration = Duration::from_secs(8);
-/// Requests that were counted together must begin within this time.
+/// Requests that were counted in advance, in one write, must be admitted within this time.
 const CREDIT_TIME: Duration = Duration::from_secs(1);
 const SWEEP_PAUSE: Duration = Duration::from_secs(60);
 const SWEEP_PAGE_KEYS: u32 = 1000;
-/// Deletions per transaction, well below its limit. If one key has changed, the others stay until
-/// the next sweep.
+/// Deletions per transaction, well below the cluster's limit. If one of the keys has changed, the
+/// transaction fails, and the other keys stay until the next sweep.
 const DELETES_AT_ONCE: usize = 50;
 
-/// For each second with requests: the time of its last one in ms since 1970, and their number.
+/// A consumer's requests in the last minute. Each entry covers one second: the time of its last
+/// request in ms since 1970, and the number of requests.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Window(Vec<(u64, u32)>);
 
 impl Window {
-    /// An unreadable record counts as empty, and the next request replaces it.
+    /// Parses a stored window. An unreadable record counts as empty, and the next request replaces
+    /// it.
     fn read(record: &[u8], now_ms: u64) -> Self {
         let mut window: Self = serde_json::from_slice(record).unwrap_or_default();
         window.expire(now_ms);
         window
     }
 
-    /// Also drops times far ahead, which only a wrong clock can have written.
+    /// Drops entries older than a minute. Also drops entries far in the future, which only a wrong
+    /// clock can have written.
     fn expire(&mut self, now_ms: u64) {
         self.0.retain(|(at_ms, _)| at_ms.abs_diff(now_ms) <= WINDOW_MS);
     }
@@ -79,14 +83,15 @@ struct Count {
     /// The key's revision when it was last read; 0 if it was absent.
     revision: Revision,
     window: Window,
-    /// Requests that are counted already, and the time until which they may begin.
+    /// The number of requests that were counted in advance, and the deadline for admitting them.
     credit: Option<(u32, Instant)>,
 }
 
 pub(super) struct Consumers {
     client: Client,
     prefix: String,
-    /// Each waiting request holds a clone of its consumer's `Arc`.
+    /// The cached count of each consumer. Each waiting request holds a clone of the `Arc`, so its
+    /// strong count gives the number of waiters.
     counts: Mutex<HashMap<u128, Arc<tokio::sync::Mutex<Count>>>>,
     trouble: Mutex<Option<Error>>,
 }
@@ -95,7 +100,7 @@ fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as u64)
 }
 
-/// Hashes texts so that no client can find two lists with the same result.
+/// Hashes a list of strings, so that a client can't construct two lists with the same hash.
 pub(super) fn fingerprint<T: AsRef<[u8]>>(parts: impl IntoIterator<Item = T>) -> u128 {
     let mut bytes = Vec::new();
     for part in parts {
@@ -105,7 +110,8 @@ pub(super) fn fingerprint<T: AsRef<[u8]>>(parts: impl IntoIterator<Item = T>) ->
     digest(&SHA256, &bytes).as_ref().first_chunk().map_or(0, |first| u128::from_be_bytes(*first))
 }
 
-/// Names the consumer behind an address. An IPv6 client usually has a whole /64.
+/// Returns the consumer's name for an IP address. IPv6 addresses are grouped by /64, because one
+/// client usually has a whole /64.
 pub(super) fn of_address(address: IpAddr) -> String {
     match address {
         IpAddr::V4(address) => address.to_string(),
@@ -202,7 +208,8 @@ impl Consumers {
         }
     }
 
-    /// Notices the end of an outage, and deletes old counts, until the future is dropped.
+    /// Runs the background work until the future is dropped: resumes counting in the cluster after
+    /// an outage, and deletes expired counts.
     pub async fn maintain(&self) {
         let recover = async {
             loop {
@@ -228,7 +235,8 @@ impl Consumers {
         futures::future::join(recover, sweep).await;
     }
 
-    /// Forgets the consumers without recent requests. Returns whether there were any consumers.
+    /// Evicts the cached consumers without recent requests. Returns whether there were any
+    /// consumers.
     fn forget_idle(&self) -> bool {
         let (mut counts, now_ms) = (self.counts.lock(), now_ms());
         let had_any = !counts.is_empty();
@@ -278,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_clock_or_record_blocks_nobody_for_long() {
+    fn a_wrong_clock_or_a_corrupt_record_does_not_block_a_consumer() {
         assert_eq!(Window::read(b"[[1000,2],[900000,5]]", 31_000).seconds_to_wait(31_000), 31);
         assert_eq!(Window::read(b"[[1000,2],[900000,5]]", 31_000).left(3), 1);
         assert_eq!(Window::read(b"oops", 0).left(3), 3);

@@ -1,4 +1,4 @@
-//! Cross-origin requests. A route without origins leaves them to its service.
+//! CORS. If a route lists no origins, the gateway leaves CORS to the service.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 
@@ -7,7 +7,8 @@ use crate::outgoing::{Body, full};
 
 fn is_allowed(route: &RouteRecord, origin: &HeaderValue) -> bool {
     route.cors.iter().any(|allowed| {
-        // Browsers send an origin in lower case, without a slash or the scheme's usual port.
+        // Normalize the allowed origin as browsers do: lower case, without a trailing slash or the
+        // default port.
         let allowed = allowed.trim_end_matches('/').to_ascii_lowercase();
         let usual_port = if allowed.starts_with("https:") { ":443" } else { ":80" };
         allowed == "*" || origin == allowed.trim_end_matches(usual_port)
@@ -24,8 +25,9 @@ pub(super) fn asked_method<B>(request: &Request<B>) -> Option<&HeaderValue> {
     is_preflight.then(|| request.headers().get(header::ACCESS_CONTROL_REQUEST_METHOD))?
 }
 
-/// Refuses a WebSocket from a page that is neither listed nor the gateway's own. Browsers send no
-/// preflight for it, and ignore the CORS headers of its response (RFC 6455, section 10.2).
+/// Refuses a WebSocket whose origin is neither allowed by the route nor the gateway's own. The
+/// gateway must check this, because browsers send no preflight for a WebSocket, and ignore the CORS
+/// headers of its response (RFC 6455, section 10.2).
 pub(super) fn check_websocket<B>(
     route: &RouteRecord,
     request: &Request<B>,
@@ -39,8 +41,8 @@ pub(super) fn check_websocket<B>(
         let Some((scheme, rest)) = origin.to_str().ok().and_then(|origin| origin.split_once("://")) else {
             return false;
         };
-        // A proxy in front may have terminated TLS. So a page on the same host is foreign only if
-        // it uses HTTP while the client used HTTPS.
+        // A proxy in front may have terminated TLS. So a page on the same host counts as
+        // cross-origin only if it uses HTTP while the client used HTTPS.
         (scheme == "https" || (scheme == "http" && !caller.used_https(request.headers())))
             && host.as_ref().is_some_and(|host| host == rest)
     };
@@ -66,7 +68,7 @@ pub(super) fn preflight<B>(route: &RouteRecord, request: &Request<B>) -> Option<
     Some(Ok(response))
 }
 
-/// Replaces the service's decision about an origin with the route's.
+/// Sets a response's CORS headers from the route's settings, replacing those of the service.
 pub(super) fn allow(route: &RouteRecord, origin: Option<HeaderValue>, headers: &mut HeaderMap) {
     if route.cors.is_empty() {
         return;

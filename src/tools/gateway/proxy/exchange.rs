@@ -1,4 +1,4 @@
-//! Follows one request to the end of its response, for the metrics and the access log.
+//! Tracks one request until its response ends, for the metrics and the access log.
 
 use std::{
     net::IpAddr,
@@ -19,10 +19,10 @@ use tokio::time::Instant;
 use super::{access_log::AccessLog, headers, refusal::Reason, route_metrics::RouteMetrics, routing::Active};
 use crate::outgoing::{Body, BoxError};
 
-/// The status of a request whose client left before the response, as in nginx.
+/// The status of a request whose client disconnected before the response, as in nginx.
 const CLIENT_LEFT: u16 = 499;
 
-/// A line of the access log. It has no query, which may hold secrets.
+/// A line of the access log. It omits the query string, which may hold secrets.
 #[derive(Default, Serialize)]
 struct Line {
     time: String,
@@ -40,12 +40,12 @@ struct Line {
     duration_ms: f64,
 }
 
-/// Counts and logs a request when it is dropped.
+/// Records a request in the metrics and the access log when this value is dropped.
 pub(super) struct Exchange {
     began: Instant,
     metrics: Arc<RouteMetrics>,
     log: Option<AccessLog>,
-    /// Its texts are filled in only if there is a log.
+    /// The log line. Its strings are filled in only if the access log is enabled.
     line: Line,
 }
 

@@ -1,4 +1,4 @@
-//! Sends a request to an instance, and to others if that is safe.
+//! Sends a request to an instance of the upstream, and retries on other instances if that is safe.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::outgoing::{Body, HttpClient, HttpError, full, uri};
 
-/// Bodies up to this size are kept, so that the request can go to another instance.
+/// Bodies up to this size are buffered, so that the request can be retried on another instance.
 const KEPT_BYTES_MAX: u64 = 64 << 10;
 
 enum Payload {
@@ -64,8 +64,8 @@ impl<'a> Call<'a> {
         let route = &active.route;
         let upgrade = headers::is_websocket(&headers).then(|| hyper::upgrade::on(&mut request));
         let (head, body) = request.into_parts();
-        // Strip the prefix by segments, since the request may percent-encode what the route
-        // doesn't.
+        // Strip the prefix by counting segments, because the request may percent-encode characters
+        // that the route's path doesn't.
         let skipped = route.stripped().matches('/').count() + 1;
         let rest = head.uri.path().splitn(skipped + 1, '/').nth(skipped).unwrap_or_default();
         let path_and_query = head.uri.query().map_or_else(|| format!("/{rest}"), |query| format!("/{rest}?{query}"));
@@ -93,7 +93,8 @@ impl<'a> Call<'a> {
         loop {
             let fault = match self.attempt(&permit).await? {
                 Ok(response) => {
-                    // 501 and 505 don't count as failures, because any client can provoke them.
+                    // 501 and 505 don't count as failures for the circuit breaker, because any
+                    // client can provoke them.
                     permit.record(!matches!(response.status().as_u16(), 500 | 502..=504));
                     return self
                         .respond(response, InFlight { permit, _upstream: upstream.clone(), idle: route.idle() });
@@ -125,7 +126,8 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// The inner error is the instance's fault, and the outer one is not.
+    /// Sends the request to one instance. The inner error is the instance's fault. The outer error
+    /// isn't, and ends the request.
     async fn attempt(&mut self, permit: &Permit) -> Result<Result<Response<Incoming>, Fault>, Refusal> {
         let activity = Activity::new();
         let mut request = Request::new(match &self.payload {
@@ -144,7 +146,8 @@ impl<'a> Call<'a> {
         };
         match (answer, self.progress()) {
             (Err(_), Progress::Broken) | (Err(Fault::Timeout), Progress::AwaitsClient) => Err(incomplete()),
-            // The service may have closed because the client is slow.
+            // Don't blame the instance: it may have closed the connection because the client's
+            // upload is slow.
             (Err(fault), Progress::AwaitsClient) => Err(self.explain(fault)),
             (answer, _) => Ok(answer),
         }
@@ -164,7 +167,8 @@ impl<'a> Call<'a> {
         let switches = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         let client = self.upgrade.take().filter(|_| headers::is_websocket(response.headers()));
         headers::remove_hop_by_hop(response.headers_mut(), switches);
-        // An HTTP/1.0 service must not end the client's keep-alive.
+        // Reset the version, so that an HTTP/1.0 response doesn't end the client's keep-alive
+        // connection.
         *response.version_mut() = http::Version::HTTP_11;
         let (route, path) = (&self.active.route, self.path_and_query.split('?').next().unwrap_or_default());
         let (instance, host) = (call.permit.address(), self.headers.get(header::HOST));

@@ -11,27 +11,29 @@ use super::{
     routing::RouteRecord,
 };
 
-/// Headers that are never forwarded. A service may read the last two instead of the path, and
-/// trailers are dropped.
+/// Headers that are never forwarded. `trailer` is listed because trailers are dropped. Some
+/// services would use `x-original-url` or `x-rewrite-url` instead of the path, which would bypass
+/// the routes.
 const NEVER_FORWARDED: [&str; 6] = [SUBJECT, "host", "expect", "trailer", "x-original-url", "x-rewrite-url"];
 const FORWARDED_FOR: &str = "x-forwarded-for";
 const VIA: &str = "1.1 ringfence";
-/// A request that has passed this many gateways is going in a circle.
+/// A request that has passed through this many gateways is in a routing loop.
 const HOPS_MAX: usize = 8;
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 /// The sender of a request.
 pub(super) struct Caller {
     pub peer: IpAddr,
-    /// The subject of its verified token.
+    /// The subject of the caller's verified token.
     pub subject: Option<String>,
     pub uses_tls: bool,
-    /// Whether its forwarding headers are trusted.
+    /// Whether the caller is a trusted proxy, whose forwarding headers are kept.
     pub is_proxy: bool,
 }
 
 impl Caller {
-    /// Returns the client's address: the last one that a trusted proxy names, or the peer's.
+    /// Returns the client's address: the last `X-Forwarded-For` entry from a trusted proxy, or else
+    /// the peer's address.
     pub fn address(&self, headers: &HeaderMap) -> IpAddr {
         let named = self.is_proxy.then(|| str::from_utf8(items(headers, FORWARDED_FOR).last()?).ok()).flatten();
         let parse = |text: &str| text.parse().ok().or_else(|| Some(text.parse::<std::net::SocketAddr>().ok()?.ip()));
@@ -43,7 +45,7 @@ impl Caller {
     }
 }
 
-/// Applies a route's rules. A header that is set replaces all values that were there.
+/// Applies a route's header rules. Setting a header replaces all its existing values.
 pub(super) fn edit(headers: &mut HeaderMap, remove: &[String], set: &BTreeMap<String, String>) {
     let is_named = |name: &&HeaderName| remove.iter().chain(set.keys()).any(|known| is_read_as(name, known));
     for name in headers.keys().filter(is_named).cloned().collect::<Vec<_>>() {
@@ -61,7 +63,8 @@ pub(super) fn authority<B>(request: &Request<B>) -> Result<Option<Authority>, Re
         (Some(authority), ..) => Some(authority.clone()),
         (None, Some(host), None) => Authority::try_from(host.as_bytes()).ok(),
     };
-    // A service may read `admin.example,x` as the host of another route.
+    // Accept only plain host names. A service might read `admin.example,x` as the host of another
+    // route.
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
     let authority = authority.filter(|authority| authority.as_str().bytes().all(is_plain));
     authority.map(Some).ok_or_else(|| Refusal::bad_request("a request needs exactly one valid Host header"))
@@ -92,7 +95,7 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap, keep_upgrade: bool) {
     }
 }
 
-/// Returns the headers for the service.
+/// Returns the headers to send to the service.
 pub(super) fn forwarded<B>(request: &Request<B>, caller: &Caller, route: &RouteRecord) -> Result<HeaderMap, Refusal> {
     let mut headers = request.headers().clone();
     if items(&headers, "via").filter(|hop| *hop == VIA.as_bytes()).count() >= HOPS_MAX {
@@ -123,7 +126,7 @@ pub(super) fn forwarded<B>(request: &Request<B>, caller: &Caller, route: &RouteR
     }
     join(&mut headers, FORWARDED_FOR, ", ", Some(&caller.peer.to_canonical().to_string()));
     join(&mut headers, "via", ", ", Some(VIA));
-    // HTTP/2 sends each cookie by itself, and HTTP/1.1 allows one header.
+    // HTTP/2 may split cookies into several headers, but HTTP/1.1 allows only one.
     join(&mut headers, "cookie", "; ", None);
     edit(&mut headers, &route.remove_request_headers, &route.set_request_headers);
     Ok(headers)
@@ -145,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_has_only_one_reading() {
+    fn an_ambiguous_host_is_refused() {
         let is_taken = |host| authority(&Request::get("/").header("host", host).body(()).unwrap()).is_ok();
         for host in ["a.example", "A_b.example.:80", "[::1]:80"] {
             assert!(is_taken(host), "{host}");

@@ -1,4 +1,4 @@
-//! Accepts HTTP/1.1 and HTTP/2 connections, and lets their requests finish at the end.
+//! Accepts HTTP/1.1 and HTTP/2 connections, and shuts them down gracefully.
 
 use std::{convert::Infallible, fmt::Display, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
@@ -23,7 +23,8 @@ use crate::outgoing::{Body, HEADERS_MAX};
 const CONNECTIONS_MAX: usize = 16_384;
 const HEAD_BYTES_MAX: u32 = 64 << 10;
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
-/// The time for the next request's head; above the 60 s for which load balancers keep connections.
+/// Idle timeout between requests. It is above the 60 s for which load balancers keep idle
+/// connections, so that they close first.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(75);
 /// Pause after a failed `accept`, for example when the process has no file descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -39,7 +40,8 @@ pub(crate) async fn serve<A: Future<Output = Response<Body>> + Send + 'static>(
     grace: Duration,
 ) {
     let tls = tls.map(|tls| tls.also(ringfence_tls::HTTP1));
-    // Each connection holds a receiver.
+    // Each connection holds a receiver, so this channel both counts the connections and signals the
+    // shutdown.
     let connections = watch::Sender::new(());
     let (mut stop, mut quiet_until) = (pin!(stop), Instant::now());
     let mut warn = |problem: &dyn Display| {
@@ -109,7 +111,7 @@ async fn serve_connection<A: Future<Output = Response<Body>> + Send + 'static>(
     }
 }
 
-/// Counts a request among the open ones of its connection until it is dropped.
+/// A guard that counts a request as in flight on its connection, until it is dropped.
 struct OpenRequest(Arc<watch::Sender<usize>>);
 
 impl OpenRequest {

@@ -1,10 +1,11 @@
 //! The gateway: forwards HTTP requests to upstreams, by routes that are stored in the cluster.
 //!
-//! `listen` accepts a request, and `routing` finds its route. `admission` takes it through `cors`,
-//! `tokens`, `consumers` and the `cache`. `forward` has the upstream admit the call, and sends it
-//! with new `headers`; `upload` and `bodies` stream both ways, and `redirects` corrects the answer.
-//! `refusal` words the gateway's own answers. An `exchange` feeds the `metrics` and the
-//! `access_log`, and `admin` serves the second port.
+//! `serve` runs the listeners. `listen` accepts a request, and `routing` finds its route.
+//! `admission` takes it through `cors`, `tokens`, `consumers` and the `cache`. `forward` gets a
+//! permit from the upstream, and sends the request with new `headers`. `upload` and `bodies` stream
+//! the bodies, and `redirects` rewrites `Location` headers. `refusal` builds the gateway's own
+//! error responses. An `exchange` feeds the `metrics` and the `access_log`, and `admin` serves the
+//! admin port.
 
 mod access_log;
 mod admin;
@@ -58,7 +59,7 @@ use crate::outgoing::HttpClient;
 
 /// The settings of one gateway process. Everything that gateways share is in the routes.
 pub struct GatewayOptions {
-    /// Verifies tokens. Without it, routes that require one refuse all requests.
+    /// Verifies tokens. Without it, routes that require a token refuse all requests.
     pub issuer: Option<Issuer>,
     /// Serves HTTPS instead of HTTP.
     pub tls: Option<Acceptor>,
@@ -66,7 +67,8 @@ pub struct GatewayOptions {
     pub behind_proxy: bool,
     /// Prefers the instances in this zone.
     pub zone: Option<String>,
-    /// How long a dead gateway keeps its share of the limits.
+    /// The TTL of the gateway's sessions: how long a dead gateway keeps its share of the upstreams'
+    /// limits.
     pub ttl: Duration,
     /// How long requests may take to finish when the gateway stops.
     pub grace: Duration,
@@ -121,7 +123,7 @@ impl Gateway {
     /// Create the issuer with [`Issuer::without_keys`].
     ///
     /// # Errors
-    /// [`Error::Invalid`] if this is no HTTP or HTTPS URL.
+    /// [`Error::Invalid`] if `url` isn't an HTTP or HTTPS URL.
     pub fn with_key_url(mut self, url: &str) -> Result<Self> {
         let parsed = url.parse::<Uri>().ok().filter(|url| matches!(url.scheme_str(), Some("http" | "https")));
         let message = format!("{url:?} is not a URL such as https://login.example/.well-known/jwks.json");

@@ -1,10 +1,10 @@
-//! Leads a service's redirects back through the gateway.
+//! Rewrites a service's redirects, so that they lead through the gateway.
 
 use http::{HeaderMap, HeaderValue, Uri, header, uri::Authority};
 
 use crate::outgoing::uri;
 
-/// A request as the service saw it.
+/// The parts of a forwarded request that are needed to rewrite its redirects.
 pub(super) struct Redirects<'a> {
     pub instance: &'a str,
     /// The `Host` header, if it wasn't the instance's address.
@@ -26,7 +26,8 @@ impl Redirects<'_> {
         }
     }
 
-    /// Returns a location without a host, so that the client keeps the one that it used.
+    /// Rewrites a location for the client, or returns `None` if it must stay unchanged. The result
+    /// has no host, so the client keeps the host that it used.
     fn outside(&self, location: &str) -> Option<String> {
         let rest =
             if location.starts_with('/') && !location.starts_with("//") { location } else { self.own(location)? };
@@ -36,11 +37,12 @@ impl Redirects<'_> {
         let is_same_path = path.trim_end_matches('/') == self.path.trim_end_matches('/');
         let prefix = if has_prefix && !is_same_path { "" } else { self.prefix };
         let outside = format!("{prefix}{}{rest}", if path.is_empty() { "/" } else { "" });
-        // Browsers read the name after two slashes as a host.
+        // Browsers read `//name` as a host, so prefix such a path with `/.` to keep it on this
+        // host.
         Some(if outside.starts_with("//") || outside.starts_with("/\\") { format!("/.{outside}") } else { outside })
     }
 
-    /// Returns what follows the host in a URL of the service itself.
+    /// If the URL points at the service itself, returns the part after its host.
     fn own<'l>(&self, location: &'l str) -> Option<&'l str> {
         let (scheme, rest) = location.split_once("//")?;
         let (authority, rest) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
@@ -53,8 +55,8 @@ impl Redirects<'_> {
             own.host().eq_ignore_ascii_case(authority.host()) && port(own, own_scheme) == port(&authority, scheme)
         };
         let host = self.host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
-        // The client's host with another scheme is a deliberate redirect, such as to HTTPS, so it
-        // stays.
+        // A redirect to the client's host with another scheme, such as HTTPS, is deliberate, so
+        // leave it unchanged.
         let is_own = is(instance.authority()?, scheme)
             || is(instance.authority()?, own_scheme)
             || (scheme == own_scheme && host.is_some_and(|host| is(&host, scheme)));

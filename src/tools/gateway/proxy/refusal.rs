@@ -1,4 +1,4 @@
-//! The gateway's own answers. They name the cause, but no address or role behind the gateway.
+//! The gateway's own error responses. They name the cause, but reveal no internal address or role.
 
 use http::{
     HeaderName, HeaderValue, Response, StatusCode,
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::outgoing::{Body, full};
 
-/// Marks a response as the gateway's own.
+/// A response extension that marks an error as the gateway's own, and holds its code.
 #[derive(Clone, Copy)]
 pub(super) struct Reason(pub &'static str);
 
@@ -26,7 +26,7 @@ impl Refusal {
         Self { status, reason, message: message.into(), headers: Vec::new() }
     }
 
-    /// Adds a header, or replaces the usual one.
+    /// Adds a header to the response, replacing any default of that name.
     pub fn with(mut self, name: HeaderName, value: impl ToString) -> Self {
         self.headers.extend(value.to_string().parse().ok().map(|value| (name, value)));
         self

@@ -7,7 +7,8 @@ use ringfence_metrics::{Counter, Histogram};
 
 #[derive(Default)]
 pub(crate) struct RouteMetrics {
-    /// By status and by the gateway's own error, which is empty for a service's response.
+    /// Request counts by status and by the gateway's error code. The code is empty for a service's
+    /// response.
     pub requests: Mutex<BTreeMap<(u16, &'static str), u64>>,
     pub duration: Histogram,
     pub cache_hits: Counter,

@@ -12,9 +12,10 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{refusal::Refusal, routing::RouteRecord};
 use crate::outgoing::HttpClient;
 
-/// A revoked key stays in use for at most this long.
+/// Interval between fetches of the keys. A revoked key stays in use for at most this long.
 const REFRESH: Duration = Duration::from_secs(60);
-/// The pause after a failed fetch, and between those that tokens with unknown keys cause.
+/// The pause after a failed fetch, and the minimum interval between fetches that tokens with
+/// unknown keys trigger.
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
 const FETCH_TIME_MAX: Duration = Duration::from_secs(10);
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
@@ -23,7 +24,8 @@ const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 pub(super) struct KeyUrl {
     url: Uri,
     http: HttpClient,
-    /// Held during a fetch. It has the earliest time at which a token may cause the next one.
+    /// Locked during a fetch. It holds the earliest time at which a token may trigger the next
+    /// fetch.
     fetching: tokio::sync::Mutex<Instant>,
     trouble: Mutex<Option<String>>,
 }
@@ -47,11 +49,13 @@ impl KeyUrl {
         }
     }
 
-    /// Fetches the keys for a token that may be signed by a new one.
+    /// Refetches the keys, because a token may be signed by a new key. Does nothing if the keys
+    /// have changed since `known_generation`, or were fetched recently.
     async fn catch_up(&self, issuer: &Issuer, known_generation: u64) {
         let mut not_before = self.fetching.lock().await;
         if issuer.generation() == known_generation && *not_before <= Instant::now() {
-            // Set twice, because the client may leave during the fetch.
+            // Set the time before the fetch too, because this future is dropped if the client
+            // disconnects meanwhile.
             *not_before = Instant::now() + FETCH_PAUSE;
             self.refresh(issuer).await;
             *not_before = Instant::now() + FETCH_PAUSE;
@@ -104,7 +108,8 @@ pub(super) async fn subject(
 }
 
 fn bearer(headers: &HeaderMap) -> Option<&str> {
-    // With a second header, the service might read a token that wasn't verified.
+    // Require exactly one header. With a second one, the service might read a token that wasn't
+    // verified.
     let mut values = headers.get_all(header::AUTHORIZATION).iter();
     let (scheme, token) = values.next().filter(|_| values.next().is_none())?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim())

@@ -23,16 +23,17 @@ use crate::outgoing::{Body, BoxError};
 const LINGER_TIME_MAX: Duration = Duration::from_secs(30);
 const LINGER_PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// A client's body without its trailers, which could carry headers past the gateway's checks.
+/// A client's request body. It drops trailers, which could smuggle headers past the gateway's
+/// checks.
 ///
-/// If it is dropped early, a task reads the rest. A connection that closes with unread bytes is
-/// reset, and the client may then lose the answer.
+/// If this value is dropped early, a task reads and discards the rest of the body. Closing a
+/// connection with unread bytes would reset it, and the client could lose the response.
 pub(super) struct ClientBody {
-    /// `None` after the end.
+    /// The body, or `None` once it has ended.
     body: Option<Incoming>,
     /// Only HTTP/1 needs the rest to be read, since HTTP/2 can end a single stream.
     is_http1: bool,
-    /// The client sends nothing before the first read.
+    /// Whether the client waits for `100 Continue`, and so sends no body until it is first polled.
     awaits_continue: bool,
 }
 
@@ -80,7 +81,7 @@ impl Drop for ClientBody {
     }
 }
 
-/// How far a streamed body has come. A slow or broken client is no failure of the service.
+/// The state of a streamed upload. It tells a slow or broken client from a failure of the service.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Progress {
     /// Nothing was read, so the body can still go to another instance.
@@ -90,7 +91,8 @@ pub(super) enum Progress {
     Broken,
 }
 
-/// A streamed body that outlives an attempt to send it.
+/// A streamed request body that is shared between attempts, so that a retry can send it if it is
+/// still unread.
 #[derive(Clone)]
 pub(super) struct Upload(Arc<Mutex<(ClientBody, Progress)>>);
 

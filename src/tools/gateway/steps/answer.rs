@@ -1,4 +1,4 @@
-//! The meaning of a service's answer.
+//! Interprets a service's response as the outcome of a step.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,9 +12,10 @@ use serde_json::value::to_raw_value;
 use super::definition::{Call, Format};
 use super::template::Data;
 
-/// The limit of a step's result.
+/// Maximum size of a step's result.
 const BODY_BYTES_MAX: usize = 64 << 10;
-/// So many characters of an error's body are quoted, because the run's record has little space.
+/// Maximum number of characters to quote from an error's body, because the run's record has little
+/// space.
 const QUOTED_MAX: usize = 100;
 
 /// Why a call did not complete its step.
@@ -28,13 +29,14 @@ pub enum Setback {
 
 #[derive(Debug)]
 pub(super) enum Progress {
-    /// With the step's result, if the answer has one.
+    /// The step is done. Holds the step's result, if the response has one.
     Done(Option<Data>),
-    /// The service still works on the step. It may name the `Location` at which to ask again.
+    /// The service still works on the step. It may name the `Location` to poll.
     Pending(Option<String>),
 }
 
-/// Failures complete a sentence whose subject is the service.
+/// Classifies a response. Failure messages lack a subject, such as "answered 500", so that the
+/// caller can prepend the service's name.
 pub(super) async fn read<B>(
     response: Response<B>,
     call: &Call,
@@ -51,7 +53,8 @@ where
     }
     let body = Limited::new(body, BODY_BYTES_MAX).collect().await.map(|body| body.to_bytes());
     let (status, location) = (head.status, head.headers.get(LOCATION).map(|it| header_text(it.as_bytes())));
-    // A poll's 404 means that the job is unknown, not that its work is done.
+    // The step's `done` statuses don't apply to polls: a poll's 404 means that the job is unknown,
+    // not that its work is done.
     let is_listed = call.done.contains(&status.as_u16()) && !is_poll;
     if call.refused.contains(&status.as_u16()) {
         return Err(Setback::Refused(format!("the service {}", failure(status, &body.unwrap_or_default()))));
@@ -82,12 +85,14 @@ pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let date = |name| httpdate::parse_http_date(text(name)?).ok();
     match text(RETRY_AFTER)?.parse() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        // The service's clock may differ from this machine's.
+        // Subtract the response's own `Date`, because the service's clock may differ from this
+        // machine's.
         Err(_) => date(RETRY_AFTER)?.duration_since(date(DATE).unwrap_or_else(SystemTime::now)).ok(),
     }
 }
 
-/// Python, Node and Java send headers in Latin-1; Go and Rust send UTF-8.
+/// Decodes a header as UTF-8, or else as Latin-1. Go and Rust send UTF-8; Python, Node and Java
+/// send Latin-1.
 fn header_text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect())
 }
@@ -103,8 +108,9 @@ fn failure(status: StatusCode, body: &Bytes) -> String {
     }
 }
 
-/// Frameworks send `null` or `OK` for a handler that returns nothing. In format 1, neither replaces
-/// the data. In format 2, text becomes a string.
+/// Extracts the step's result from a body. Frameworks send `null` or `OK` for a handler that
+/// returns nothing, so in format 1 neither replaces the run's data. In format 2, text becomes a
+/// JSON string.
 fn data(headers: &HeaderMap, body: &Bytes, format: Format) -> Result<Option<Data>, String> {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii();
@@ -130,7 +136,7 @@ mod tests {
     const TEXT: (&str, &[u8]) = ("content-type", b"text/plain");
     const JOB: (&str, &[u8]) = ("location", b"/job");
 
-    /// `kind` is `step`, `undo` or `poll`.
+    /// Returns how the worker interprets a response, as text. `kind` is `step`, `undo` or `poll`.
     fn meaning(format: u32, kind: &str, status: u16, header: (&str, &[u8]), body: &str) -> String {
         let step = "name = 'b', run = 'a:/b', undo = 'a:/c', refused = 402, done = 409, undo_done = 404";
         let file =

@@ -15,7 +15,8 @@ use super::target::{Origin, resolve};
 use super::template::{Data, Values, find};
 use crate::outgoing::{HttpClient, full, uri};
 
-/// Encoded in headers, as is everything beyond ASCII.
+/// The ASCII characters that are percent-encoded in headers. Non-ASCII characters are always
+/// encoded.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 type Report = dyn Fn(&Step, &Setback) + Send + Sync;
@@ -32,15 +33,15 @@ pub struct Caller {
 struct Exchange<'a> {
     call: &'a Call,
     step: &'a Step,
-    /// The path at which the service reports on work that it has accepted.
+    /// The path to poll, if the service has already accepted the work.
     poll: Option<&'a str>,
-    /// The pause that the answer asked for.
+    /// The pause that the response's `Retry-After` asked for.
     pause: Option<Duration>,
 }
 
 impl Caller {
-    /// Starts to follow the registered services that the definition names. `report` is called for
-    /// each call that fails or is refused.
+    /// Creates a caller, and starts to watch the registered services that the definition names.
+    /// `report` is called for each call that fails or is refused.
     pub fn new(
         client: &Client,
         definition: &Definition,
@@ -55,7 +56,7 @@ impl Caller {
         Self { http: HttpClient::new(), services, report: Box::new(report) }
     }
 
-    /// Waits until it has each service's list of instances, which may be empty.
+    /// Waits until each service's list of instances is loaded. A list may be empty.
     ///
     /// # Errors
     /// If the cluster is unreachable, or the role may not read a list.
@@ -66,13 +67,14 @@ impl Caller {
     /// Makes one attempt, and returns the step's result if the service sent one.
     pub(super) async fn attempt(&self, call: &Call, step: &Step, data: &Data) -> Result<Option<Data>, StepError> {
         if step.was_refused() && needs_own_result(call, step) {
-            // The service made nothing that the undo could name.
+            // Skip the undo: the service refused the step, so the result that the undo refers to
+            // doesn't exist.
             return Ok(None);
         }
         let mut exchange = Exchange { call, step, poll: step.pending().filter(|path| !path.is_empty()), pause: None };
         let error = match self.send(&mut exchange, data).await {
             Ok(Progress::Done(result)) => return Ok(result),
-            // Without a path, the next attempt repeats the request.
+            // Without a path to poll, the next attempt repeats the request.
             Ok(Progress::Pending(path)) => StepError::pending(path.as_deref().or(exchange.poll).unwrap_or_default()),
             Err(Setback::Refused(why)) => {
                 (self.report)(step, &Setback::Refused(why.clone()));
@@ -101,7 +103,7 @@ impl Caller {
         let called = upstream.call(|address| async move {
             match self.send_to(&address, &path, body, exchange).await {
                 Err(Setback::Failed(why)) => Err(why),
-                // An instance that refuses a step is healthy.
+                // A refusal is a valid answer, so it doesn't count as a failure of the instance.
                 answer => Ok(answer),
             }
         });
@@ -114,7 +116,7 @@ impl Caller {
 
     async fn send_to(&self, address: &str, path: &str, body: Option<String>, exchange: &mut Exchange<'_>) -> Answer {
         let Exchange { call, step, poll, .. } = *exchange;
-        // The error would quote the query, which may carry a key.
+        // Discard the original error, which quotes the query string and so may reveal an API key.
         let url = uri(address, path).map_err(|_| not_called(format!("the URL at {address} is invalid or too long")))?;
         let mut request = Request::builder()
             .method(if poll.is_some() { Method::GET } else { call.method.clone() })
@@ -165,7 +167,7 @@ fn needs_own_result(call: &Call, step: &Step) -> bool {
     call.target.path.needs_result_of(step.name()) || call.body.iter().any(|body| body.needs_result_of(step.name()))
 }
 
-/// The path and the body of a call for one run.
+/// Fills in the templates of a call's path and body for one run.
 fn fill_in(call: &Call, step: &Step, data: &Data) -> Result<(String, Option<String>), String> {
     let (values, result) = (Values { id: step.id(), key: step.key(), data }, || find(data, &["results", step.name()]));
     if step.is_undo() && needs_own_result(call, step) && result().is_none() {

@@ -50,10 +50,11 @@ pub(super) struct Call {
     pub method: Method,
     pub target: Target,
     pub headers: HeaderMap,
-    /// `None`: the run's data, or no body for GET and DELETE.
+    /// The body's template. Without one, the call sends the run's data, or no body for GET and
+    /// DELETE.
     pub body: Option<Json>,
     pub within: Duration,
-    /// The statuses that refuse the step.
+    /// The statuses with which the service refuses the step.
     pub refused: Vec<u16>,
     /// The statuses that count as done, besides 2xx.
     pub done: Vec<u16>,

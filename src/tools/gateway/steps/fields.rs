@@ -1,4 +1,4 @@
-//! Reads the single fields of a saga's file. Errors give the cause, and `file` adds the line.
+//! Parses individual fields of a saga's file. Errors give the cause, and `file` adds the line.
 
 use std::time::Duration;
 
@@ -8,12 +8,13 @@ use toml::Value;
 
 use super::template::Variables;
 
-/// No HTTP request should stay open longer; a higher value is probably a wrong unit.
+/// Maximum for a step's `within`. No HTTP request should stay open longer, so a higher value
+/// probably has the wrong unit.
 const WITHIN_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Headers that only the worker may set, besides those that begin with `Ringfence-`.
 const RESERVED: [&str; 4] = ["content-length", "idempotency-key", "traceparent", "transfer-encoding"];
 
-/// The text of a string, or a number as it would be written.
+/// Returns a string's trimmed text, or any other value in TOML syntax.
 pub(super) fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), |text| text.trim().to_owned())
 }
@@ -61,7 +62,7 @@ pub(super) fn statuses(value: &Value) -> Result<Vec<u16>, String> {
 
 /// Replaces variables as a shell would.
 pub(super) fn expand(text: &str, variable: Variables<'_>) -> Result<String, String> {
-    // Environment files leave quotes and line ends around values.
+    // Strip the quotes and newlines that environment files leave around values.
     let bare = |name: &str| variable(name).map(|value| values::bare(&value).to_owned());
     typed::value(text, bare).map_err(|why| format!("it {why}"))
 }

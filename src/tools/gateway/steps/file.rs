@@ -1,4 +1,4 @@
-//! The TOML file that defines a saga. Each refusal names a line.
+//! Parses the TOML file that defines a saga. Each error names a line.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -33,7 +33,8 @@ struct File {
     step: Spanned<Vec<FileStep>>,
 }
 
-/// Unknown fields are refused: a mistyped `undo` would otherwise leave effects behind.
+/// A step as it is written in the file. Unknown fields are refused, because with a mistyped `undo`,
+/// the step would silently never be undone.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a step with `name`, and `run` or `wait`")]
 struct FileStep {
@@ -111,7 +112,8 @@ impl File {
             keep_bytes: read("keep_bytes", &self.keep_bytes, fields::bytes)?,
             steps: Vec::new(),
         };
-        // The saga checks itself after each addition, which tells the line of a mistake.
+        // Validate the saga after adding each step or setting, so that an error can name the line
+        // that caused it.
         let check = |definition: &Definition, at: Option<Range<usize>>| {
             definition.saga().check().map_err(|why| Mistake { at: at.unwrap_or_default(), why: why.to_string() })
         };
@@ -229,7 +231,7 @@ impl FileStep {
         Ok(Action::Signal(timeout.map(|time| (time, then.unwrap_or(OnTimeout::Undo)))))
     }
 
-    /// Reads the step's call, or its undo if the scope is that of an undo.
+    /// Parses the step's call, or its undo if `scope.undone` is set.
     fn call(&self, format: Format, scope: Scope<'_>) -> Result<Option<Arc<Call>>, Mistake> {
         let (name, prefix, target, method, body, done, refused) = match scope.undone {
             None => ("run", "", &self.run, &self.method, &self.body, &self.done, &self.refused),

@@ -28,7 +28,7 @@ fn targets_are_shown_without_their_query() {
 }
 
 #[test]
-fn braces_are_no_fields_in_format_1() {
+fn braces_are_literal_in_format_1() {
     let definition = parse(1, "run = 'http://bank/{input.id}'").unwrap();
     assert_eq!(definition.calls().next().unwrap().target.path.0, [Piece::Literal("/{input.id}".to_owned())]);
 }

@@ -19,10 +19,11 @@ const CALLS: Bounds = Bounds {
     limits: &[10 * MILLI, 50 * MILLI, 250 * MILLI, SECOND, 5 * SECOND, 15 * SECOND, 60 * SECOND, 600 * SECOND],
     per_unit: SECOND,
 };
-/// The causes that a worker sees. The others concern runs that no worker takes.
+/// The causes of stuck runs that a worker can observe. The other causes concern runs that no worker
+/// has taken.
 const CAUSES: [Stuck; 5] = [Stuck::Failing, Stuck::Input, Stuck::Changed, Stuck::Crashes, Stuck::Room];
 
-/// The durations, and the count of each outcome.
+/// The durations of a step's attempts, and the count of each outcome.
 type Attempts = (Histogram, BTreeMap<&'static str, u64>);
 
 /// The metrics of one worker.
@@ -36,7 +37,7 @@ struct Figures {
     started: u64,
     done: u64,
     undone: u64,
-    /// By step, and by whether it is the undo.
+    /// The attempts, keyed by the step's name and by whether they were undos.
     attempts: BTreeMap<(String, bool), Attempts>,
     load: WorkerLoad,
     shares: usize,
@@ -44,7 +45,7 @@ struct Figures {
 }
 
 impl Metrics {
-    /// Begins to count for the saga with this name.
+    /// Creates the metrics for the saga with this name.
     pub fn new(saga: &str) -> Arc<Self> {
         Arc::new(Self { saga: saga.to_owned(), figures: Mutex::default() })
     }
@@ -82,7 +83,8 @@ impl Metrics {
     fn answer<B>(&self, request: &Request<B>) -> Response<Body> {
         let (status, kind, text) = match request.uri().path().trim_end_matches('/') {
             "/metrics" => (StatusCode::OK, "text/plain; version=0.0.4", self.text()),
-            // A restart cures no outage, so trouble doesn't fail the check.
+            // Report an outage of the cluster but still answer 200, because restarting the worker
+            // wouldn't help.
             "/health" => {
                 let health = serde_json::json!({ "trouble": self.figures.lock().trouble });
                 (StatusCode::OK, "application/json", health.to_string())

@@ -9,14 +9,15 @@ use super::caller::Caller;
 use super::definition::{Action, Call, Definition, Format};
 use super::template::Data;
 
-/// The saga's time limit is this much longer than the caller's, whose message names the service.
+/// A step's timeout is this much longer than its HTTP call's. So the call times out first, with a
+/// better message that names the service.
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 
 type HttpSaga = Saga<Caller, Data>;
 
 impl Definition {
-    /// Builds the saga. Pass a [`Caller`] of the same definition to its `work`. A worker that stops
-    /// gives each call its whole `within`.
+    /// Builds the saga. Pass a [`Caller`] of the same definition to its `work`. A stopping worker
+    /// waits for each call in flight, for up to its `within`.
     pub fn saga(&self) -> Saga<Caller, Data> {
         let mut saga = match self.format {
             Format::One => Saga::define(self.name(), self.version()),

@@ -11,7 +11,8 @@ use super::template::{Piece, Text, Values};
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Target {
     pub origin: Origin,
-    /// With the query. Only this part may have fields, so no run can choose the host.
+    /// The path and the query. Only they may contain template fields, so a run's data can't choose
+    /// the host.
     pub path: Text,
 }
 
@@ -23,11 +24,11 @@ pub(super) enum Origin {
 }
 
 const FORMS: &str = "write a URL like https://bank.example/charge, or a registered service like shop/bank:/charge";
-/// A run's record stores the path at which a service reports its progress.
+/// Maximum length of a `Location` to poll, which is stored in the run's record.
 const LOCATION_BYTES_MAX: usize = 2048;
 
 impl Target {
-    /// Errors don't quote the text, which may contain a secret.
+    /// Parses a step's `run` or `undo`. Errors don't quote the text, which may contain a secret.
     pub(super) fn parse(Text(mut pieces): Text) -> Result<Self, String> {
         let text = sample(&Text(pieces.clone()));
         let has_fields = pieces.len() > 1 || matches!(pieces[..], [Piece::Field(_)]);
@@ -63,7 +64,8 @@ impl Target {
     pub(super) fn path(&self, values: &Values<'_>) -> Result<String, String> {
         let (path, sample) = (self.path.as_url(values)?, sample(&self.path));
         let parts = without_query(&path).split('/').zip(without_query(&sample).split('/'));
-        // Servers remove such parts, also encoded ones, so the request would reach another path.
+        // Refuse a field that makes a segment empty, `.` or `..`. Servers collapse such segments,
+        // even encoded ones, so the request would reach another path.
         match parts.filter(|(part, written)| part != written).find(|(part, _)| matches!(*part, "" | "." | "..")) {
             Some((part, _)) => Err(format!("a field makes {part:?} a part of the path")),
             None => Ok(path),
@@ -71,7 +73,7 @@ impl Target {
     }
 }
 
-/// The text with a letter for each field.
+/// Returns the text with `x` in place of each field, for checking its syntax.
 fn sample(text: &Text) -> String {
     let Ok(text) = text.join(|_| Ok::<_, Infallible>("x".to_owned()));
     text
@@ -87,7 +89,7 @@ fn url(text: &str) -> Result<Origin, String> {
     if authority.as_str().contains('@') {
         return Err("the URL contains a user; set Authorization in the step's `headers` instead".to_owned());
     }
-    // The HTTP client would silently use the default port.
+    // Refuse an invalid port, because the HTTP client would silently use the default port instead.
     if authority.as_str() != authority.host() && authority.port_u16().is_none_or(|port| port == 0) {
         return Err("the URL's port is not a number from 1 to 65535".to_owned());
     }
@@ -103,7 +105,8 @@ pub(super) fn resolve(called: &Uri, location: &str) -> Result<String, &'static s
     let path = if head.contains(':') || location.starts_with("//") {
         let url = if head.is_empty() { format!("http:{location}") } else { location.to_owned() };
         let url: Uri = url.parse().map_err(|_| INVALID)?;
-        // A service behind a proxy often doesn't know its scheme, and then leaves out the port.
+        // Accept a URL without a port, whatever its scheme: a service behind a proxy often knows
+        // neither its public scheme nor its port.
         let port = called.port_u16().unwrap_or(if called.scheme() == Some(&Scheme::HTTPS) { 443 } else { 80 });
         let is_same = url.host().zip(called.host()).is_some_and(|(host, own)| host.eq_ignore_ascii_case(own));
         if !is_same || url.port_u16().is_some_and(|other| other != port) {
@@ -144,7 +147,7 @@ mod tests {
     use crate::steps::template::Scope;
 
     #[test]
-    fn no_value_leaves_its_part_of_the_url() {
+    fn a_value_cannot_escape_its_url_segment() {
         let scope = Scope { variable: &|_| None, earlier: &[], undone: None };
         let target = Target::parse(Text::parse("http://bank/a/{input}/pay?for={input}", scope).unwrap()).unwrap();
         let path = |input: &str| {

@@ -1,7 +1,7 @@
 //! Text and JSON with fields of a run in them, such as `{input.customer.id}`.
 //!
-//! A template is parsed once, from the file. Values are only ever inserted into it, encoded for
-//! their place, so no value is read as a field, a variable, or a part of a URL or of JSON.
+//! A template is parsed once, from the file. Values are inserted afterwards and encoded for their
+//! position, so no value is interpreted as a field, a variable, or a part of a URL or of JSON.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 /// A run's data. It stays text, so long numbers and the order of fields are kept.
 pub type Data = Box<RawValue>;
 
-/// All but the unreserved characters of RFC 3986.
+/// The characters to percent-encode: all but the unreserved characters of RFC 3986.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const FIELDS: &str = "fields are {input.NAME}, {results.STEP.NAME}, {run.id}, {run.key}, and in an undo {result.NAME}; \
                       write {{ and }} for plain braces";
@@ -30,11 +30,11 @@ pub(super) struct Scope<'a> {
     pub undone: Option<&'a str>,
 }
 
-/// The values for one attempt.
+/// The values that fill a template's fields in one attempt.
 pub(super) struct Values<'a> {
     pub id: &'a str,
     pub key: &'a str,
-    /// `{"input": …, "results": {…}}`.
+    /// The run's data: `{"input": …, "results": {…}}`.
     pub data: &'a RawValue,
 }
 
@@ -77,7 +77,7 @@ impl Field {
             ("result", _, Some(step)) => (vec!["results", step], rest),
             ("result", _, None) => return Err("only an undo has {result}; write {results.STEP}".to_owned()),
             ("results", ..) => {
-                // The name of a step may contain dots.
+                // A step's name may contain dots, so take the longest name that matches.
                 let after = |step: &str| rest.strip_prefix(step).filter(|it| it.is_empty() || it.starts_with('.'));
                 let steps = scope.earlier.iter().copied().chain(scope.undone);
                 let found = steps.filter_map(|step| Some((step, after(step)?))).max_by_key(|(step, _)| step.len());
@@ -135,7 +135,8 @@ pub(super) fn find<'a>(data: &'a RawValue, path: &[impl AsRef<str>]) -> Option<&
     })
 }
 
-/// A JSON string, number or boolean as text. Fails with the kind of any other value.
+/// Converts a JSON string, number or boolean to text. For any other value, the error names its
+/// type.
 fn plain(json: &str) -> Result<String, &'static str> {
     match json.as_bytes().first() {
         Some(b'"') => serde_json::from_str(json).map_err(|_| "not valid Unicode"),
@@ -182,7 +183,8 @@ impl Text {
         Ok(Self(pieces))
     }
 
-    /// Like [`Text::parse`], but refuses `{{input.id}}`, a field in other template languages.
+    /// Like [`Text::parse`], but refuses `{{input.id}}`, which is how other template languages
+    /// write a field.
     pub(super) fn checked(text: &str, scope: Scope<'_>) -> Result<Self, String> {
         let doubled = text.split("{{").skip(1).filter_map(|rest| rest.split_once("}}"));
         match doubled.map(|(name, _)| name.trim()).find(|name| Field::parse(name, scope).is_ok()) {
@@ -213,7 +215,7 @@ fn variable(name: &str, scope: Scope<'_>) -> Result<String, String> {
     if Field::parse(name, scope).is_ok() {
         return Err(format!("write the field {{{name}}} without a $; ${{NAME}} is an environment variable"));
     }
-    // Environment files leave quotes and line ends around values.
+    // Strip the quotes and newlines that environment files leave around values.
     let value = (scope.variable)(name).map(|value| values::bare(&value).to_owned());
     value.filter(|value| !value.is_empty()).ok_or_else(|| format!("it uses the variable {name}, which is not set"))
 }
@@ -235,7 +237,8 @@ impl Json {
         })
     }
 
-    /// A string that is one field and nothing else becomes that field's value, with its type.
+    /// Renders the template as JSON. A string that consists of a single field becomes that field's
+    /// value, and keeps its JSON type.
     pub(super) fn as_json(&self, values: &Values<'_>) -> Result<String, String> {
         Ok(match self {
             Self::Literal(json) => json.clone(),
@@ -292,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn values_keep_their_type_and_stay_data() {
+    fn values_keep_their_type_and_are_never_reinterpreted() {
         let (json, form) = body("a = '{input.name}'\nb = '{{${KEY}}} {run.id}-{ result.id }'\nc = 2").unwrap();
         assert_eq!(json, r#"{"a":"a\"/b?c={run.id}&${KEY}","b":"{{k}} 7-1.10","c":2}"#);
         assert_eq!(form, "a=a%22%2Fb%3Fc%3D%7Brun.id%7D%26%24%7BKEY%7D&b=%7B%7Bk%7D%7D%207-1.10&c=2");

@@ -6,8 +6,8 @@ use tokio::time::Instant;
 
 use super::leases::Lease;
 
-/// Takes and releases a lock. For an `own` lock it measures both, for a contended one only the
-/// wait.
+/// Takes and releases a lock in a loop. The latency includes the release for a client's `own` lock,
+/// but only the wait for a contended lock.
 pub async fn locks(client: Client, own: bool, meter: Meter, number: usize) {
     let name = if own { format!("{PREFIX}locks/{number}") } else { format!("{PREFIX}lock") };
     let mut lease = None;

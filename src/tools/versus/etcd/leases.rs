@@ -62,7 +62,7 @@ impl Drop for Lease {
     }
 }
 
-/// A lease with the stream that it is renewed on.
+/// A lease with its keep-alive stream.
 struct KeepAlive {
     id: i64,
     keeper: LeaseKeeper,
@@ -76,7 +76,7 @@ impl KeepAlive {
         Ok(Self { id, keeper, answers })
     }
 
-    /// Renews it, and waits for the answer.
+    /// Renews the lease, and waits for the acknowledgement.
     async fn renew(&mut self) -> Result<(), String> {
         self.keeper.keep_alive().await.map_err(|error| error.to_string())?;
         match self.answers.message().await {
@@ -123,7 +123,7 @@ async fn renew(mut lease: KeepAlive, meter: &Meter) {
 /// Renews the lease as an application would. Measures, each second, the age of the last
 /// acknowledged renewal.
 async fn hold(mut lease: KeepAlive, number: usize, meter: &Meter) {
-    // Spread the clients over the interval.
+    // Stagger the clients' samples over the interval.
     let mut sample_at = Instant::now() + SAMPLE_PERIOD.mul_f64((number % 1000) as f64 / 1000.0);
     let mut acknowledged = Instant::now();
     loop {

@@ -7,14 +7,14 @@ use ringfence_bench::{Workload, workload::CALLS_AT_ONCE};
 
 use crate::load::Load;
 
-/// The connections, spread over the nodes.
+/// The connections, spread evenly over the nodes, and the size of the workload.
 pub struct Pool {
     connections: Vec<Client>,
     pub load: Load,
 }
 
 impl Pool {
-    /// Connects to the nodes in turn.
+    /// Opens the connections, choosing the endpoints round-robin.
     pub async fn connect(endpoints: &[String], connections: usize, load: Load) -> Result<Self> {
         let mut clients = Vec::new();
         for number in 0..connections {

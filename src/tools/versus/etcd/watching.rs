@@ -1,4 +1,4 @@
-//! The fan-out of watches.
+//! The watch workload, which measures the fan-out of events to many watchers.
 
 use anyhow::Result;
 use etcd_client::{Client, WatchOptions, WatchStream};

@@ -12,7 +12,7 @@ pub enum Kind {
     Event,
 }
 
-/// The successes since the last `clear`. Clones share them.
+/// The successful operations since the last `clear`. Clones share the record.
 #[derive(Clone)]
 pub struct Board(Arc<Mutex<Since>>);
 

@@ -1,4 +1,4 @@
-//! Starts etcd's clients. Each knows all nodes.
+//! The clients for etcd. Each client knows all endpoints.
 
 use std::{future::Future, time::Duration};
 
@@ -53,7 +53,7 @@ async fn take(mut client: Client, number: usize, board: Board) {
             Some(held) => {
                 board.note(Kind::Grant);
                 let _ = done(client.unlock(held.key())).await;
-                // Renewing the lease at each use is often enough.
+                // Renewing the lease after each grant is frequent enough to keep it alive.
                 if let Some((mut keeper, _)) = done(client.lease_keep_alive(id)).await {
                     let _ = done(keeper.keep_alive()).await;
                 }
@@ -71,7 +71,7 @@ async fn take(mut client: Client, number: usize, board: Board) {
 async fn watch(mut client: Client, board: Board) {
     loop {
         if let Some(mut events) = done(client.watch(KEYS, Some(WatchOptions::new().with_prefix()))).await {
-            // The writers never pause, so a silent stream is broken.
+            // The writers write constantly, so a stream that is silent for a second is broken.
             while let Ok(Ok(Some(message))) = timeout(Duration::from_secs(1), events.message()).await {
                 if !message.events().is_empty() {
                     board.note(Kind::Event);

@@ -21,7 +21,7 @@ use tokio::{sync::oneshot, task::JoinSet};
 #[derive(Debug, Parser)]
 struct Arguments {
     system: System,
-    /// `host:port` of its nodes.
+    /// `host:port` of the system's nodes.
     #[arg(long, value_delimiter = ',', required = true)]
     endpoints: Vec<String>,
 }

@@ -12,7 +12,7 @@ use crate::{
 const PERSISTENT: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls::anyone_all());
 const EPHEMERAL_SEQUENTIAL: CreateOptions<'static> = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
 
-/// The most attempts to create a parent node.
+/// Maximum number of attempts to create a parent node.
 const ATTEMPTS: usize = 40;
 
 pub async fn begin(endpoints: &[String], board: &Board, clients: &mut JoinSet<()>) -> Result<()> {

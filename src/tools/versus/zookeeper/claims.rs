@@ -9,10 +9,10 @@ use super::paths::path;
 
 /// Options for a node in the queue, which is deleted with its session.
 const EPHEMERAL_SEQUENTIAL: CreateOptions<'static> = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
-/// The prefix of those nodes' names.
+/// The prefix of the names of the nodes in a queue.
 const NAME: &str = "claim-";
 
-/// Takes and releases an uncontended lock. Measures both.
+/// Takes and releases an uncontended lock in a loop. The latency includes the release.
 pub async fn own_lock(client: Client, meter: Meter, number: usize) {
     let queue = path(&format!("locks/{number}"));
     while let Some(begun) = meter.next().await {
@@ -52,7 +52,8 @@ pub async fn semaphore(client: Client, permits: usize, meter: Meter) {
     }
 }
 
-/// Records a failure. The caller has already recorded a success.
+/// Records the error, if there is one. A success needs nothing, because the caller recorded it at
+/// the grant.
 fn failed(done: Result<(), Error>, begun: Instant, meter: &Meter) {
     if let Err(error) = done {
         meter.ended(begun, Err(error));

@@ -49,7 +49,8 @@ async fn keys(client: Client, load: Load, workload: Workload, meter: Meter, numb
         } else if workload == Workload::StaleGet {
             client.get_data(&path).await.map(drop)
         } else {
-            // Both are sent at once; a connection's requests are answered in order.
+            // A linearizable read is a sync followed by a read. Pipeline them, since ZooKeeper
+            // answers a connection's requests in order.
             let (synced, got) = tokio::join!(client.sync(&path), client.get_data(&path));
             synced.and(got.map(drop))
         };

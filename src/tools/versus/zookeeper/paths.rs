@@ -9,7 +9,7 @@ pub fn path(below: &str) -> String {
     format!("/{PREFIX}{below}").trim_end_matches('/').to_owned()
 }
 
-/// The path of one of the keys.
+/// The path of the key with this number.
 pub fn key(load: &Load, number: u64) -> String {
     format!("/{}", load.key(number))
 }

@@ -14,14 +14,14 @@ use crate::load::Load;
 /// Options for a persistent node.
 const PERSISTENT: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls::anyone_all());
 
-/// The connections, spread over the nodes.
+/// The connections, spread evenly over the nodes, and the size of the workload.
 pub struct Pool {
     connections: Vec<Client>,
     pub load: Load,
 }
 
 impl Pool {
-    /// Connects to the nodes in turn.
+    /// Opens the connections, choosing the endpoints round-robin.
     pub async fn connect(endpoints: &[String], connections: usize, load: Load) -> Result<Self> {
         let mut clients = Vec::new();
         for number in 0..connections {
@@ -58,13 +58,14 @@ impl Pool {
         Ok(())
     }
 
-    /// Deletes everything.
+    /// Deletes all nodes that the workloads created.
     pub async fn clear(&self) -> Result<()> {
         let client = &self.client(0);
         for directory in ["keys", "locks", "lock", "semaphore", "election", ""] {
             let directory = path(directory);
             for child in client.list_children(&directory).await? {
-                // The uncontended locks have left only their empty parent nodes.
+                // These children have no children of their own, because all locks have been
+                // released.
                 absent(client.delete(&format!("{directory}/{child}"), None).await)?;
             }
             absent(client.delete(&directory, None).await)?;

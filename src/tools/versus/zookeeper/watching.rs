@@ -1,4 +1,4 @@
-//! The fan-out of watches.
+//! The watch workload, which measures the fan-out of events to many watchers.
 
 use anyhow::Result;
 use futures::stream::{self, FuturesUnordered, StreamExt, TryStreamExt};
@@ -31,8 +31,8 @@ pub async fn run(plan: &Plan, pool: &Pool, show: impl FnMut(&Progress)) -> Resul
     Ok(fan_out(plan, watchers, load.writers, watching, writing, show).await)
 }
 
-/// An event carries no value, so the watcher reads the node, as an application must. Several reads
-/// may be in flight.
+/// Measures the time until each write is seen. An event carries no value, so the watcher reads the
+/// node, as an application must. Several reads may be in flight.
 async fn receive_events(client: Client, mut watcher: PersistentWatcher, begun: Begun, meter: Meter) {
     let mut asked = FuturesUnordered::new();
     loop {

@@ -17,7 +17,7 @@ impl Bench {
         Ok(Self { client: Client::connect(world.endpoints()).await?, world, small, json })
     }
 
-    /// The full size, or the one for `--small`.
+    /// Returns `small` with `--small`, and otherwise `full`.
     pub fn size<T>(&self, full: T, small: T) -> T {
         if self.small { small } else { full }
     }
@@ -26,7 +26,7 @@ impl Bench {
         self.size(5, 1)
     }
 
-    /// Runs the rounds one after another, and reports them.
+    /// Runs the rounds one after another, and reports their median and range.
     pub async fn median(&self, what: &str, goal: &str, mut round: impl AsyncFnMut(usize) -> Result<f64>) -> Result<()> {
         let mut figures = Vec::new();
         for number in 0..self.rounds() {

@@ -16,7 +16,7 @@ use futures::future::LocalBoxFuture;
 type Measure = fn(&Bench) -> LocalBoxFuture<'_, Result<()>>;
 
 const PATTERNS: &[(&str, Measure)] = &[
-    // In the order in which they run.
+    // The measurements run in this order.
     ("sagas", |bench| Box::pin(sagas::measure(bench))),
     ("shards", |bench| Box::pin(shards::measure(bench))),
     ("streams", |bench| Box::pin(streams::measure(bench))),

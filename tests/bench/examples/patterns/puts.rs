@@ -1,4 +1,4 @@
-//! Plain puts, as the yardstick for the other figures.
+//! Measures plain puts, as the baseline for the other figures.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Runs a second, and the time until a killed worker's runs continue.
+//! Measures saga runs per second, and the time until a killed worker's runs continue.
 
 use std::{
     sync::{

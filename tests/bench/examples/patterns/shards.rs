@@ -1,4 +1,5 @@
-//! The time until shares are even after a third of their owners died, and moves in a deployment.
+//! Measures how long shares take to rebalance after a third of their owners die, and how often
+//! shares move during a rolling deployment.
 
 use std::{
     sync::{
@@ -60,7 +61,7 @@ pub async fn measure(bench: &Bench) -> Result<()> {
     bench.median(&what, "at most 2", async |_| deploy(bench, &fleet, &mut workers, false).await).await?;
     drop(workers);
 
-    // These rounds mostly wait, so they run side by side.
+    // These rounds mostly wait, so they run concurrently.
     let owners = bench.size(4, 2);
     let slow = (0..bench.rounds()).map(async |round| {
         let fleet = Fleet::new(bench, format!("slow/{round}"));
@@ -89,7 +90,8 @@ async fn deaths(bench: &Bench) -> Result<()> {
     bench.median(&what, "at most 10", round).await
 }
 
-/// Starts a new owner and stops an old one, until all are new. Returns the moves per share.
+/// Simulates a rolling deployment: starts a new owner and stops an old one, until all are replaced.
+/// Returns the moves per share.
 async fn deploy(bench: &Bench, fleet: &Fleet, workers: &mut Vec<ShardWorker>, settle: bool) -> Result<f64> {
     let owners = workers.len();
     fleet.even(bench, owners).await;

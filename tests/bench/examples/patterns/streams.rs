@@ -1,4 +1,4 @@
-//! Appended events a second, and reactions a second.
+//! Measures appended events per second, and events per second that a consumer reacts to.
 
 use std::time::Instant;
 

@@ -1,4 +1,5 @@
-//! The cost of a call, the speed of an override, and the fleet's rate under churn.
+//! Measures the overhead of a call, how fast a breaker override spreads, and the fleet's rate while
+//! gateways come and go.
 
 use std::{
     hint::black_box,
@@ -61,7 +62,8 @@ async fn overhead(bench: &Bench) -> Result<()> {
     bench.median("µs that breaker, rate limit and balancing add to a call", "under 2", round).await
 }
 
-/// Each caller has a client with its own connections and session, as a process has.
+/// Measures how fast a breaker override reaches all callers. Each caller has its own client,
+/// connections and session, like a separate process.
 async fn forced(bench: &Bench) -> Result<()> {
     const NAME: &str = "bench/forced";
     let caller = async |_| {
@@ -85,14 +87,16 @@ async fn forced(bench: &Bench) -> Result<()> {
     bench.median(&format!("ms until a forced breaker is open in {} clients", fleet.len()), "under 200", round).await
 }
 
-/// Overloads four gateway processes for 7 s. Returns the seconds at which calls reach the service.
+/// Overloads four gateway processes for 7 s. Returns the arrival time of each call at the service,
+/// in seconds.
 async fn churn(bench: &Bench, round: usize) -> Result<Vec<f64>> {
     let (cli, name) = (Cli::of(&bench.world), format!("bench/rate{round}"));
     let service = TcpListener::bind("127.0.0.1:0").await?;
     let put =
         format!("gateway route put {name} all --path / --to {name} --at {} --per-second {RATE}", service.local_addr()?);
     cli.text(&put.split(' ').collect::<Vec<_>>()).await;
-    // The second at which a gateway starts, and its signals, each after so many more seconds.
+    // For each gateway: the second at which it starts, and the signals that it gets, each with its
+    // delay in seconds after the previous step.
     let lives: [(u64, &[(u64, Signal)]); 4] = [
         (0, &[(1, Signal::STOP), (3, Signal::CONT), (3, Signal::KILL)]),
         (0, &[(3, Signal::KILL)]),
@@ -138,7 +142,8 @@ async fn live(cli: &Cli, name: &str, start: u64, signals: &[(u64, Signal)]) -> R
     Ok(())
 }
 
-/// The most by which the calls of any period exceed the rate times its length.
+/// Returns the largest burst: the most by which the calls in any period exceed the rate limit times
+/// the period's length.
 fn largest_excess(arrivals: &[f64]) -> f64 {
     let excesses = arrivals.windows(2).scan(1.0, |excess: &mut f64, pair| {
         *excess = (*excess - RATE * (pair[1] - pair[0])).max(0.0) + 1.0;

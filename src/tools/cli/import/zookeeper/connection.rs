@@ -13,13 +13,15 @@ use tokio::time::timeout;
 
 use crate::import::error::ImportError;
 
-/// ZooKeeper's default maximum. The import is silent while it waits for the cluster.
+/// The session timeout, which is ZooKeeper's default maximum. It must be long, because the import
+/// sends no pings while it waits for the cluster.
 const SESSION_TIMEOUT_MS: i32 = 40_000;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// Maximum size of a reply. It is large because a list of children always comes in one reply.
 const REPLY_BYTES_MAX: usize = 256 << 20;
-/// Changed paths to remember. Beyond that, walking the tree is no more expensive.
+/// Maximum number of changed paths to remember. With more changes, the import walks the whole tree
+/// instead, which then costs no more.
 const CHANGED_MAX: usize = 1_000_000;
 
 /// A response, or ZooKeeper's error code.
@@ -54,7 +56,7 @@ impl Dialer {
 
     async fn connect_to(&self, host: &str) -> io::Result<Connection> {
         let stream: Box<dyn Stream> = match &self.tls {
-            // Servers ignore the protocol's name.
+            // ZooKeeper ignores the ALPN protocol name, so any name works.
             Some(tls) => Box::new(tls.dial(host, b"zookeeper").await.map_err(io::Error::other)?),
             None => {
                 let stream = TcpStream::connect(host).await?;
@@ -102,7 +104,7 @@ impl Connection {
         self.changed.replace(BTreeSet::new())
     }
 
-    /// Ends the session. If that fails, it expires.
+    /// Closes the session. Errors are ignored, because the session then expires.
     pub async fn close(&mut self) {
         let _ = self.exchange(&[Request::CloseSession]).await;
     }

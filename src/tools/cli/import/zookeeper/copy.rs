@@ -1,7 +1,8 @@
 //! Makes the cluster's nodes equal to the source's.
 //!
 //! A visit reads a node's ACL and counters first, and its data only if they differ from the last
-//! visit. The cluster compares the rest, and writes only nodes that differ.
+//! visit. The cluster compares each node that it receives with its own copy, and writes it only if
+//! they differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -16,11 +17,11 @@ use super::source::{Source, Unread};
 use crate::import::error::ImportError;
 use crate::import::report::Report;
 
-/// Bytes of data per request to the cluster, and in flight from the source.
+/// Maximum bytes of node data in one request to the cluster, and in flight from the source.
 const DATA_BYTES_MAX: i64 = 1 << 20;
-/// Names of children in flight from the source, unless one node has more.
+/// Maximum number of child names in flight from the source, unless a single node has more.
 const NAMES_MAX: i64 = 20_000;
-/// Deletions that one transaction takes.
+/// Maximum number of deletions in one transaction.
 const DELETIONS_MAX: usize = 128;
 /// Maximum number of nodes that an error message lists.
 const NAMED_MAX: usize = 10;
@@ -39,7 +40,7 @@ pub struct Counts {
     pub held: Vec<(String, i64)>,
     /// The number of nodes at or below which the walk couldn't check for ephemeral nodes.
     pub unchecked: u64,
-    /// The paths of the first few of them.
+    /// The paths of the first few unchecked nodes.
     pub unchecked_paths: Vec<String>,
 }
 
@@ -56,7 +57,8 @@ impl Counts {
     }
 }
 
-/// Changes whenever anything that the import copies does.
+/// A node's `mzxid`, ACL version and child counter. It changes whenever anything that the import
+/// copies changes.
 type Stamp = (i64, i32, u32);
 
 fn stamp(stat: &Stat) -> Stamp {
@@ -66,9 +68,9 @@ fn stamp(stat: &Stat) -> Stamp {
 /// A node that the cluster has.
 #[derive(Default)]
 struct Stored {
-    /// Absent until this attempt has copied it.
+    /// The node's stamp when it was copied. `None` until this attempt has copied the node.
     stamp: Option<Stamp>,
-    /// The number of the last walk that found it in the source.
+    /// The number of the last walk that found the node in the source.
     walk: u64,
 }
 
@@ -149,8 +151,9 @@ impl<'a> Copier<'a> {
             by_depth.entry(path.trim_end_matches('/').matches('/').count()).or_default().insert(path);
         }
         for paths in by_depth.into_values() {
-            // A parent is missing if it was refused, or created after its visit. In the second
-            // case, events for it and its children are on their way.
+            // Skip nodes whose parent the cluster lacks. Such a parent was refused, or was created
+            // after the last visit. In the second case, events for it and its children are on their
+            // way.
             let has_parent = |path: &str| nodes::parent(path).is_some_and(|parent| self.stored.contains_key(parent));
             let paths = paths.into_iter().filter(|path| *path == self.root || has_parent(path));
             for batch in Vec::from_iter(paths.map(str::to_owned)).chunks(self.source.batch()) {
@@ -166,7 +169,8 @@ impl<'a> Copier<'a> {
         Ok(Counts { nodes: self.stored.len() as u64, ..take(&mut self.counts) })
     }
 
-    /// Copies nodes whose parents are stored. Returns those that have children, with their number.
+    /// Copies nodes whose parents the cluster already has. Returns the nodes that have children,
+    /// each with its number of children.
     async fn visit(&mut self, mut paths: Vec<String>) -> Result<Vec<(String, i64)>, ImportError> {
         paths.retain(|path| path != CONFIG);
         let (mut changed, mut parents) = (Vec::new(), Vec::new());
@@ -209,12 +213,14 @@ impl<'a> Copier<'a> {
         let reads = self.source.data(group.iter().map(|(path, ..)| path)).await?;
         for (read, (path, acl, first)) in reads.into_iter().zip(group) {
             match read {
-                // With the earlier stamp, a change between the two reads causes another copy.
+                // Keep the stamp from the first read. If the node changed between the two reads,
+                // the next visit then copies it again.
                 Ok((data, stat)) => batch.push((nodes::imported(&path, data, acl, &stat), stamp(&first))),
                 Err(why) => self.skip(&path, why)?,
             }
         }
-        // The cluster refuses a whole batch for one node. Halving finds that node.
+        // The cluster refuses a whole batch if one node is invalid. Bisect the batch to find that
+        // node.
         let mut batches: Vec<&[(ImportedNode, Stamp)]> = vec![&batch];
         while let Some(batch) = batches.pop().filter(|batch| !batch.is_empty()) {
             match self.mark.writer().await?.import_nodes(batch.iter().map(|(node, _)| node.clone()).collect()).await {
@@ -275,7 +281,8 @@ impl<'a> Copier<'a> {
         below.chain(self.stored.get_key_value(path)).map(|(path, _)| path.clone()).collect()
     }
 
-    /// Deletes from the last key, since children sort after their parents.
+    /// Deletes the nodes in `gone` in reverse key order, so that children are deleted before their
+    /// parents.
     async fn delete_gone(&mut self) -> Result<(), ImportError> {
         for paths in Vec::from_iter(take(&mut self.gone)).rchunks(DELETIONS_MAX) {
             let txn = paths.iter().rev().fold(Txn::new(), |txn, path| txn.then(Op::delete(nodes::key(path))));

@@ -1,9 +1,9 @@
-//! The key that reserves the cluster's nodes for one import.
+//! The mark: a key that reserves the cluster's nodes for one import.
 //!
 //! The mark names the session through which the import writes. A new attempt closes that session,
-//! so the cluster refuses late writes of the old one. The import also rewrites the mark before and
-//! after it writes nodes. A node that is newer than the mark is therefore a client's work, and the
-//! import stops rather than overwrite it.
+//! so the cluster refuses late writes of the old attempt. The import also rewrites the mark before
+//! and after it writes nodes. A node that is newer than the mark is therefore a client's work, and
+//! the import stops rather than overwrite it.
 
 use std::time::{Duration, Instant};
 
@@ -20,16 +20,17 @@ use crate::output::escape;
 
 /// While the import writes nodes, it rewrites the mark this often.
 const REFRESH: Duration = Duration::from_secs(5);
-/// An interrupted import wrote no node more than this long after its last mark.
+/// An import writes nodes for at most this long after it last wrote the mark. A later write must be
+/// a client's.
 const WRITING_MS_MAX: u64 = 30_000;
 
 #[derive(Serialize, Deserialize)]
 struct Record {
     hosts: Vec<String>,
     path: String,
-    /// The source had reached this zxid.
+    /// The source's zxid up to which the import has copied.
     zxid: i64,
-    /// The first session of the importing process.
+    /// Identifies the importing process by the id of its first session.
     importer: u64,
     session: u64,
     writing: bool,
@@ -45,7 +46,7 @@ impl Record {
     }
 }
 
-/// The right to write the mark, after all checks of the cluster.
+/// Proof that the cluster passed the checks, so that this import may write the mark.
 pub struct Reservation {
     session: Session,
     record: Record,
@@ -54,8 +55,9 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Refuses nodes that belong to clients or to another import. `importer` is set after this
-    /// process's first mark, and `replace` counts only before it.
+    /// Fails if the cluster's nodes belong to clients or to another import. `importer` is set once
+    /// this process has written a mark. `replace` applies only before that, so a retry never
+    /// discards a client's writes.
     pub async fn check(
         session: &Session,
         from: &Ensemble,
@@ -90,7 +92,8 @@ impl Reservation {
         Ok(Self { session: session.clone(), record, own })
     }
 
-    /// Writes the mark, and stops the import that had it. `zxid` is the source's.
+    /// Writes the mark, and stops the import that owned it before. `zxid` is the source's current
+    /// zxid.
     pub async fn take(self, zxid: i64) -> Result<Mark, ImportError> {
         let Self { session, record, own } = self;
         if zxid < record.zxid {
@@ -142,7 +145,8 @@ impl Mark {
         Ok((found.filter(|mark| mark.mod_revision == self.revision).ok_or(ImportError::Replaced)?, revision))
     }
 
-    /// Returns the session for one write of nodes, unless clients have written some.
+    /// Returns the session with which to write nodes. Call it before each write. Fails if a client
+    /// has written a node since the last mark.
     pub async fn writer(&mut self) -> Result<&Session, ImportError> {
         if !self.record.writing {
             let (mark, revision) = self.check().await?;
@@ -154,7 +158,7 @@ impl Mark {
         Ok(&self.session)
     }
 
-    /// Records that the import has written all it had, up to this zxid.
+    /// Records that the import has copied everything up to this zxid, and is no longer writing.
     pub async fn rest(&mut self, zxid: i64) -> Result<(), ImportError> {
         self.record.zxid = zxid;
         if self.record.writing { self.write(false).await } else { Ok(()) }

@@ -38,12 +38,14 @@ const ROUND: Duration = Duration::from_secs(1);
 /// The shortest pause between two walks, with a watch and without one.
 const WALK_PAUSE_WATCHED: Duration = Duration::from_secs(30);
 const WALK_PAUSE_UNWATCHED: Duration = Duration::from_secs(2);
-/// A pause also lasts this many times as long as the last walk, to spare the source.
+/// The pause between walks is at least this multiple of the last walk's duration, to limit the load
+/// on the source.
 const WALK_PAUSE_FACTOR: u32 = 9;
 /// A switch needs the nodes unchanged for `QUIET`, and gives up after `SETTLE_TIMEOUT`.
 const QUIET: Duration = Duration::from_secs(2);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The cluster's lead over the source's zxid, whose upper 32 bits count elections.
+/// How far the cluster's revision is put ahead of the source's zxid: 1024 epochs, which are a
+/// zxid's upper 32 bits.
 const AHEAD: u64 = 1024 << 32;
 
 pub async fn run(context: &Context, args: ZookeeperArgs) -> Done {
@@ -181,7 +183,7 @@ impl Import<'_> {
         }
     }
 
-    /// Ends the import once the source's nodes no longer change, and no client holds one.
+    /// Ends the import once the source's nodes no longer change, and no ephemeral node is left.
     async fn switch(&self, mut copier: Copier<'_>, mut counts: Counts) -> Result<(), ImportError> {
         let (began, mut has_waited) = (Instant::now(), false);
         loop {
@@ -213,8 +215,8 @@ impl Import<'_> {
         copier.mark.remove().await
     }
 
-    /// Waits until two walks agree, or the source has had no write since one began. Returns the
-    /// counts of the last walk.
+    /// Waits until the source stops changing: a walk finds no changes, or the zxid hasn't moved
+    /// since the last walk began. Returns the counts of the last walk.
     async fn settle(&self, copier: &mut Copier<'_>, mut counts: Counts) -> Result<Counts, ImportError> {
         let began = Instant::now();
         for walk in 0.. {

@@ -36,7 +36,8 @@ pub async fn list(
     filter: impl Fn(GetOptions) -> GetOptions,
     mut each: impl FnMut(&str, &KeyValue),
 ) -> Result<(), Error> {
-    // "0" follows "/". The range also has siblings such as `root-2`.
+    // The range ends at the root's key plus "0", the character after "/". It also includes siblings
+    // such as `root-2`, which `is_within` filters out.
     let (mut from, end) = (key(root).into_bytes(), key(root) + "0");
     loop {
         let page = client.kv().get_with(filter(GetOptions::range(&from, &end).keys_only())).await?;
@@ -53,8 +54,8 @@ pub async fn list(
     }
 }
 
-/// The number of a node's next sequential child. `cversion` counts creations and deletions, and
-/// overflows long before that number does.
+/// Returns the sequence number of a node's next sequential child. `cversion` counts creations and
+/// deletions, and overflows long before that number does.
 pub fn creates(stat: &Stat) -> u32 {
     stat.cversion.wrapping_add(stat.children) as u32 / 2
 }

@@ -13,7 +13,8 @@ use crate::failure::Failure;
 use crate::import::error::ImportError;
 use crate::output::escape;
 
-/// Requests in flight. By default ZooKeeper throttles all clients at 1000.
+/// Maximum number of requests in flight. By default, ZooKeeper throttles all clients once 1000
+/// requests are outstanding.
 const BATCH_MAX: u32 = 250;
 
 /// Why a node wasn't read.
@@ -28,7 +29,7 @@ type Reads<T> = Result<Vec<Result<T, Unread>>, ImportError>;
 
 pub struct Source {
     pub connection: Connection,
-    /// A recursive watch reports changes.
+    /// Whether a recursive watch reports changes.
     pub is_watched: bool,
     root: String,
     nodes_per_second: u32,
@@ -62,7 +63,7 @@ impl Source {
 
     /// Returns the server's zxid, and the paths that have changed unless they are too many.
     pub async fn changes(&mut self) -> Result<(i64, Option<BTreeSet<String>>), ImportError> {
-        // Any request renews the session, and its reply follows all earlier events.
+        // Send any request: it renews the session, and its reply arrives after all earlier events.
         self.root_exists().await?;
         Ok((self.connection.zxid, self.connection.take_changed()))
     }

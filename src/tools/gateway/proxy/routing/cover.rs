@@ -1,24 +1,27 @@
-//! The hosts and paths that a record covers. For an invalid record this is a guess that errs on the
-//! wide side, because its requests must not fall through to a route with fewer checks.
+//! The hosts and paths that a route record covers. For an invalid record, this module guesses, and
+//! rather covers too much: requests for that route must not fall through to a route with fewer
+//! checks.
 
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{paths, record::RouteRecord};
 
-/// A record with more paths or hosts than this covers all of them.
+/// An invalid record that names more paths or hosts than this is assumed to cover all paths or
+/// hosts.
 const GUESSES_MAX: usize = 32;
-/// These begin a pattern in the routes of other proxies and frameworks.
+/// Characters that begin a wildcard or a regular expression in the routes of other proxies and
+/// frameworks.
 const PATTERN_MARKS: [char; 12] = ['*', '?', '{', '[', '(', '<', ':', '$', '+', '\\', '^', '#'];
 
-/// A path and all below it.
+/// A path and everything below it, on one host or on all hosts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cover {
     /// `None` for all hosts.
     pub host: Option<String>,
     pub names: Vec<String>,
-    /// Set for a pattern. It covers the paths whose next name begins with this text, including
-    /// those of more specific routes.
+    /// For a pattern, the literal text before its wildcard. The cover then includes every path
+    /// whose next segment begins with this text, even if a more specific route matches.
     pub stem: Option<String>,
 }
 
@@ -57,7 +60,8 @@ impl Cover {
             Some((_, rest)) => rest.find('/').map_or("", |slash| &rest[slash..]),
             None => pattern,
         };
-        // Alternatives and dot segments lead anywhere, and so may a path that begins with a host.
+        // Give up on patterns that could match any path: those with alternatives, dot segments or a
+        // leading host name.
         let first = path.split('/').next().unwrap_or_default();
         if path.is_empty() || first.contains('.') || ["|", ",", " /", ".."].iter().any(|mark| path.contains(mark)) {
             return None;
@@ -66,7 +70,7 @@ impl Cover {
         let Some(mark) = path.find(PATTERN_MARKS) else { return Some(Self { names: names(path)?, ..Self::default() }) };
         let (parent, stem) = path[..mark].rsplit_once('/').unwrap_or(("", &path[..mark]));
         let mut stem = stem.split(['.', '%']).next().unwrap_or_default().to_owned();
-        // In a regular expression these make the last letter optional.
+        // In a regular expression, these quantifiers can make the preceding character optional.
         if path[mark..].starts_with(['*', '?', '{']) {
             stem.pop();
         }
@@ -76,7 +80,7 @@ impl Cover {
 }
 
 impl RouteRecord {
-    /// Whether both routes claim some request, and neither is more specific.
+    /// Whether both routes match some request, and neither is more specific.
     pub(super) fn collides_with(&self, other: &Self) -> bool {
         let (own, others) = (Cover::of(self), Cover::of(other));
         let is_shared = |method: &String| other.methods.iter().any(|known| known.eq_ignore_ascii_case(method));
@@ -85,7 +89,7 @@ impl RouteRecord {
     }
 }
 
-/// Returns the hosts of a record, if it is JSON and they are beyond doubt.
+/// Returns the hosts of an invalid record, if it is JSON and names them unambiguously.
 fn hosts_in(text: &str) -> Option<Vec<String>> {
     #[derive(Deserialize)]
     struct Place {
@@ -138,7 +142,8 @@ fn value(text: &str) -> Option<(String, &str)> {
         return Some((string, &text[strings.byte_offset()..]));
     }
     if let Some(quoted) = text.strip_prefix(is_quote) {
-        // Without its closing quote, the path may have been cut off.
+        // If the closing quote is missing, the path may be truncated, so treat it as a prefix
+        // pattern.
         return Some(
             quoted.split_once(is_quote).map_or((format!("{quoted}*"), ""), |(path, rest)| (path.into(), rest)),
         );

@@ -1,4 +1,4 @@
-//! Entry points for fuzzers. Each takes any bytes, and panics only if the routing has a fault.
+//! Entry points for fuzzers. Each takes any bytes, and panics only if the routing has a bug.
 
 use http::uri::PathAndQuery;
 use percent_encoding::percent_decode_str;
@@ -8,11 +8,12 @@ use super::{
     record::RouteRecord,
 };
 
-/// Paths, and whether they need a token.
+/// The routes to fuzz against: each path, and whether it needs a token.
 const ROUTES: [(&str, bool); 5] =
     [("/", false), ("/admin", true), ("/admin/public", false), ("/api", false), ("/api/keys", true)];
 
-/// One thing that a server may do to a path. The order is that of common servers.
+/// Normalizations that a server may apply to a path, in the order in which common servers apply
+/// them.
 const STEPS: [fn(&str) -> String; 10] = [
     without_host,
     without_parameters,
@@ -72,8 +73,8 @@ pub(super) fn index_of<R: AsRef<[u8]>>(records: impl IntoIterator<Item = R>) -> 
     index
 }
 
-/// Paths, one a line. If one passes without a token, then no server that applies any choice of the
-/// steps above may read it as a protected path.
+/// Fuzzes request paths, one on each line. If the gateway admits a path without a token, no subset
+/// of `STEPS` may turn it into a protected path.
 pub fn gateway_paths(bytes: &[u8]) {
     let index = index_of(ROUTES.map(|(path, jwt)| format!(r#"{{"path":"{path}","to":"a","jwt":{jwt}}}"#)));
     for line in bytes.split(|byte| *byte == b'\n') {
@@ -97,8 +98,9 @@ pub fn gateway_paths(bytes: &[u8]) {
     }
 }
 
-/// A record beside an open route for all paths. A valid one survives being stored, and takes its
-/// own path. An invalid one that names `/admin` keeps that path from the open route.
+/// Fuzzes a route record, stored beside a catch-all route without authentication. A valid record
+/// must survive a round trip, and match its own path. If an invalid record names `/admin`, that
+/// path must not fall through to the catch-all.
 pub fn gateway_routes(bytes: &[u8]) {
     let index = index_of([br#"{"path":"/","to":"a"}"#, bytes]);
     match RouteRecord::parse(bytes) {

@@ -1,4 +1,4 @@
-//! A tree of the names in all routes' paths, and the search in it.
+//! A trie of the path segments of all routes, and the lookup of a request's route in it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,7 +8,7 @@ use super::{
     record::RouteRecord,
 };
 
-/// A record as the cluster has it.
+/// A route record from the cluster: the parsed route or its error, and the paths that it covers.
 pub(crate) struct Stored {
     pub(super) route: Result<Arc<RouteRecord>, String>,
     pub(super) covers: Vec<Cover>,
@@ -25,7 +25,7 @@ impl Stored {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Miss {
     NoRoute,
-    /// A server could read the path as that of another route.
+    /// A server behind the gateway could interpret the path as that of another route.
     Ambiguous,
     /// The path has routes only for these methods.
     Method(String),
@@ -34,7 +34,7 @@ pub(super) enum Miss {
 }
 
 struct Choice {
-    /// `None` for all methods that no other choice names.
+    /// The method, or `None` for every method that no other route at this path names.
     method: Option<String>,
     number: usize,
     route: Arc<RouteRecord>,
@@ -47,18 +47,19 @@ struct Node {
     children: BTreeMap<String, usize>,
     choices: Vec<Choice>,
     closed_by: Option<usize>,
-    /// The stems of invalid patterns, with the numbers of their records.
+    /// The literal prefixes of patterns in invalid records, each with its record's number.
     stems: Vec<(String, usize)>,
 }
 
 impl Node {
-    /// The longest path wins. Among equal ones, a closed path wins, and then one with a host.
+    /// The node's precedence. The longest path wins. Among equally long paths, one that an invalid
+    /// or conflicting record blocks wins, and then one with a host.
     fn rank(&self) -> (usize, bool, bool) {
         (self.depth, self.closed_by.is_some(), self.has_host)
     }
 
     fn choose(&self, method: &str) -> Option<&Choice> {
-        // Some frameworks read a method in any case.
+        // Compare case-insensitively, because some frameworks do.
         let named = |method: &str| {
             self.choices
                 .iter()
@@ -70,10 +71,10 @@ impl Node {
 }
 
 pub(super) struct Index {
-    /// The first one is the root for all hosts.
+    /// The trie's nodes. Index 0 is the root for routes without a host.
     nodes: Vec<Node>,
     hosts: BTreeMap<String, usize>,
-    /// Pairs of records that take the same requests with different checks.
+    /// Pairs of records that match the same requests with different checks.
     pub conflicts: Vec<(usize, usize)>,
 }
 
@@ -84,7 +85,8 @@ impl Default for Index {
 }
 
 impl Index {
-    /// Adds a record. An invalid one also closes what its last valid version covered.
+    /// Adds a record. An invalid record blocks the paths that it may cover, and those that its last
+    /// valid version covered.
     pub fn add(&mut self, number: usize, stored: &Stored, last_valid: Option<&Stored>) {
         let Ok(route) = &stored.route else {
             let before = last_valid.map_or(&[][..], |before| &before.covers);
@@ -132,7 +134,7 @@ impl Index {
         at
     }
 
-    /// Returns the number of the record that takes a request.
+    /// Returns the number of the record whose route handles a request.
     pub fn find(&self, host: &str, path: &str, method: &str) -> Result<usize, Miss> {
         let places = self.reach(host, &paths::names(path).ok_or(Miss::Ambiguous)?)?;
         let is_exact = |choice: &Choice| paths::is_below(path, choice.route.prefix());
@@ -157,7 +159,8 @@ impl Index {
         Ok(choice.number)
     }
 
-    /// Returns the places with records that any reading of a path leads through, by their rank.
+    /// Returns the trie nodes with records that any interpretation of the path passes through,
+    /// lowest precedence first.
     fn reach(&self, host: &str, names: &[Name]) -> Result<Vec<&Node>, Miss> {
         let mut current: Vec<usize> = self.hosts.get(&host_key(host)).copied().into_iter().chain([0]).collect();
         let mut reached = current.clone();

@@ -3,9 +3,9 @@
 //! Invariant: a request goes to a route only if no common server could read its path as that of a
 //! more specific route, and no invalid record may cover it.
 //!
-//! `route` stores each `record` in the cluster. `paths` reads a path as all servers together might,
-//! and `cover` says which paths a record covers, even an invalid one. `index` searches those, and
-//! `table` adds the running upstreams.
+//! `route` stores each `record` in the cluster. `paths` normalizes a path in every way that a
+//! server might, and `cover` says which paths a record covers, even an invalid one. `index`
+//! searches those, and `table` adds the running upstreams.
 
 mod cover;
 pub mod fuzzing;

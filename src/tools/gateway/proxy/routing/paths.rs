@@ -12,15 +12,15 @@
 
 use percent_encoding::percent_decode_str;
 
-/// Each proxy on the way may decode once more.
+/// Maximum rounds of percent-decoding. Each proxy on the way may decode the path once more.
 const DECODINGS_MAX: usize = 3;
-/// Some server ignores the rest of a segment after each of these.
+/// Characters after which some servers ignore the rest of a segment.
 const CUTS: [char; 4] = [';', '?', '#', '\0'];
 
-/// A segment as the most forgiving server would compare it.
+/// A path segment, normalized as the most lenient server would compare it.
 pub(super) struct Name {
     pub text: String,
-    /// Whether some servers skip it.
+    /// Whether some servers skip this segment.
     pub is_optional: bool,
 }
 
@@ -36,8 +36,8 @@ pub(super) fn is_below(path: &str, prefix: &str) -> bool {
     raw_segments(prefix).all(|wanted| segments.next().is_some_and(|segment| is_same(segment, wanted)))
 }
 
-/// Returns the first segment that only a server that decodes would match with that of `prefix`.
-/// Express compares without decoding.
+/// Returns the index of the first segment that matches `prefix` only after percent-decoding.
+/// Servers such as Express don't decode, and so would route the path differently.
 pub(super) fn first_escaped(path: &str, prefix: &str) -> Option<usize> {
     let differs = |(segment, wanted): (&str, &str)| {
         !segment.eq_ignore_ascii_case(wanted) && percent_decode_str(segment).all(|byte| byte.is_ascii())
@@ -45,11 +45,13 @@ pub(super) fn first_escaped(path: &str, prefix: &str) -> Option<usize> {
     raw_segments(path).zip(raw_segments(prefix)).position(differs)
 }
 
-/// Returns the names that servers may find in a path, or `None` if one may leave its parent.
+/// Returns the normalized segments that servers may find in a path. Returns `None` if a server
+/// might read a segment as `.` or `..`.
 pub(super) fn names(path: &str) -> Option<Vec<Name>> {
     let (mut names, mut follows_empty) = (Vec::new(), false);
     for segment in raw_segments(path) {
-        // A server that drops a parameter or a host may drop all up to the next raw slash.
+        // A server that drops a `;` parameter or a `//host` may drop everything up to the next
+        // unencoded slash.
         let mut may_drop = false;
         for piece in decode(segment).split(['/', '\\']) {
             let kept = piece.split(CUTS).next().unwrap_or_default();
@@ -70,7 +72,8 @@ pub(super) fn names(path: &str) -> Option<Vec<Name>> {
     Some(names)
 }
 
-/// Removes all differences that some server ignores in a segment.
+/// Normalizes a segment by removing every difference that some server ignores, such as case and
+/// trailing dots.
 fn fold(name: &str) -> String {
     let is_blank =
         |letter: char| letter.is_whitespace() || letter.is_control() || "\u{200b}\u{feff}\u{fffd}".contains(letter);
@@ -79,8 +82,8 @@ fn fold(name: &str) -> String {
     if name.bytes().all(|byte| byte.is_ascii_graphic()) {
         return name.to_ascii_lowercase();
     }
-    // Both ways, because the long s and the dotless i become ASCII only in upper case. The lower
-    // case of the dotted I has a combining dot.
+    // Convert to upper case first, because the long s and the dotless i become ASCII only that way.
+    // Then drop the combining dot that lowercasing the dotted I leaves.
     let letters = name.chars().flat_map(char::to_uppercase).flat_map(char::to_lowercase);
     letters.filter(|letter| !"\t\r\n\u{307}".contains(*letter)).collect()
 }
@@ -113,7 +116,7 @@ fn decode_once(mut rest: &[u8]) -> Vec<u8> {
             decoded.push(byte as u8);
             rest = after;
         } else if let (0xc0 | 0xc1, [second, after @ ..]) = (first, rest) {
-            // An ASCII letter in two bytes, which lax UTF-8 decoders accept.
+            // An overlong two-byte encoding of an ASCII character, which lax UTF-8 decoders accept.
             decoded.push((first & 1) << 6 | (second & 0x3f));
             rest = after;
         } else {

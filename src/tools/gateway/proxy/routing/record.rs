@@ -14,7 +14,8 @@ const RECORD_BYTES_MAX: usize = 64 << 10;
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
 const IDLE_MS_DEFAULT: u64 = 300_000;
 const TIME_MS_MAX: u64 = 24 * 3600 * 1000;
-/// A misspelled method would leave the real one to another route, so only these are accepted.
+/// The accepted methods. Others are refused, because with a misspelled method, the intended
+/// requests would go to another route.
 const METHODS: &str = "GET HEAD POST PUT PATCH DELETE OPTIONS TRACE QUERY PURGE \
                        COPY LOCK MKCALENDAR MKCOL MOVE PROPFIND PROPPATCH REPORT SEARCH UNLOCK";
 
@@ -22,7 +23,8 @@ const METHODS: &str = "GET HEAD POST PUT PATCH DELETE OPTIONS TRACE QUERY PURGE 
 type Mistake = (&'static str, String);
 
 /// A route with all its settings, as the cluster stores it. Begin with [`RouteRecord::default`] or
-/// a [`Route`](super::Route). Unknown fields are errors, so that a misspelled `jwt` opens nothing.
+/// a [`Route`](super::Route). Unknown fields are errors, so that a misspelled `jwt` can't leave a
+/// route unprotected.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
@@ -34,13 +36,13 @@ pub struct RouteRecord {
     pub host: Option<String>,
     /// The name of the upstream.
     pub to: String,
-    /// Addresses to call instead of its registered instances.
+    /// Addresses to call instead of the upstream's registered instances.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub at: Vec<String>,
     /// Removes `path` from the forwarded request.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub strip: bool,
-    /// The time for an instance to begin its response; 30 s by default.
+    /// The timeout for an instance to begin its response; 30 s by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub within_ms: Option<u64>,
     /// The fraction of failed calls that opens the upstream's breaker.
@@ -52,7 +54,7 @@ pub struct RouteRecord {
     /// The upstream's limit on calls a second.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub per_second: Option<u32>,
-    /// The rate of each gateway while it can't reach the cluster.
+    /// The calls a second that each gateway allows while it can't reach the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_per_second: Option<u32>,
     /// Requires a valid bearer token.
@@ -61,10 +63,10 @@ pub struct RouteRecord {
     /// The origins whose pages may call this route, or `*`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cors: Vec<String>,
-    /// Lets those pages send cookies.
+    /// Lets pages from the `cors` origins send cookies.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cors_credentials: bool,
-    /// Takes only these methods; `GET` includes `HEAD`.
+    /// Matches only these methods; `GET` includes `HEAD`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub methods: Vec<String>,
     /// Scopes that the token must all have.
@@ -94,7 +96,7 @@ pub struct RouteRecord {
     /// Caches responses as their `Cache-Control` allows.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cache: bool,
-    /// Closes a WebSocket or a response that moves no bytes for this long; 5 min by default.
+    /// Closes a WebSocket or a response that is idle for this long; 5 min by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_ms: Option<u64>,
 }
@@ -104,7 +106,7 @@ impl RouteRecord {
     /// upstream's settings.
     ///
     /// # Errors
-    /// The mistake, with its line.
+    /// A message that names the mistake and its line.
     pub fn parse(record: &[u8]) -> Result<Self, String> {
         Self::parse_with(record, |_| Ok(()))
     }
@@ -215,7 +217,7 @@ impl RouteRecord {
         self.path.trim_end_matches('/')
     }
 
-    /// The prefix that the service doesn't see.
+    /// The prefix that is removed before forwarding. It is empty without `strip`.
     pub(crate) fn stripped(&self) -> &str {
         if self.strip { self.prefix() } else { "" }
     }
@@ -228,7 +230,8 @@ impl RouteRecord {
         Duration::from_millis(self.idle_ms.unwrap_or(IDLE_MS_DEFAULT))
     }
 
-    /// Whether both routes admit the same requests.
+    /// Whether both routes apply the same checks: token, scopes, claims, origins and consumer
+    /// limit.
     pub(super) fn checks_like(&self, other: &Self) -> bool {
         (self.jwt, &self.scopes, &self.claims, &self.cors, self.consumer_per_minute)
             == (other.jwt, &other.scopes, &other.claims, &other.cors, other.consumer_per_minute)

@@ -18,13 +18,13 @@ pub struct Route {
     pub host: Option<String>,
     /// The name of the upstream.
     pub to: String,
-    /// Addresses to call instead of its registered instances.
+    /// Addresses to call instead of the upstream's registered instances.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub at: Vec<String>,
     /// Removes `path` from the forwarded request.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub strip: bool,
-    /// The time for an instance to begin its response; 30 s by default.
+    /// The timeout for an instance to begin its response; 30 s by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub within_ms: Option<u64>,
     /// The fraction of failed calls that opens the upstream's breaker.
@@ -36,7 +36,7 @@ pub struct Route {
     /// The upstream's limit on calls a second.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub per_second: Option<u32>,
-    /// The rate of each gateway while it can't reach the cluster.
+    /// The calls a second that each gateway allows while it can't reach the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub local_per_second: Option<u32>,
     /// Requires a valid bearer token.
@@ -45,7 +45,7 @@ pub struct Route {
     /// The origins whose pages may call this route, or `*`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cors: Vec<String>,
-    /// Lets those pages send cookies.
+    /// Lets pages from the `cors` origins send cookies.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cors_credentials: bool,
 }
@@ -72,7 +72,8 @@ impl From<Route> for RouteRecord {
 }
 
 impl Route {
-    /// Refuses a record with further settings: a program that stored it again would drop them.
+    /// Converts a record to a `Route`. Fails if the record has settings that `Route` lacks, because
+    /// a program that stored the route again would drop them.
     fn of(record: RouteRecord) -> Result<Self, String> {
         let whole = record.clone();
         let route = Self {
@@ -105,7 +106,8 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    /// Limits belong to the upstream, so the strictest of its routes applies to all of them.
+    /// Lowers the limits to the route's where those are stricter. Routes to one upstream share its
+    /// limits, so the strictest applies to all of them.
     pub fn tighten(&mut self, route: &RouteRecord) {
         fn lower<T: PartialOrd + Copy>(limit: &mut Option<T>, other: Option<T>) {
             if limit.is_none() || (other.is_some() && other < *limit) {
@@ -130,7 +132,7 @@ impl Limits {
     }
 }
 
-/// The stored routes of one gateway name.
+/// The routes that are stored in the cluster for one gateway name.
 #[derive(Clone, Debug)]
 pub struct Routes {
     client: Client,
@@ -138,7 +140,7 @@ pub struct Routes {
 }
 
 impl Routes {
-    /// Addresses the routes of the gateway `name`.
+    /// Returns a handle to the routes of the gateway `name`.
     ///
     /// # Errors
     /// An invalid name.
@@ -151,10 +153,11 @@ impl Routes {
         &self.prefix
     }
 
-    /// Parses JSON, and checks it with its upstream's settings. It doesn't ask the cluster.
+    /// Parses and validates a route's JSON, including its upstream's settings, without contacting
+    /// the cluster.
     ///
     /// # Errors
-    /// The mistake, with its line.
+    /// A message that names the mistake and its line.
     pub fn read(&self, record: &[u8]) -> Result<RouteRecord, String> {
         RouteRecord::parse_with(record, |route| self.check_upstream(route))
     }
@@ -163,7 +166,8 @@ impl Routes {
         let mut limits = Limits::default();
         limits.tighten(route);
         limits.builder(&self.client, route).check().map_err(|error| {
-            // The message about a limit begins with its name.
+            // Find the faulty field from the message, which begins with the name of the invalid
+            // limit.
             let why = error.to_string();
             let fields = ["breaker", "at_once", "per_second", "local_per_second"];
             (fields.into_iter().find(|field| why.starts_with(field)).unwrap_or("at"), why)
@@ -173,7 +177,7 @@ impl Routes {
     /// Creates or replaces a route that has only the basic settings.
     ///
     /// # Errors
-    /// As [`Routes::put_record`].
+    /// The errors of [`Routes::put_record`].
     pub async fn put(&self, name: &str, route: &Route) -> Result<()> {
         self.put_record(name, &route.clone().into()).await
     }
@@ -181,7 +185,8 @@ impl Routes {
     /// Creates or replaces a route.
     ///
     /// # Errors
-    /// An invalid route, another one with the same host, path and method, and a write's errors.
+    /// If the route is invalid, another route has the same host, path and method, or the write
+    /// fails.
     pub async fn put_record(&self, name: &str, route: &RouteRecord) -> Result<()> {
         check_id("route", name)?;
         // Check before serializing, because JSON would turn a NaN ratio into null.
@@ -211,7 +216,8 @@ impl Routes {
         }
     }
 
-    /// Like [`Routes::records`], but a route with more than the basic settings is unreadable.
+    /// Like [`Routes::records`], but a route with more than the basic settings is listed as an
+    /// error.
     ///
     /// # Errors
     /// The errors of a read.
@@ -219,7 +225,7 @@ impl Routes {
         Ok(self.records().await?.into_iter().map(|(name, record)| (name, record.and_then(Route::of))).collect())
     }
 
-    /// Lists the routes by name. An unreadable one comes with the reason.
+    /// Lists the routes by name. An invalid route is listed with its error.
     ///
     /// # Errors
     /// The errors of a read.

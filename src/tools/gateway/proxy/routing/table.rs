@@ -22,7 +22,7 @@ use crate::proxy::{cors, header_names, headers, refusal::Refusal, route_metrics:
 
 /// A failed call counts among the gateway's problems for this long.
 const FAILURE_SHOWN: Duration = Duration::from_secs(10);
-/// Frameworks read these instead of the request's method.
+/// Headers with which some frameworks let a client override the request's method.
 const METHOD_OVERRIDES: [&str; 3] = ["x-http-method-override", "x-http-method", "x-method-override"];
 
 /// An upstream that routes share.
@@ -33,7 +33,8 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Keeps the cause for the log and `/health`, which look once a second.
+    /// Records the cause of a failed call, for `/health` and for the log, which polls once a
+    /// second.
     pub fn failed(&self, why: String) {
         *self.last_failure.lock() = Some((Instant::now(), why));
     }
@@ -54,7 +55,7 @@ impl Running {
 /// A valid route with its upstream.
 pub(crate) struct Active {
     pub name: Arc<str>,
-    /// Changes whenever the record does.
+    /// Changes whenever the record changes, so that the cache drops the old version's responses.
     pub version: u64,
     pub route: Arc<RouteRecord>,
     pub running: Arc<Running>,
@@ -74,15 +75,15 @@ type Target = (String, Vec<String>);
 #[derive(Default)]
 pub(crate) struct Table {
     version: u64,
-    /// In the order of their names.
+    /// The routes, sorted by name.
     entries: Vec<Entry>,
     index: Index,
     pub upstreams: BTreeMap<Target, Arc<Running>>,
 }
 
 impl Table {
-    /// Builds the next table from records in the order of their names. Unchanged upstreams keep
-    /// their breakers and their parts of the rate.
+    /// Builds the next table from records that are sorted by name. Unchanged upstreams keep their
+    /// circuit breakers and their shares of the rate limit.
     pub fn renewed(
         &self,
         records: Vec<(String, Arc<Stored>)>,
@@ -149,7 +150,8 @@ impl Table {
             let number = self.index.find(host, path, method)?;
             self.entries[number].active.as_ref().ok_or(Miss::Closed(number))
         };
-        // The gateway answers such a preflight itself, so it reaches no service.
+        // Route a CORS preflight by the method that it asks for. That is safe, because the gateway
+        // answers the preflight itself, and no service sees it.
         if let Some(Ok(active)) = cors::asked_method(request).and_then(|method| method.to_str().ok()).map(find)
             && !active.route.cors.is_empty()
         {

@@ -8,7 +8,7 @@ use super::{
 
 const OPEN: &str = r#"{"path":"/","to":"a"}"#;
 
-/// The same numbers in each run.
+/// Returns a deterministic random generator. Each call returns a number below its argument.
 fn draws() -> impl FnMut(usize) -> usize {
     let mut state = 1_u64;
     move |below| {
@@ -59,7 +59,7 @@ fn ordinary_paths_pass_and_other_spellings_do_not() {
 }
 
 #[test]
-fn a_damaged_record_opens_nothing() {
+fn a_damaged_record_leaves_no_protected_path_open() {
     let mut draw = draws();
     for sample in corpus("gateway_routes") {
         gateway_routes(&sample);
