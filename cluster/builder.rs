@@ -9,7 +9,7 @@ use crate::{
     certs::{Authority, CERTS, LOCAL_NAMES, Validity},
     cluster::Cluster,
     error::ClusterError,
-    node::{Keeping, Node},
+    node::{Lifetime, Node},
     ports::{self, ReservedPort},
     settings::{HTTP_LISTEN, MemberSettings, NodeSettings, member_on, members_from},
 };
@@ -115,8 +115,8 @@ impl Builder {
         self
     }
 
-    /// Uses these members and addresses instead of the loopback address. It is for nodes in their
-    /// own network namespaces.
+    /// Uses these members and addresses instead of the loopback address, for nodes in their own
+    /// network namespaces.
     #[must_use]
     pub fn members(mut self, members: Vec<MemberSettings>) -> Self {
         self.members = members;
@@ -236,7 +236,8 @@ impl Builder {
             let config = own.join("config.toml");
             settings.save(&config)?;
             let through = self.through.get(&settings.node_id).cloned().unwrap_or_default();
-            let node = Node::new(settings, config, &own, binary.clone(), self.environment.clone(), Keeping::WithUs);
+            let node =
+                Node::new(settings, config, &own, binary.clone(), self.environment.clone(), Lifetime::KilledOnDrop);
             nodes.push(node.through(through));
         }
         Ok(Cluster::new(nodes, directory, temporary, reserved))

@@ -197,8 +197,8 @@ impl Cluster {
     pub async fn wait_ready(&self) -> Result<(), ClusterError> {
         self.until("all running nodes agree on a leader", &self.nodes, || async {
             let mut seen = None;
-            for node in self.nodes.iter().filter(|node| node.is_to_answer()) {
-                let leader = led(node).await?;
+            for node in self.nodes.iter().filter(|node| node.should_answer()) {
+                let leader = leader_of(node).await?;
                 if *seen.get_or_insert(leader) != leader {
                     return Err(format!("node {} follows {leader}, but other nodes follow another leader", node.id()));
                 }
@@ -216,7 +216,7 @@ impl Cluster {
     pub async fn wait_node(&self, id: u64) -> Result<(), ClusterError> {
         let node = self.node(id)?;
         let what = format!("node {id} follows a leader");
-        self.until(&what, std::slice::from_ref(node), || async { led(node).await.map(drop) }).await
+        self.until(&what, std::slice::from_ref(node), || async { leader_of(node).await.map(drop) }).await
     }
 
     /// Waits until a majority of the nodes, including the leader, agree on the leader. Returns its
@@ -304,7 +304,7 @@ fn last(nodes: &[Node]) -> u64 {
 }
 
 /// Returns the leader that this node follows, or the reason why the node isn't ready.
-async fn led(node: &Node) -> Result<u64, String> {
+async fn leader_of(node: &Node) -> Result<u64, String> {
     match ask::status(node, true).await {
         Ok(answer) if answer.leader == 0 => Err(format!("node {} knows no leader", node.id())),
         // Older servers don't send `caught_up`, so only an explicit `false` means not ready.

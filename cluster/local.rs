@@ -17,7 +17,7 @@ use crate::{
     certs::{Authority, CERTS, LOCAL_NAMES, Validity},
     cluster::Cluster,
     error::ClusterError,
-    node::{Keeping, Node},
+    node::{Lifetime, Node},
     ports,
     process::Condition,
     settings::{CLIENT_TLS_CERT, MemberSettings, NodeSettings, member_on, members_from},
@@ -25,7 +25,7 @@ use crate::{
 
 /// The default directory of the editable configuration files.
 pub const CONFIGURATION: &str = "cluster/local";
-/// The default directory of the cluster. `data_dir` in those files points into it.
+/// The default directory of the cluster. `data_dir` in the editable files points into it.
 pub const DIRECTORY: &str = ".ringfence";
 
 /// The default number of nodes.
@@ -53,10 +53,10 @@ pub struct Place {
 }
 
 impl Place {
-    /// Opens the existing cluster. One that was never started has no nodes.
+    /// Opens the existing cluster. A cluster that was never started has no nodes.
     ///
     /// # Errors
-    /// If a node's configuration can't be read, or there is no server to start.
+    /// If a node's configuration can't be read, or the server's binary isn't found.
     pub fn open(&self) -> Result<Cluster, ClusterError> {
         let binary = binary::find("ringfenced", binary::VARIABLE)?;
         let mut nodes = Vec::new();
@@ -64,7 +64,7 @@ impl Place {
             let own = self.node_directory(id);
             let config = if self.has_own_file(id) { own.join("config.toml") } else { self.file(id) };
             let settings = NodeSettings::load(&config)?;
-            nodes.push(Node::new(settings, config, &own, binary.clone(), Vec::new(), Keeping::OnTheirOwn));
+            nodes.push(Node::new(settings, config, &own, binary.clone(), Vec::new(), Lifetime::Detached));
         }
         Ok(Cluster::persistent(nodes, self.directory.clone()))
     }
@@ -257,7 +257,7 @@ impl Place {
         for id in (1..).take(self.size()) {
             let own = self.node_directory(id);
             let in_place = !self.has_own_file(id);
-            let Some(file) = self.file_of_people(id) else { continue };
+            let Some(file) = self.editable_file(id) else { continue };
             let mut now = NodeSettings::load(&file)?;
             let founded = match fs::read_to_string(own.join(FOUNDED)) {
                 Ok(founded) => founded,
@@ -303,7 +303,7 @@ impl Place {
 
     /// Returns the editable file for a node's settings, or `None` if the node's configuration
     /// wasn't generated from such a file.
-    fn file_of_people(&self, id: u64) -> Option<PathBuf> {
+    fn editable_file(&self, id: u64) -> Option<PathBuf> {
         if self.configuration.is_some() || !self.has_own_file(id) {
             return Some(self.file(id));
         }

@@ -116,7 +116,7 @@ async fn main() -> ExitCode {
 }
 
 async fn run(arguments: Arguments) -> Result<(), ClusterError> {
-    let place = Place { directory: arguments.directory, configuration: arguments.configuration.map(seen_by_caller) };
+    let place = Place { directory: arguments.directory, configuration: arguments.configuration.map(resolve_for_user) };
     match arguments.command {
         Task::Up { nodes, free_ports, tls } => {
             let cluster = place.open_or_create(nodes.map(usize::from), free_ports.then_some(Ports::Auto), tls)?;
@@ -196,7 +196,7 @@ fn print_step(step: &Step, json: bool) {
 
 /// Resolves a relative path against the user's working directory. `scripts/cluster` changes to the
 /// repository's root before it starts this program.
-fn seen_by_caller(named: PathBuf) -> PathBuf {
+fn resolve_for_user(named: PathBuf) -> PathBuf {
     let seen = std::env::var_os("OLDPWD").map(|before| Path::new(&before).join(&named));
     seen.filter(|seen| !named.exists() && seen.exists()).unwrap_or(named)
 }
@@ -285,7 +285,7 @@ async fn logs(node: &Node, lines: usize, follow: bool) -> Result<(), ClusterErro
         let mut grown = Vec::new();
         end += log.read_to_end(&mut grown).map_err(failed)? as u64;
         match std::io::stdout().write_all(&grown) {
-            // The reader has closed the pipe.
+            // Stop quietly if the reader has closed the pipe.
             Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
             written => written.map_err(failed)?,
         }

@@ -31,11 +31,11 @@ const TAIL_BYTES: u64 = 16 * 1024;
 
 /// Whether the nodes' processes end with this program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Keeping {
+pub(crate) enum Lifetime {
     /// Dropping the cluster kills the processes.
-    WithUs,
+    KilledOnDrop,
     /// The processes outlive this program, and a later command finds them by their pid files.
-    OnTheirOwn,
+    Detached,
 }
 
 /// A node of a cluster on this machine.
@@ -47,7 +47,7 @@ pub struct Node {
     pid_file: PathBuf,
     binary: PathBuf,
     environment: Vec<(String, String)>,
-    keeping: Keeping,
+    lifetime: Lifetime,
     through: Vec<String>,
     child: Mutex<Option<Child>>,
     ended: Mutex<Option<ExitStatus>>,
@@ -61,7 +61,7 @@ impl Node {
         directory: &Path,
         binary: PathBuf,
         environment: Vec<(String, String)>,
-        keeping: Keeping,
+        lifetime: Lifetime,
     ) -> Self {
         Self {
             settings,
@@ -70,7 +70,7 @@ impl Node {
             pid_file: directory.join("pid"),
             binary,
             environment,
-            keeping,
+            lifetime,
             through: Vec::new(),
             child: Mutex::new(None),
             ended: Mutex::new(None),
@@ -104,7 +104,7 @@ impl Node {
         fs::create_dir_all(&own).map_err(|error| ClusterError::io("create", &own, error))?;
         let config = own.join("config.toml");
         settings.save(&config)?;
-        Ok(Self::new(settings, config, &own, self.binary.clone(), self.environment.clone(), self.keeping))
+        Ok(Self::new(settings, config, &own, self.binary.clone(), self.environment.clone(), self.lifetime))
     }
 
     /// The node's id.
@@ -181,7 +181,7 @@ impl Node {
     }
 
     /// Whether the node should answer: it was started, and has been neither stopped nor paused.
-    pub(crate) fn is_to_answer(&self) -> bool {
+    pub(crate) fn should_answer(&self) -> bool {
         self.pid_file.exists() && self.condition() != Condition::Paused
     }
 
@@ -222,7 +222,7 @@ impl Node {
             command.env("RINGFENCE_FOUNDING_WAIT_MS", "0");
         }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
-        if self.keeping == Keeping::OnTheirOwn {
+        if self.lifetime == Lifetime::Detached {
             // Keep a Ctrl-C in the terminal from reaching the server.
             command.process_group(0);
         }

@@ -23,7 +23,8 @@ const LOCK: &str = "ringfence-roll/lock";
 const KEYS: u64 = 100;
 /// Pause between two writes.
 const PACE: Duration = Duration::from_millis(1);
-/// TTL of the session that holds the lock. It is shorter than most restarts.
+/// TTL of the session that holds the lock. It is shorter than most restarts, so the lock survives
+/// only if renewals keep working.
 const TTL: Duration = Duration::from_secs(5);
 /// Number of entries by which a node may lag and still count as healthy, because writes continue
 /// during the health check.

@@ -142,7 +142,7 @@ async fn dropping_a_cluster_kills_its_processes() {
 #[test]
 fn no_port_is_reserved_twice() {
     let all: Vec<_> = (0..4).flat_map(|_| ports::reserve(6).unwrap()).collect();
-    // All reservations are held at the same time.
+    // `all` still holds every reservation, so no number may appear twice.
     let mut numbers: Vec<_> = all.iter().map(ports::ReservedPort::number).collect();
     numbers.sort_unstable();
     numbers.dedup();

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// The nearest-rank quantile of `sorted`, given in thousandths. The shortest time must come first.
-/// Zero if there are no times.
+/// Returns the quantile `permille` / 1000 of `sorted`, by the nearest-rank method. `sorted` must be
+/// in ascending order. Returns zero if it is empty.
 #[must_use]
 pub fn within(sorted: &[Duration], permille: usize) -> Duration {
     let rank = (sorted.len() * permille).div_ceil(1000).saturating_sub(1);

@@ -103,7 +103,8 @@ mod tests {
             drive(&plan(2, None), |_, meter| work(meter, 10), |progress| seconds.push(progress.since_last)).await;
         assert_eq!((report.ops, report.errors), (800, 0));
         assert!(about(report.p50_ms, 10.0) && about(report.max_ms, 10.0), "{report:?}");
-        // An operation that ends exactly at a report may count in the next one.
+        // Allow some slack: an operation that ends exactly at a progress report may count in the
+        // next report.
         assert!(seconds.len() == 5 && seconds[1..].iter().all(|done| (198..=202).contains(done)), "{seconds:?}");
     }
 

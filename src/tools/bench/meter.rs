@@ -128,7 +128,8 @@ impl Meter {
         }
     }
 
-    /// Records a success that counts from `begun`, such as the arrival of another worker's write.
+    /// Records a success whose latency counts from `begun`, such as the arrival of another worker's
+    /// write.
     pub fn arrived(&self, begun: Instant) {
         self.ended(begun, Ok::<(), &str>(()));
     }

@@ -1,4 +1,4 @@
-//! Commands for access: the enforcement of rules, users, roles and tokens.
+//! Access control: the commands `access`, `user`, `role`, `login`, `whoami` and `can`.
 
 use std::ffi::{OsStr, OsString};
 use std::io::IsTerminal;
@@ -23,7 +23,7 @@ const RENEWAL_POLL_MAX: Duration = Duration::from_secs(60);
 /// Maximum size of a password file. A longer file can't be a password.
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
-/// Switches rules on and off.
+/// Runs an `access` subcommand, which switches the enforcement of access rules on or off.
 pub async fn run(context: &Context, command: AccessCommand) -> Done {
     let access = context.client.access();
     let enforced = match command {

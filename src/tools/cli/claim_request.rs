@@ -25,7 +25,7 @@ pub enum Noun {
 }
 
 impl Noun {
-    /// The reason that `--json` reports for a loss.
+    /// The error name that `--json` reports if the claim is lost.
     pub fn lost_reason(self) -> &'static str {
         match self {
             Self::Lock | Self::Run => "LOCK_LOST",
@@ -52,7 +52,7 @@ pub struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// An exclusive claim on one name, without a value.
+    /// Creates a request for an exclusive claim on one name, without a value.
     pub fn new(noun: Noun, name: &'a str, HoldArgs { lease, wait }: HoldArgs, purpose: String) -> Self {
         let mode = LockMode::Exclusive;
         Self { noun, name, mode, others: &[], value: b"", lease, wait, priority: None, yield_after: None, purpose }

@@ -30,7 +30,7 @@ pub struct Context {
     pub client: Client,
     /// Prints results, as text or JSON.
     pub output: Output,
-    /// The given endpoints with the scheme in use, to pass to child processes.
+    /// The endpoints as URLs, to pass to child processes.
     pub endpoints: Endpoints,
     /// The given TLS options, to pass to child processes.
     pub tls: TlsArgs,
@@ -133,7 +133,8 @@ impl Context {
                 failure.message += &format!(" (node {} is cut off from the leader)", status.answered_by);
             }
             Ok(status) if status.leader.is_none() || !has_majority(&status) => {
-                // An isolated member may still believe that it is the leader.
+                // Report a missing majority even if a leader is named: an isolated member may still
+                // believe that it leads.
                 let lacks = if has_majority(&status) { "leader" } else { "majority" };
                 failure.message += &format!(" (the cluster has no {lacks}, {})", reachable(&status));
                 if failure.code == exit::UNAVAILABLE {

@@ -21,11 +21,11 @@ pub const NOT_GRANTED: u8 = 74;
 pub const LOST: u8 = 75;
 /// A write was sent, and no answer came: it may or may not have been done.
 pub const UNKNOWN: u8 = 76;
-/// The command of `run` exists and can't be executed.
+/// The child command exists, but can't be executed.
 pub const NOT_EXECUTABLE: u8 = 126;
-/// The command of `run` was not found.
+/// The child command wasn't found.
 pub const NOT_FOUND: u8 = 127;
-/// Added to the number of the signal that ended the command, or this program.
+/// The base of the exit code after a signal: the code is 128 plus the signal's number.
 pub const SIGNALLED: u8 = 128;
 
 /// The codes with what they mean, for `ringfence exit-codes` and for the manual.

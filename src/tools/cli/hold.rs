@@ -194,7 +194,7 @@ impl Held {
 
     /// Lets the claim expire with its TTL, without renewing or releasing it.
     pub fn leave(self) {
-        // The destructors would release the claim.
+        // Skip the destructors, which would release the claim.
         std::mem::forget(self.guard);
         std::mem::forget(self.session);
     }
@@ -211,7 +211,8 @@ async fn release(guard: LockGuard, session: &Session) -> Result<(), Error> {
     released.and(closed)
 }
 
-/// The variables with which a command reaches the same cluster as the same user.
+/// Returns the environment variables with which a child command reaches the same cluster as the
+/// same user.
 pub fn cluster_variables(context: &Context) -> Vec<(&'static str, String)> {
     let mut environment = vec![("RINGFENCE_ENDPOINTS", context.endpoints.0.join(","))];
     environment.extend(context.tls.environment());

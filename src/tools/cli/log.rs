@@ -1,4 +1,4 @@
-//! The log of commands that run for a long time.
+//! Sets up logging for long-running commands.
 
 use tracing::Level;
 use tracing_subscriber::{filter::Targets, layer::SubscriberExt, util::SubscriberInitExt};

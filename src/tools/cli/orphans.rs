@@ -28,7 +28,8 @@ pub fn leave_to_its_parent(command: Pid) {
     commands().push(command);
 }
 
-/// Reverts [`leave_to_its_parent`], because the system reuses process ids.
+/// Reverts [`leave_to_its_parent`] once the command has ended, because its process id may be
+/// reused.
 pub fn forget(command: Pid) {
     commands().retain(|known| *known != command);
 }

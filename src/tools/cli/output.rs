@@ -51,7 +51,7 @@ impl Output {
     }
 
     /// Prints rows as objects with `--json`, and otherwise as an aligned table. An empty table
-    /// prints `empty` on standard error instead, so that a pipe gets nothing.
+    /// prints `empty` on standard error instead, so that standard output stays empty.
     pub fn rows<T>(
         self,
         rows: &[T],

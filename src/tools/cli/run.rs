@@ -86,8 +86,8 @@ pub async fn run_with_deadline<L>(
                 resumed = false;
             }
             _ = children.recv() => match terminal.as_mut().map_or(Stop::None, |terminal| terminal.follow_stop(group.0)) {
-                // The command tried to read the terminal instead of exiting, and may never get it.
-                // Stop waiting.
+                // After a termination signal, the command tried to read the terminal instead of
+                // exiting. It may never get the terminal, so stop waiting for it.
                 Stop::WaitsForTerminal if asked_to_end => break None,
                 Stop::Resumed => resumed = true,
                 _ => {}
@@ -195,7 +195,7 @@ impl Drop for Group {
 
 impl Group {
     fn send(&self, signal: Signal) {
-        // A group that is gone needs no signal.
+        // Ignore errors: the group may already be gone.
         let _ = killpg(self.0, signal);
     }
 
@@ -207,7 +207,7 @@ impl Group {
     }
 
     fn is_empty(&self) -> bool {
-        // Zombies count as members of the group until they are reaped.
+        // Reap first, because zombies count as members of the group.
         orphans::collect();
         killpg(self.0, None) == Err(Errno::ESRCH)
     }
@@ -232,7 +232,7 @@ impl Group {
     }
 
     async fn emptied(&self, child: &mut Child) {
-        // An error means that the child was already reaped.
+        // Ignore errors, which mean that the child was already reaped.
         let _ = child.wait().await;
         while !self.is_empty() {
             tokio::time::sleep(GROUP_POLL).await;

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::output::{Object, escape, session_hex, session_or_dash, session_or_null};
 
-/// One version of one key.
+/// Converts one version of a key to JSON.
 pub fn key(kv: &KeyValue) -> Object {
     key_fields(Object::new(), kv)
 }
@@ -29,7 +29,7 @@ pub fn prev(prev: Option<&KeyValue>) -> Value {
     prev.map_or(Value::Null, |kv| key(kv).into())
 }
 
-/// A claim of a lock or an election.
+/// Converts a claim on a lock or an election to JSON.
 pub fn claim(claim: &Claim) -> Object {
     claim_fields(Object::new(), claim)
 }

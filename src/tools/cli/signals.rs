@@ -14,8 +14,8 @@ use crate::failure::Failure;
 const CAUGHT: [Signal; 6] =
     [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT, Signal::SIGUSR1, Signal::SIGUSR2];
 
-/// Unblocks all signals. The parent may have left some blocked, so that they couldn't end this
-/// program.
+/// Unblocks all signals. The parent may have left some blocked, and those signals could then never
+/// stop this program.
 pub fn unblock() {
     let _ = SigSet::all().thread_unblock();
 }
@@ -35,9 +35,9 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Starts catching signals. SIGHUP stays ignored if it was (`nohup`). The others are always
-    /// caught: shells without job control start background jobs with SIGINT ignored, and a lock's
-    /// holder must be easy to stop.
+    /// Starts catching signals. SIGHUP stays ignored if the parent ignored it, as `nohup` does. The
+    /// others are always caught: shells without job control start background jobs with SIGINT
+    /// ignored, and a lock's holder must be easy to stop.
     pub fn new() -> Result<Self, Failure> {
         let ignored = ignored();
         let mut streams = Vec::with_capacity(CAUGHT.len());

@@ -83,7 +83,7 @@ impl Terminal {
         };
         if self.lent {
             self.take_back();
-            // This call returns once this program is resumed.
+            // Stop this program's own process group. The call returns once the shell resumes it.
             let _ = killpg(self.own, Signal::SIGTSTP);
             return Stop::Resumed;
         }

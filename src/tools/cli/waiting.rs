@@ -111,7 +111,8 @@ impl Wait<'_> {
     /// Opens a session together with its claim, in one log entry.
     async fn open(&self, signals: &mut Signals) -> Result<PendingLock, Miss> {
         let lock = self.request.lock(&self.context.client);
-        // With a wait of zero, the single request keeps its normal deadline.
+        // With `--wait 0s`, set no wait limit here, so that the single request keeps its normal
+        // timeout.
         let lock = match self.left().filter(|_| !self.only_tries()) {
             Some(left) => lock.wait(left),
             None => lock,

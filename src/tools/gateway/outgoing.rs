@@ -41,7 +41,7 @@ pub fn full(bytes: impl Into<Bytes>) -> Body {
 /// Joins an address (`host:port`, or a URL without a path) and a path that begins with `/`.
 ///
 /// # Errors
-/// [`HttpError::Address`] if they don't make a URL on that address.
+/// [`HttpError::Address`] if the result isn't a valid URL for that address.
 pub fn uri(address: &str, path_and_query: &str) -> Result<Uri, HttpError> {
     if !path_and_query.starts_with('/') {
         return Err(HttpError::Address(format!("the path {path_and_query:?} must begin with /")));

@@ -53,7 +53,7 @@ enum Variant {
     EtcdReads,
     /// Over gRPC, with operators' pages open.
     Pages,
-    /// By gRPC, each put in a trace of its own.
+    /// Over gRPC, each put in a trace of its own.
     Traced,
     /// Through Ringfence's own client, which uses its link protocol instead of gRPC.
     Links,
@@ -61,8 +61,8 @@ enum Variant {
     Rules,
 }
 
-/// Each variant with its title and its baseline.
-const WAYS: [(Variant, &str, Variant); 8] = [
+/// Each variant with its title, and the variant that it is compared with.
+const VARIANTS: [(Variant, &str, Variant); 8] = [
     (Variant::Grpc, "gRPC", Variant::Grpc),
     (Variant::Http, "HTTP", Variant::Grpc),
     (Variant::Etcd, "etcd's API", Variant::Grpc),
@@ -81,10 +81,10 @@ async fn main() -> Result<()> {
     let named = |variant: &Variant| {
         names.is_empty() || names.iter().any(|name| format!("{variant:?}").eq_ignore_ascii_case(name))
     };
-    let variants = WAYS.into_iter().filter(|(variant, ..)| named(variant)).collect::<Vec<_>>();
+    let variants = VARIANTS.into_iter().filter(|(variant, ..)| named(variant)).collect::<Vec<_>>();
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let endpoint = format!("http://{}", listener.local_addr()?);
-    let collector = Server::builder().add_service(TraceServiceServer::new(Taken));
+    let collector = Server::builder().add_service(TraceServiceServer::new(DiscardingCollector));
     tokio::spawn(collector.serve_with_incoming(TcpListenerStream::new(listener)));
     // Set the collector through the environment, because earlier server versions, which may be
     // measured too, would refuse the setting.
@@ -285,10 +285,10 @@ fn processor_ms(cluster: &Cluster) -> Result<u64> {
 }
 
 /// A trace collector that discards all spans.
-struct Taken;
+struct DiscardingCollector;
 
 #[tonic::async_trait]
-impl TraceService for Taken {
+impl TraceService for DiscardingCollector {
     async fn export(
         &self,
         _: Request<ExportTraceServiceRequest>,

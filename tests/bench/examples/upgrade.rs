@@ -37,9 +37,9 @@ impl Program {
         }
     }
 
-    async fn start(&self, world: &TestCluster, id: u64, upgraded: &BTreeSet<u64>) -> io::Result<()> {
+    async fn start(&self, cluster: &TestCluster, id: u64, upgraded: &BTreeSet<u64>) -> io::Result<()> {
         self.becomes(if upgraded.contains(&id) { binaries::server() } else { &self.former })?;
-        world.revive(id).await;
+        cluster.revive(id).await;
         Ok(())
     }
 }
@@ -53,49 +53,49 @@ async fn main() -> anyhow::Result<()> {
     program.becomes(&program.former)?;
     // Make some members catch up through snapshots.
     let builder = Cluster::builder().name("upgraded").nodes(3).setting("snapshot_entries", 200);
-    let world = TestCluster::of_program(builder, &program.link).await;
-    let load = Load::start(&world, CLIENTS).await;
-    let client = world.client().await;
+    let cluster = TestCluster::of_program(builder, &program.link).await;
+    let load = Load::start(&cluster, CLIENTS).await;
+    let client = cluster.client().await;
     let session = client.open_session(SessionOptions::new().ttl(TTL)).await?;
     let held = client.lock("held over the upgrade").session(&session).acquire().await?;
     load.progress(TURNS).await;
-    let (before, _) = levels(&world).await?;
+    let (before, _) = levels(&cluster).await?;
     println!("three members of the earlier version, at feature level {before}");
 
     let mut upgraded = BTreeSet::new();
-    while upgraded.len() < world.ids().len() {
-        let leader = world.leader().await;
-        let left: Vec<u64> = world.ids().into_iter().filter(|id| !upgraded.contains(id)).collect();
+    while upgraded.len() < cluster.ids().len() {
+        let leader = cluster.leader().await;
+        let left: Vec<u64> = cluster.ids().into_iter().filter(|id| !upgraded.contains(id)).collect();
         let next = left.iter().copied().find(|id| *id != leader).unwrap_or(left[0]);
-        world.node(next).stop().await?;
+        cluster.node(next).stop().await?;
         upgraded.insert(next);
-        program.start(&world, next, &upgraded).await?;
+        program.start(&cluster, next, &upgraded).await?;
         load.progress(TURNS).await;
         println!("member {next} is upgraded");
         if upgraded.len() == 1 {
-            let leader = world.leader().await;
-            world.node(leader).kill().await?;
+            let leader = cluster.leader().await;
+            cluster.node(leader).kill().await?;
             load.progress(TURNS).await;
-            program.start(&world, leader, &upgraded).await?;
+            program.start(&cluster, leader, &upgraded).await?;
             load.progress(TURNS).await;
             println!("member {leader} led, was killed, and is back as it was");
             for versions in [&BTreeSet::new(), &upgraded] {
-                world.node(next).stop().await?;
-                program.start(&world, next, versions).await?;
+                cluster.node(next).stop().await?;
+                program.start(&cluster, next, versions).await?;
                 load.progress(TURNS).await;
             }
             println!("member {next} went back to the earlier version, and was upgraded again");
         }
-        if upgraded.len() < world.ids().len() {
-            let (level, _) = levels(&world).await?;
+        if upgraded.len() < cluster.ids().len() {
+            let (level, _) = levels(&cluster).await?;
             anyhow::ensure!(level == before, "the level is {level} while members of the earlier version are there");
             if level < LEVEL_OF_NESTED {
                 refused(&client).await?;
             }
         }
     }
-    world.level().await;
-    let (level, newest) = levels(&world).await?;
+    cluster.level().await;
+    let (level, newest) = levels(&cluster).await?;
     println!("all are upgraded; the feature level is {level} of {newest}");
     client.kv().txn(nested()).await?;
     load.progress(TURNS).await;
@@ -104,34 +104,34 @@ async fn main() -> anyhow::Result<()> {
     anyhow::ensure!(held.is_valid() && validation.owner, "a held lock was lost");
     held.release().await?;
     session.close().await?;
-    load.check(&world).await;
+    load.check(&cluster).await;
     println!("every acknowledged write is there, the lock was held all the time, and all members have the same state");
     if level > before {
-        asks_for_newer_version(&world, &program).await?;
+        asks_for_newer_version(&cluster, &program).await?;
     }
     Ok(())
 }
 
 /// Checks that the earlier server refuses data of the new level, and leaves it intact.
-async fn asks_for_newer_version(world: &TestCluster, program: &Program) -> anyhow::Result<()> {
-    let node = world.node(1);
+async fn asks_for_newer_version(cluster: &TestCluster, program: &Program) -> anyhow::Result<()> {
+    let node = cluster.node(1);
     node.stop().await?;
     let mut former = std::process::Command::new("timeout");
     let refused = former.arg("60").arg(&program.former).arg("--config").arg(node.config()).output()?;
     let said = String::from_utf8_lossy(&refused.stderr);
     anyhow::ensure!(!refused.status.success() && said.contains("newer version"), "the earlier server said: {said}");
-    world.revive(1).await;
-    world.settle().await;
+    cluster.revive(1).await;
+    cluster.settle().await;
     println!("the earlier server refuses the upgraded data: {}", said.trim());
     Ok(())
 }
 
-/// Returns the cluster's level, and the highest that a member supports.
-async fn levels(world: &TestCluster) -> anyhow::Result<(u32, u32)> {
+/// Returns the cluster's feature level, and the highest level that any member supports.
+async fn levels(cluster: &TestCluster) -> anyhow::Result<(u32, u32)> {
     let mut levels = BTreeSet::new();
     let mut newest = 0;
-    for id in world.ids() {
-        let status = world.raw(id).status().await?;
+    for id in cluster.ids() {
+        let status = cluster.raw(id).status().await?;
         levels.insert(status.cluster_level);
         newest = newest.max(status.level);
     }

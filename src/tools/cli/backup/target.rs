@@ -41,7 +41,8 @@ impl Target {
                 found => found.map_err(|error| failed(&error))?.file_type(),
             };
             if let Some(descriptor) = descriptor(&path) {
-                // The shell has already opened this descriptor, as for `>(gzip >x)` or /dev/stdout.
+                // The path names a descriptor that the shell has opened, such as `>(gzip >x)` or
+                // /dev/stdout, so stream to it.
                 return if descriptor == "1" { output() } else { stream(&path) };
             } else if kind.is_symlink() {
                 let next = fs::read_link(&path).map_err(|error| failed(&error))?;

@@ -6,7 +6,7 @@ use ringfence_client::{Client, DeleteOptions, Error, GetOptions};
 
 use super::{Context, Dataset, Failure, Meter, Workload};
 
-/// Concurrent delete requests. Each deletes a thousand keys.
+/// Number of concurrent delete requests. Each deletes a thousand keys.
 const DELETES_AT_ONCE: usize = 4;
 
 /// Writes the keys that the workload reads, or a single key if it reads none.

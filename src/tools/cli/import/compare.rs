@@ -53,7 +53,7 @@ impl Scope {
     }
 }
 
-/// Reads one side's keys page by page. Each page is read at the newest revision.
+/// Reads the keys of etcd or of the cluster page by page. Each page is read at the newest revision.
 struct Keys<'a> {
     member: &'a Member,
     /// The range that remains after the last page.

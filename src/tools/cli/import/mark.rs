@@ -47,7 +47,7 @@ impl Mark {
     /// Applies the operations in one revision. Returns false if another import has taken over.
     ///
     /// # Errors
-    /// Returns the cluster's status unchanged.
+    /// The cluster's gRPC error, unclassified.
     pub async fn guard(self, cluster: &Member, ops: Vec<Op>) -> Result<bool, tonic::Status> {
         let compare = Compare {
             result: CompareResult::Equal.into(),

@@ -36,7 +36,7 @@ use self::follow::{Until, follow};
 use self::leases::Leases;
 use self::mark::Mark;
 use self::report::Report;
-use self::server::{Member, Server, Who};
+use self::server::{Auth, Member, Server};
 use self::writer::Writer;
 use crate::access::read_password;
 use crate::args::access::PasswordArgs;
@@ -166,14 +166,14 @@ fn etcd(args: &EtcdArgs) -> Result<Server, Failure> {
             "a member with https in --from needs --from-cacert, the CAs of etcd's certificates",
         ));
     }
-    let who = match &args.from_user {
-        None => Who::Unsaid,
+    let auth = match &args.from_user {
+        None => Auth::None,
         Some(user) => {
             let file = PasswordArgs { password_file: args.from_password_file.clone() };
-            Who::Password { user: user.clone(), password: read_password(&file, user, false)? }
+            Auth::Password { user: user.clone(), password: read_password(&file, user, false)? }
         }
     };
-    Ok(server("etcd", &args.from, tls, who))
+    Ok(server("etcd", &args.from, tls, auth))
 }
 
 /// Returns the connection settings for the destination.
@@ -181,10 +181,10 @@ fn cluster(context: &Context) -> Result<Server, Failure> {
     let files = &context.tls;
     let tls = connector(files.cacert.as_ref(), files.cert.as_ref().zip(files.cert_key.as_ref()))?;
     let token = context.credentials.clone().or_else(|| tokens::find(&context.endpoints.0));
-    Ok(server("the cluster", &context.endpoints, tls, token.map_or(Who::Unsaid, Who::Token)))
+    Ok(server("the cluster", &context.endpoints, tls, token.map_or(Auth::None, Auth::Token)))
 }
 
-fn server(name: &'static str, endpoints: &Endpoints, tls: Option<Connector>, who: Who) -> Server {
+fn server(name: &'static str, endpoints: &Endpoints, tls: Option<Connector>, auth: Auth) -> Server {
     let endpoints = if tls.is_some() { endpoints.with_tls().0 } else { endpoints.0.clone() };
-    Server { name, endpoints, tls, who: Arc::new(who), connect_timeout: CONNECT_TIMEOUT }
+    Server { name, endpoints, tls, auth: Arc::new(auth), connect_timeout: CONNECT_TIMEOUT }
 }

@@ -27,7 +27,7 @@ const PING_PERIOD: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection that adds the caller's token to each call.
-pub type Channel = InterceptedService<transport::Channel, Signature>;
+pub type Channel = InterceptedService<transport::Channel, TokenInterceptor>;
 
 /// The endpoints of etcd or of the cluster, and the settings for connecting to them.
 pub struct Server {
@@ -35,14 +35,14 @@ pub struct Server {
     pub name: &'static str,
     pub endpoints: Vec<String>,
     pub tls: Option<Connector>,
-    pub who: Arc<Who>,
+    pub auth: Arc<Auth>,
     pub connect_timeout: Duration,
 }
 
 /// How the import authenticates to etcd or to the cluster.
-pub enum Who {
+pub enum Auth {
     /// By a certificate, or not at all.
-    Unsaid,
+    None,
     /// By the token in this file.
     Token(PathBuf),
     /// By a password, which etcd exchanges for a token.
@@ -58,8 +58,8 @@ pub struct Member {
     channel: Channel,
     /// The same connection without the token interceptor, for logins.
     connection: transport::Channel,
-    who: Arc<Who>,
-    token: Signature,
+    auth: Arc<Auth>,
+    token: TokenInterceptor,
     /// Locked while a call fetches a new token, so that concurrent calls don't each fetch one.
     login: tokio::sync::Mutex<()>,
 }
@@ -69,9 +69,9 @@ type Token = Option<(&'static str, MetadataValue<Ascii>)>;
 
 /// Adds the newest token to each call.
 #[derive(Clone)]
-pub struct Signature(Arc<Mutex<Token>>);
+pub struct TokenInterceptor(Arc<Mutex<Token>>);
 
-impl Signature {
+impl TokenInterceptor {
     fn token(&self) -> Token {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -81,7 +81,7 @@ impl Signature {
     }
 }
 
-impl Interceptor for Signature {
+impl Interceptor for TokenInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some((name, value)) = self.token() {
             request.metadata_mut().insert(name, value);
@@ -107,7 +107,7 @@ impl Member {
     async fn renew_token(&self, used: &Token) -> Result<bool, ImportError> {
         let _login = self.login.lock().await;
         if self.token.token() == *used {
-            self.token.replace(self.who.token(self.side, &self.connection).await?);
+            self.token.replace(self.auth.token(self.side, &self.connection).await?);
         }
         Ok(self.token.token() != *used)
     }
@@ -156,7 +156,7 @@ impl Server {
 
     async fn ask(&self, endpoint: &str) -> Result<Member, ImportError> {
         let connection = self.dial(endpoint).await?;
-        let token = Signature(Arc::new(Mutex::new(self.who.token(self.name, &connection).await?)));
+        let token = TokenInterceptor(Arc::new(Mutex::new(self.auth.token(self.name, &connection).await?)));
         let channel = interceptor::InterceptedService::new(connection.clone(), token.clone());
         let mut maintenance = MaintenanceClient::new(channel.clone());
         let status = maintenance.status(StatusRequest {}).await.map_err(|status| match status.code() {
@@ -178,7 +178,7 @@ impl Server {
             cluster,
             channel,
             connection,
-            who: self.who.clone(),
+            auth: self.auth.clone(),
             token,
             login: tokio::sync::Mutex::default(),
         })
@@ -199,11 +199,11 @@ impl Server {
     }
 }
 
-impl Who {
+impl Auth {
     async fn token(&self, side: &str, connection: &transport::Channel) -> Result<Token, ImportError> {
         let unfit = || ImportError::Fatal(Failure::usage("the token has characters that can't be sent"));
         match self {
-            Self::Unsaid => Ok(None),
+            Self::None => Ok(None),
             Self::Token(file) => {
                 let bytes = std::fs::read_to_string(file);
                 let text = bytes.map_err(|error| Failure::io(&file.display().to_string(), &error))?;

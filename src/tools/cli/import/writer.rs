@@ -62,7 +62,7 @@ impl<'a> Writer<'a> {
         Self { cluster, mark, leases, report, keeps_order: true, pending: Pending::default(), underway, keys_underway }
     }
 
-    /// Puts a key as etcd has it, with its lease.
+    /// Writes one of etcd's keys to the cluster, bound to the same lease.
     pub async fn put(&mut self, from: KeyValue) -> Result<Put, ImportError> {
         if from.key.len() > KEY_BYTES_MAX {
             let why = format!("a key has {KEY_BYTES_MAX} bytes at most, and this one {}", from.key.len());

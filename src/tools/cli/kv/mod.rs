@@ -161,7 +161,7 @@ async fn fenced(context: &Context, holds: &(String, u64), op: Op) -> Result<OpRe
     }
     let revision = result.revision;
     match result.results.into_iter().next() {
-        // An operation's result doesn't always carry the transaction's revision.
+        // Fill in the transaction's revision, which an operation's own result doesn't always carry.
         Some(OpResult::Put(mut put)) => {
             put.revision = revision;
             Ok(OpResult::Put(put))

@@ -13,7 +13,8 @@ use crate::failure::Failure;
 
 /// Maximum number of deletions in one transaction.
 const OPS_MAX: usize = 128;
-/// Nodes per transaction: half the cluster's limit, since clients may add some meanwhile.
+/// Maximum number of ZooKeeper nodes to delete in one transaction. It is half the cluster's limit,
+/// since clients may add nodes meanwhile.
 const NODES_MAX: u32 = 5000;
 /// Maximum number of retries when claims or nodes are added between reading a range and deleting
 /// it.
@@ -32,7 +33,8 @@ fn is_in_tree((from, end): &Span) -> bool {
     from.starts_with(b"zk/") && end.as_slice() <= b"zk0".as_slice()
 }
 
-/// Deletes all keys but claims. Returns the deleted keys, and the number of claims that stay.
+/// Deletes all keys in the range except claims. Returns the deleted keys, and the number of claims
+/// that stay.
 pub async fn sweep(
     context: &Context,
     span: Span,

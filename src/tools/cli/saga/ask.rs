@@ -74,7 +74,7 @@ pub async fn run(context: &Context, verb: Verb, args: AskArgs) -> Done {
                 output.either(object, || format!("{run}the {asked} {state}"))?;
             }
             Err(error) if is_single || matches!(error, Error::Client(_)) => return Err(error.into()),
-            // A run that has ended since it was listed needs nothing more.
+            // Ignore a run that has ended since it was listed.
             Err(Error::Conflict { .. }) if args.ids.is_empty() && verb != Verb::Undo => {}
             Err(error) => {
                 output.failure(&error.into());

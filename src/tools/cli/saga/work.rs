@@ -74,7 +74,8 @@ pub async fn run(context: &Context, args: WorkArgs) -> Done {
     }
 }
 
-/// Serves the metrics in the background. Returns the bound address, which differs for port 0.
+/// Serves the metrics in the background. Returns the bound address, which differs from the given
+/// one for port 0.
 async fn serve(metrics: &Arc<Metrics>, address: &str) -> Result<String, Failure> {
     let failed = |error| {
         Failure::io(&format!("--admin {address:?}"), &error)

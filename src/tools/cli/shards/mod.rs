@@ -24,7 +24,8 @@ use crate::run::{Ended, run_in_background};
 use crate::signals::{Signals, asks_to_end};
 use crate::{become_command, exit, hold, owner, surroundings};
 
-/// The pause before a restart doubles between these bounds while a command keeps ending early.
+/// Bounds of the backoff before a command is restarted. It doubles while the command keeps exiting
+/// early.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A share that moves is released only this long after `--grace` has passed, so that its command is
@@ -220,7 +221,8 @@ struct Row {
 
 async fn show(context: &Context, name: &str) -> Done {
     let info = Shards::describe(&context.client, name).await?;
-    // A session may have just ended, or be hidden from this role. Its id is still worth showing.
+    // Ignore errors: a session may have just ended, or be hidden from this user. The table then
+    // shows only its id.
     let describe = async |id: u64| (id, context.client.sessions().describe(id).await.ok());
     let ids = info.members.iter().copied().chain(info.resting.iter().map(|resting| resting.session));
     let sessions: BTreeMap<_, _> = stream::iter(ids).map(describe).buffer_unordered(16).collect().await;

@@ -63,7 +63,8 @@ pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<()
         error = failed => Err(error.into()),
         () = ended => Ok(()),
     };
-    // The consumer keeps its lock until the command has ended.
+    // Wait for the running command first, so that the consumer keeps its lock until the command has
+    // exited.
     let _no_command = handler.running.lock().await;
     consumer.stop().await;
     done

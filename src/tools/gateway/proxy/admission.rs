@@ -1,4 +1,4 @@
-//! Takes one request through its route's checks, in their order, and then to the cache or upstream.
+//! Runs a request through its route's checks, and then answers it from the cache or the upstream.
 
 use std::{net::IpAddr, sync::Arc, time::SystemTime};
 

@@ -45,10 +45,10 @@ impl Activity {
     }
 }
 
-/// A call whose response has begun.
+/// A call to a service whose response body is still streaming.
 pub(super) struct InFlight {
     pub permit: Permit,
-    /// Keeps the permit's session alive when the route is replaced.
+    /// Keeps the upstream, and with it the permit's session, alive even if the route is replaced.
     pub _upstream: Upstream,
     /// Idle timeout: the call is aborted after this long without a byte, so that it frees its
     /// concurrency slot.

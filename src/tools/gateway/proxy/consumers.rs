@@ -248,7 +248,8 @@ impl Consumers {
         had_any
     }
 
-    /// Deletes the keys without recent requests. Returns whether it found any keys.
+    /// Deletes the cluster's keys for consumers without recent requests. Returns whether it found
+    /// any keys.
     async fn sweep(&self) -> Result<bool> {
         let (mut from, end) = (self.prefix.clone().into_bytes(), format!("{}~", self.prefix));
         loop {

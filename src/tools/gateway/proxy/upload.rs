@@ -18,8 +18,8 @@ use tokio::{runtime::Handle, time::timeout};
 use super::bodies::Activity;
 use crate::outgoing::{Body, BoxError};
 
-/// After an early response, the gateway discards the rest of a body for at most this long, and
-/// gives up after a pause of `LINGER_PAUSE_MAX`.
+/// If the response is sent before the request's body was read, the gateway discards the rest of a
+/// body for at most this long, and gives up after a pause of `LINGER_PAUSE_MAX`.
 const LINGER_TIME_MAX: Duration = Duration::from_secs(30);
 const LINGER_PAUSE_MAX: Duration = Duration::from_secs(5);
 

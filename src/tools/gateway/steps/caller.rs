@@ -1,4 +1,4 @@
-//! Sends the requests of steps.
+//! Sends the HTTP requests of a saga's steps.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

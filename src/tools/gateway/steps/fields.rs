@@ -60,7 +60,7 @@ pub(super) fn statuses(value: &Value) -> Result<Vec<u16>, String> {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().map(status).collect()
 }
 
-/// Replaces variables as a shell would.
+/// Expands environment variables as a shell would.
 pub(super) fn expand(text: &str, variable: Variables<'_>) -> Result<String, String> {
     // Strip the quotes and newlines that environment files leave around values.
     let bare = |name: &str| variable(name).map(|value| values::bare(&value).to_owned());

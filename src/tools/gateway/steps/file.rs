@@ -15,7 +15,7 @@ use super::fields;
 use super::target::Target;
 use super::template::{Json, Piece, Scope, Text, Variables};
 
-/// The time for one attempt, unless the step has `within`.
+/// The default timeout for one attempt, if the step has no `within`.
 const WITHIN: Duration = Duration::from_secs(60);
 
 type Field<T = Value> = Option<Spanned<T>>;

@@ -130,7 +130,8 @@ pub(super) fn resolve(called: &Uri, location: &str) -> Result<String, &'static s
     path.parse::<PathAndQuery>().map(|_| path).map_err(|_| INVALID)
 }
 
-/// Leaves out the query: errors are stored in the cluster, and queries often carry keys.
+/// Omits the query string, because errors are stored in the cluster, and queries often carry API
+/// keys.
 impl fmt::Display for Target {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Ok(path) = self.path.join(|field| Ok::<_, Infallible>(field.to_string()));

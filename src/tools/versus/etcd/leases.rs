@@ -15,7 +15,7 @@ use super::pool::Pool;
 
 /// The interval of background renewals.
 const RENEWED_EVERY: Duration = Duration::from_millis(TTL.as_millis() as u64 / 3);
-/// The interval at which a held lease is measured.
+/// Interval between samples of a lease's age in the `hold` workload.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// A lease that is renewed as long as this value lives.

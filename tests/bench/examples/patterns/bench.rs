@@ -5,7 +5,7 @@ use ringfence_client::Client;
 use ringfence_harness::TestCluster;
 
 pub struct Bench {
-    pub world: TestCluster,
+    pub cluster: TestCluster,
     pub client: Client,
     small: bool,
     json: bool,
@@ -13,8 +13,8 @@ pub struct Bench {
 
 impl Bench {
     pub async fn start(small: bool, json: bool) -> Result<Self> {
-        let world = TestCluster::start(3).await;
-        Ok(Self { client: Client::connect(world.endpoints()).await?, world, small, json })
+        let cluster = TestCluster::start(3).await;
+        Ok(Self { client: Client::connect(cluster.endpoints()).await?, cluster, small, json })
     }
 
     /// Returns `small` with `--small`, and otherwise `full`.

@@ -44,7 +44,7 @@ pub async fn measure(bench: &Bench) -> Result<()> {
 
 async fn throughput(bench: &Bench) -> Result<()> {
     let (saga, service, runs) = (saga("orders"), Arc::new(Service::default()), bench.size(2000, 100));
-    let clients = [bench.world.client().await, bench.world.client().await, bench.world.client().await];
+    let clients = [bench.cluster.client().await, bench.cluster.client().await, bench.cluster.client().await];
     let workers = try_join_all(clients.iter().map(|client| saga.work(client, service.clone()))).await?;
     let is_even = || workers.iter().all(|worker| worker.shares().len() >= 21);
     until("even shares", async || is_even().then_some(()).ok_or("not yet")).await;
@@ -63,7 +63,7 @@ async fn takeover(bench: &Bench, name: &str) -> Result<f64> {
     let (saga, runs) = (saga(name).ttl(TTL), bench.size(100, 10));
     let hanging = Arc::new(Service { hangs: true, ..Service::default() });
     let (mortal, service) = (saga.clone(), hanging.clone());
-    let victim = Apart::start(bench.world.client_builder(), async move |client| mortal.work(&client, service).await);
+    let victim = Apart::start(bench.cluster.client_builder(), async move |client| mortal.work(&client, service).await);
     start(bench, name, "", runs).await?;
     until("all runs to begin", async || (hanging.calls.load(Relaxed) >= runs).then_some(()).ok_or("not yet")).await;
     let _heir = saga.work(&bench.client, Arc::default()).await?;

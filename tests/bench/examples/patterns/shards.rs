@@ -78,7 +78,7 @@ async fn deaths(bench: &Bench) -> Result<()> {
     let round = async |_| {
         living.resize_with(owners, || {
             let fleet = fleet.clone();
-            Apart::start(bench.world.client_builder(), async move |client| fleet.join(&client))
+            Apart::start(bench.cluster.client_builder(), async move |client| fleet.join(&client))
         });
         fleet.even(bench, owners).await;
         let killed = Instant::now();

@@ -67,7 +67,7 @@ async fn overhead(bench: &Bench) -> Result<()> {
 async fn forced(bench: &Bench) -> Result<()> {
     const NAME: &str = "bench/forced";
     let caller = async |_| {
-        let upstream = Upstream::to(&Client::connect(bench.world.endpoints()).await?, NAME).breaker(0.5).start();
+        let upstream = Upstream::to(&Client::connect(bench.cluster.endpoints()).await?, NAME).breaker(0.5).start();
         upstream.ready().await?;
         anyhow::Ok(upstream)
     };
@@ -90,7 +90,7 @@ async fn forced(bench: &Bench) -> Result<()> {
 /// Overloads four gateway processes for 7 s. Returns the arrival time of each call at the service,
 /// in seconds.
 async fn churn(bench: &Bench, round: usize) -> Result<Vec<f64>> {
-    let (cli, name) = (Cli::of(&bench.world), format!("bench/rate{round}"));
+    let (cli, name) = (Cli::of(&bench.cluster), format!("bench/rate{round}"));
     let service = TcpListener::bind("127.0.0.1:0").await?;
     let put =
         format!("gateway route put {name} all --path / --to {name} --at {} --per-second {RATE}", service.local_addr()?);

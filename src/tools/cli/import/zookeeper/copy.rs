@@ -26,7 +26,7 @@ const DELETIONS_MAX: usize = 128;
 /// Maximum number of nodes that an error message lists.
 const NAMED_MAX: usize = 10;
 
-/// The result of a walk or an update.
+/// The result of a walk over the whole tree, or of an update of the changed nodes.
 #[derive(Clone, Default)]
 pub struct Counts {
     /// The source's zxid when a walk began.

@@ -50,7 +50,7 @@ impl Record {
 pub struct Reservation {
     session: Session,
     record: Record,
-    /// The revision of this process's earlier mark.
+    /// The revision of the mark that an earlier attempt of this process wrote, if any.
     own: Option<Revision>,
 }
 
@@ -100,8 +100,8 @@ impl Reservation {
             let why = format!("ZooKeeper is at zxid {zxid:#x}, but the copy here is from {:#x}", record.zxid);
             return Err(refusal("SOURCE_BEHIND", why, "check whether it has lost data; --replace copies it anyway"));
         }
-        // Creates the tree's root. A missing permission or feature level fails here, before the
-        // mark is written.
+        // An empty import creates only the tree's root. A missing permission or feature level fails
+        // here, before the mark is written.
         session.import_nodes(Vec::new()).await?;
         let record = Record { zxid, ..record };
         let mut mark = Mark { session, record, revision: own.unwrap_or(0), written: Instant::now() };

@@ -35,7 +35,8 @@ use crate::owner::owner;
 
 /// Changes are gathered for this long, so that a busy node is read only once.
 const ROUND: Duration = Duration::from_secs(1);
-/// The shortest pause between two walks, with a watch and without one.
+/// The shortest pause between two walks over the whole tree, with a recursive watch and without
+/// one.
 const WALK_PAUSE_WATCHED: Duration = Duration::from_secs(30);
 const WALK_PAUSE_UNWATCHED: Duration = Duration::from_secs(2);
 /// The pause between walks is at least this multiple of the last walk's duration, to limit the load
@@ -108,13 +109,14 @@ struct Import<'a> {
 }
 
 impl Import<'_> {
-    /// Returns `Ok` only after a switch. `importer` identifies this process once it has the mark.
+    /// Makes one attempt to import. Returns `Ok` only after a switch. `importer` identifies this
+    /// process once it has the mark.
     async fn attempt(&self, importer: &mut Option<u64>) -> Result<(), ImportError> {
         let session = self.client.open_session(SessionOptions::new().owner(owner("import zookeeper"))).await?;
         let ZookeeperArgs { from, rate, switch, replace, .. } = &self.args;
         let done = async {
-            // Check the mark before reading the source, so that the source can't be older than the
-            // mark.
+            // Check the mark before reading the source's zxid. In the other order, a running import
+            // could advance the mark meanwhile, and the source would seem to be behind it.
             let reservation = Reservation::check(&session, from, *importer, *replace).await?;
             let mut source = Source::open(&self.dialer, &from.path, !switch, *rate).await?;
             let done = self.copy(&mut source, reservation, importer).await;

@@ -5,8 +5,8 @@ use ringfence_client::{Client, Error, GetOptions, ImportedNode, KeyValue, NodeAc
 use ringfence_zookeeper_wire::{Acl, Stat};
 
 const ROOT_KEY: &str = "zk";
-/// This node lists the old servers. Curator would connect to them, so the cluster's copy stays
-/// empty.
+/// The node that lists ZooKeeper's servers. Curator would connect to those old servers, so the
+/// cluster's copy stays empty.
 pub const CONFIG: &str = "/zookeeper/config";
 /// The nodes that every tree has below its root.
 pub const BUILT_IN: [&str; 3] = ["/zookeeper", CONFIG, "/zookeeper/quota"];

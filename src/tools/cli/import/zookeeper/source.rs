@@ -43,7 +43,7 @@ impl Source {
         let add_watch = Request::AddWatch { path: root.clone(), mode: watch_mode::RECURSIVE };
         let is_watched = watch && matches!(connection.ask(add_watch).await, Ok(Ok(_)));
         if watch && !is_watched {
-            // Servers before 3.6 close the connection after an unknown operation.
+            // Reconnect: servers before 3.6 close the connection after an unknown operation.
             connection = dialer.connect().await?;
         }
         let mut source = Self { connection, is_watched, root, nodes_per_second, next_batch: Instant::now() };

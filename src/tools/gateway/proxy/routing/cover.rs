@@ -17,7 +17,7 @@ const PATTERN_MARKS: [char; 12] = ['*', '?', '{', '[', '(', '<', ':', '$', '+', 
 /// A path and everything below it, on one host or on all hosts.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cover {
-    /// `None` for all hosts.
+    /// The host, or `None` for all hosts.
     pub host: Option<String>,
     pub names: Vec<String>,
     /// For a pattern, the literal text before its wildcard. The cover then includes every path

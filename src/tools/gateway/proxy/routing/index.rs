@@ -29,7 +29,8 @@ pub(super) enum Miss {
     Ambiguous,
     /// The path has routes only for these methods.
     Method(String),
-    /// The record with this number may cover the request, and is invalid or contradicts another.
+    /// The route record with this index may cover the request, but is invalid or conflicts with
+    /// another record.
     Closed(usize),
 }
 

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::proxy::{cors, header_names, headers, refusal::Refusal, route_metrics::RouteMetrics};
 
-/// A failed call counts among the gateway's problems for this long.
+/// How long a failed call stays in the list of problems that `/health` shows.
 const FAILURE_SHOWN: Duration = Duration::from_secs(10);
 /// Headers with which some frameworks let a client override the request's method.
 const METHOD_OVERRIDES: [&str; 3] = ["x-http-method-override", "x-http-method", "x-method-override"];
