@@ -27,6 +27,7 @@ mod lock;
 mod maintenance;
 mod queue;
 pub mod transport;
+mod version;
 mod watch;
 
 pub use frontend::{Frontend, Identity};

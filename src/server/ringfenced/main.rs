@@ -6,6 +6,7 @@ mod documents;
 mod exit;
 mod logs;
 mod offline;
+mod output;
 mod program;
 mod traces;
 

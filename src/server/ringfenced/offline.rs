@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use crate::{
     exit::CANNOT_START,
-    program::{say, wrong_configuration},
+    output::{say, wrong_configuration},
 };
 
 /// `ringfenced restore`.

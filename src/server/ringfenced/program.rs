@@ -15,7 +15,7 @@ use ringfence_raft::{
 };
 use ringfence_server::{
     config::{
-        ConfigError, LogFormat, Settings,
+        LogFormat, Settings,
         flags::{self, Loaded},
         keys,
     },
@@ -29,8 +29,9 @@ use tokio::{
 
 use crate::{
     documents,
-    exit::{CANNOT_GO_ON, CANNOT_START, WRONG_CONFIGURATION},
+    exit::{CANNOT_GO_ON, CANNOT_START},
     logs, offline,
+    output::{say, wrong_configuration},
 };
 
 /// How long a stop takes at most.
@@ -103,13 +104,6 @@ fn end_of_stdin(is_watched: bool) -> mpsc::Receiver<()> {
         });
     }
     receiver
-}
-
-/// Reports all problems in the configuration.
-pub fn wrong_configuration(error: &ConfigError) -> ExitCode {
-    eprintln!("ringfenced: the configuration is wrong:");
-    error.problems().iter().for_each(|problem| eprintln!("  {problem}"));
-    ExitCode::from(WRONG_CONFIGURATION)
 }
 
 /// Runs the server, and restarts it when a full disk has space again.
@@ -312,12 +306,6 @@ fn complain(settings: &Settings, message: &str) {
         }
         LogFormat::Json => tracing::error!("{message}"),
     }
-}
-
-/// Prints a line to standard output. A missing reader doesn't end the program.
-pub fn say(line: &str) {
-    let mut out = std::io::stdout().lock();
-    let _ = writeln!(out, "{line}").and_then(|()| out.flush());
 }
 
 #[cfg(test)]

@@ -7,8 +7,8 @@
 pub(crate) mod codec;
 mod monitoring;
 pub(crate) mod paths;
-
-use std::sync::OnceLock;
+mod schema;
+mod state;
 
 use axum::{
     Router,
@@ -24,13 +24,17 @@ use axum::{
 };
 use bytes::{Buf, Bytes, BytesMut};
 use futures::{Stream, StreamExt, stream};
-use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor};
+use prost_reflect::{DynamicMessage, MessageDescriptor, MethodDescriptor};
 use ringfence_listen::limits::MESSAGE_BYTES_MAX;
 use ringfence_service::reader::AnswerPermit;
 use serde_json::json;
 use tonic::{Code, Status, client::Grpc, metadata::MetadataMap, service::Routes};
 
-use self::codec::{Codec, from_json, to_json};
+pub(crate) use self::schema::descriptors;
+use self::{
+    codec::{Codec, from_json, to_json},
+    state::Gateway,
+};
 use crate::{Frontend, beside::beside, transport};
 
 /// Maximum bytes of a JSON request. Base64 makes it a third larger than the message.
@@ -39,13 +43,6 @@ const REQUEST_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
 const STREAMED_REQUEST_BYTES_MAX: usize = 64 << 10;
 /// A header with this prefix becomes gRPC metadata, under the rest of its name.
 const METADATA: &str = "grpc-metadata-";
-
-/// The state that all routes share.
-#[derive(Clone)]
-struct Gateway {
-    frontend: Frontend,
-    calls: Routes,
-}
 
 /// Returns all HTTP routes of etcd's API.
 pub fn routes(frontend: &Frontend) -> Router {
@@ -60,17 +57,6 @@ pub fn routes(frontend: &Frontend) -> Router {
         .route("/metrics", get(monitoring::metrics))
         .merge(monitoring::probes())
         .with_state(gateway)
-}
-
-/// Returns the descriptors of all messages, which are decoded on first use.
-pub(crate) fn descriptors() -> &'static DescriptorPool {
-    static POOL: OnceLock<DescriptorPool> = OnceLock::new();
-    POOL.get_or_init(|| {
-        DescriptorPool::decode(crate::proto::DESCRIPTORS).unwrap_or_else(|error| {
-            tracing::error!(%error, "etcd's API isn't served in JSON: its descriptors can't be read");
-            DescriptorPool::new()
-        })
-    })
 }
 
 async fn answer(State(gateway): State<Gateway>, request: Request) -> Response {

@@ -23,12 +23,8 @@ use crate::{
     errors::{self, own, refused, status, unserved},
     frontend::{header, signed},
     proto::etcdserverpb::{self as pb, AlarmType, alarm_request::AlarmAction, maintenance_server},
+    version::{CLUSTER_VERSION, VERSION},
 };
-
-/// The etcd version whose API this implements. Clients enable features by it.
-pub const VERSION: &str = "3.6.8";
-/// The cluster version, which in etcd is the lowest version of any member.
-pub const CLUSTER_VERSION: &str = "3.6.0";
 
 /// etcd's `Maintenance` service.
 pub struct Maintenance {

@@ -17,11 +17,11 @@ use tokio::{
 };
 use tonic::{Code, Status};
 
-use super::CLUSTER_VERSION;
 use crate::{
     Frontend,
     errors::{self, own, status},
     proto::etcdserverpb::SnapshotResponse,
+    version::CLUSTER_VERSION,
 };
 
 /// Maximum number of concurrent snapshots per member. Each keeps its own copy of the state alive.

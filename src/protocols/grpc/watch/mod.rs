@@ -274,9 +274,7 @@ impl Session {
         // Injected bug: reports the current revision to a watch that hasn't received its history
         // yet.
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::ProgressAhead) {
-            self.owed.push(create.watch_id);
-        }
+        ringfence_probes::plant!(ProgressAhead => self.owed.push(create.watch_id));
         Ok(start_revision)
     }
 

@@ -4,7 +4,7 @@ use ringfence_consensus::{AlarmKind, REMOVED};
 use ringfence_proto::v1::{Alarm, MemberStatus};
 use ringfence_service::{account::id_of, alarms, rescue};
 
-use super::troubles::{Kind, Severity, Trouble};
+use super::trouble::{Kind, Severity, Trouble};
 
 /// For this long after a member's start, the others may not have noticed that it is back.
 const JUST_STARTED_MS: u64 = 5000;

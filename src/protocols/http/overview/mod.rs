@@ -5,10 +5,11 @@
 //! It needs no leader.
 
 mod cluster_troubles;
+mod findings;
 mod nodes;
 mod stuck_runs;
 mod summary;
-mod troubles;
+mod trouble;
 
 use std::{
     collections::VecDeque,
@@ -30,9 +31,10 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use self::{
+    findings::{Finding, Onsets, long_wait, troubles},
     nodes::Node,
     summary::{Counts, Summaries, Summary},
-    troubles::{Finding, Onsets, Trouble, long_wait, troubles},
+    trouble::Trouble,
 };
 use crate::{
     browse::lock::LockRow,

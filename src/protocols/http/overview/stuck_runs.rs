@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use ringfence_core::{KeyVersion, Span};
 use ringfence_service::{proposer::wall_ms, visible::Visible};
 
-use super::troubles::{Finding, Kind, Severity};
+use super::{
+    findings::Finding,
+    trouble::{Kind, Severity},
+};
 use crate::sagas::{MARK, Run, signal_key};
 
 /// Sagas with a worker are found by their locks. The search for the others ends after so many keys.

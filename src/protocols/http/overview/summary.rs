@@ -13,8 +13,9 @@ use serde::Serialize;
 use tokio::{sync::Mutex, time::Instant};
 
 use super::{
+    findings::Finding,
     stuck_runs,
-    troubles::{Finding, Kind, Severity},
+    trouble::{Kind, Severity},
 };
 use crate::browse::{lock::LockRow, locks::waiting_since_wall_ms};
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::source::Origin;
+use super::origin::Origin;
 
 /// All problems of an invalid configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,24 +1,19 @@
 //! Defines the command line, and loads settings from it.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
-use clap::{
-    Arg, ArgAction, ArgMatches, Command,
-    builder::{OsStringValueParser, TypedValueParser, styling::Styles},
-};
-use ringfence_input::typed;
+use clap::{Arg, ArgAction, ArgMatches, Command, builder::styling::Styles};
 
 use super::{
     ConfigError, Settings,
+    arguments::{config_arg, given, with_keys},
     dev_data::DevData,
     free_ports,
     keys::KEYS,
     offline,
-    source::{Origin, Value, Values},
+    origin::Origin,
+    source::{Value, Values},
 };
-
-/// Maximum size of a configuration file. A larger file must be something else.
-const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Where `--dev` listens for clients, unless told otherwise: the first of the local cluster's
 /// ports.
@@ -76,34 +71,6 @@ pub fn command() -> Command {
     with_keys(command)
 }
 
-/// The flag that names the file.
-pub(super) fn config_arg() -> Arg {
-    Arg::new("config")
-        .long("config")
-        .value_name("FILE")
-        .value_parser(OsStringValueParser::new().try_map(|name| typed::file(&name)))
-        .help("The configuration, a TOML file; - is standard input")
-}
-
-/// Adds a flag for each key.
-pub(super) fn with_keys(command: Command) -> Command {
-    KEYS.iter().fold(command, |command, key| {
-        let arg = Arg::new(key.name)
-            .long(key.flag())
-            .aliases(key.old().map(|old| old.flag()))
-            .value_name(key.form)
-            .help(key.help)
-            .help_heading("Keys of the configuration");
-        // `--join` without a value means true.
-        let arg = if key.form == "BOOL" {
-            arg.num_args(0..=1).require_equals(true).default_missing_value("true")
-        } else {
-            arg
-        };
-        command.arg(arg)
-    })
-}
-
 /// The configuration loaded at startup.
 #[derive(Debug)]
 pub struct Loaded {
@@ -150,25 +117,6 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
         settings.node.listens_before_founding = Duration::ZERO;
     }
     Ok(Loaded { settings, values, temporary, chosen })
-}
-
-/// Adds the values from the file, the environment and the flags.
-pub(super) fn given(
-    mut values: Values,
-    matches: &ArgMatches,
-    variable: impl Fn(&str) -> Option<String>,
-) -> Result<Values, ConfigError> {
-    if let Some(path) = matches.get_one::<PathBuf>("config") {
-        let bytes = ringfence_input::read(path, FILE_BYTES_MAX).map_err(|error| {
-            ConfigError::new(format!("{}: the configuration can't be read: {error}", path.display()))
-        })?;
-        let text = ringfence_input::text(&bytes);
-        values.add_file(path, &text.map_err(|why| ConfigError::new(format!("{} {why}", path.display())))?)?;
-    }
-    values.add_environment(&variable);
-    values.add_flags(|key| matches.get_one::<String>(key).cloned());
-    values.clear(variable);
-    Ok(values)
 }
 
 /// Adds the defaults of `--dev`, which every other source overrides.

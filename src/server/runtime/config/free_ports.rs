@@ -51,7 +51,7 @@ pub fn reserve(address: SocketAddr) -> io::Result<SocketAddr> {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::source::Origin, *};
+    use super::{super::origin::Origin, *};
 
     fn chosen_of(given: &[(&'static str, &str)]) -> Vec<(&'static str, SocketAddr)> {
         let mut values = Values::default();

@@ -7,8 +7,6 @@ use ringfence_service::JwtSettings;
 use ringfence_service::identity::{self, JwtError};
 
 use super::read::Reader;
-#[cfg(not(madsim))]
-use super::settings::Settings;
 
 /// Reads the `jwt_` settings. The key file, the issuer and the audience must come together.
 pub fn read(reader: &mut Reader<'_>) -> Option<JwtSettings> {
@@ -32,8 +30,8 @@ pub fn read(reader: &mut Reader<'_>) -> Option<JwtSettings> {
 
 /// Checks the key file and the algorithms, and notes their problems.
 #[cfg(not(madsim))]
-pub fn check(settings: &Settings, reader: &mut Reader<'_>) {
-    match settings.jwt.as_ref().map(identity::check) {
+pub fn check(jwt: Option<&JwtSettings>, reader: &mut Reader<'_>) {
+    match jwt.map(identity::check) {
         Some(Err(error @ JwtError::Keys { .. })) => reader.bad("jwt_keys", format!("can't be used: {error}")),
         Some(Err(error @ JwtError::Algorithm(_))) => reader.bad("jwt_algorithms", format!("can't be used: {error}")),
         Some(Ok(())) | None => {}

@@ -7,6 +7,7 @@
 //! commands that need no server. [`dev_data`] holds the data of `--dev`, and [`show`] prints
 //! settings as text. `docs/configuration.md` is the user's guide.
 
+mod arguments;
 pub mod collector;
 pub mod dev_data;
 mod error;
@@ -14,7 +15,9 @@ pub mod flags;
 mod free_ports;
 mod jwt;
 pub mod keys;
+mod log_format;
 pub mod offline;
+mod origin;
 mod read;
 mod settings;
 mod show;
@@ -26,5 +29,7 @@ mod tls;
 mod zookeeper;
 
 pub use error::ConfigError;
-pub use settings::{LogFormat, Settings};
-pub use source::{Origin, Value, Values};
+pub use log_format::LogFormat;
+pub use origin::Origin;
+pub use settings::Settings;
+pub use source::{Value, Values};

@@ -10,9 +10,10 @@ use ringfence_input::typed;
 
 use super::{
     ConfigError, Settings,
-    flags::{self, config_arg, with_keys},
+    arguments::{self, config_arg, with_keys},
     keys::KEYS,
-    source::{Origin, Value, Values},
+    origin::Origin,
+    source::{Value, Values},
 };
 
 /// The least jump: a minute of 20 000 changes a second. A smaller one could repeat tokens that the
@@ -126,7 +127,7 @@ fn json() -> Arg {
 /// # Errors
 /// See [`ConfigError`].
 pub fn load_restore(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> Result<Settings, ConfigError> {
-    let given = flags::given(Values::default(), matches, variable)?;
+    let given = arguments::given(Values::default(), matches, variable)?;
     let mut values = Values::default();
     // Skip the TLS keys: a restore opens no connections, and only the server may be able to read
     // the files, as with systemd's credentials.

@@ -9,6 +9,7 @@ use ringfence_service::{AuditLog, JwtSettings, quotas::Most};
 
 use super::{
     error::ConfigError,
+    log_format::LogFormat,
     read::{NODE_ID_MAX, Reader},
     source::Values,
 };
@@ -23,16 +24,6 @@ const SLOW_REQUEST_MS: u64 = 1000;
 /// A lone founder waits for this many election timeouts. It may have led a grown cluster until it
 /// lost its disk, and the others need time to notice that, elect a leader and connect again.
 const FOUNDING_WAIT_ELECTIONS: u64 = 6;
-
-/// Form of the logs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum LogFormat {
-    /// Human-readable lines.
-    #[default]
-    Text,
-    /// One JSON object per line.
-    Json,
-}
 
 /// All that a server must know. `docs/configuration.md` describes the keys.
 #[derive(Clone, Debug)]
@@ -228,8 +219,8 @@ impl Settings {
         self.check_members(reader);
         #[cfg(not(madsim))]
         {
-            super::tls::check(self, reader);
-            super::jwt::check(self, reader);
+            super::tls::check(self.client_tls.as_ref(), &self.node, reader);
+            super::jwt::check(self.jwt.as_ref(), reader);
         }
         let (min, max) = (self.node.election_timeout_ms_min, self.node.election_timeout_ms_max);
         // One heartbeat may be lost and one late without an election.

@@ -4,7 +4,10 @@ use std::fmt::Write;
 
 use ringfence_service::AuditLog;
 
-use super::{LogFormat, Settings, source::Values};
+use super::{
+    LogFormat, Settings,
+    source::{Values, quoted},
+};
 
 impl Settings {
     /// A TOML file with all effective values, each followed by a comment that tells where it comes
@@ -114,9 +117,4 @@ fn redis(settings: &ringfence_redis::Settings) -> impl Iterator<Item = (&'static
     let ports = [("redis_listen", settings.listen), ("redis_tls_listen", settings.tls_listen)];
     let ports = ports.into_iter().filter_map(|(key, address)| Some((key, format!("\"{}\"", address?))));
     ports.chain(settings.flush.then(|| ("redis_flush", true.to_string())))
-}
-
-/// A TOML string.
-pub(super) fn quoted(text: &str) -> String {
-    toml::Value::String(text.to_owned()).to_string()
 }

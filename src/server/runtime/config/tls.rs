@@ -1,16 +1,18 @@
 //! Checks the TLS files, so that their problems are reported with all other configuration errors.
 
+use ringfence_listen::TlsFiles;
+use ringfence_raft::NodeSettings;
 use ringfence_tls::{Group, TlsError};
 
-use super::{read::Reader, settings::Settings};
+use super::read::Reader;
 
 /// Reads the files, and notes what is wrong with them.
-pub fn check(settings: &Settings, reader: &mut Reader<'_>) {
-    if let Some(files) = &settings.client_tls {
+pub fn check(client_tls: Option<&TlsFiles>, node: &NodeSettings, reader: &mut Reader<'_>) {
+    if let Some(files) = client_tls {
         note("client", files.of_client_port(), reader);
     }
-    if let Some(files) = &settings.node.peer_tls {
-        note("peer", files.of_peer_port(&settings.node.peer_address), reader);
+    if let Some(files) = &node.peer_tls {
+        note("peer", files.of_peer_port(&node.peer_address), reader);
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use ringfence_core::limits::{TTL_MS_MAX, TTL_MS_MIN};
 use ringfence_zookeeper::{Logins, REQUEST_BYTES_MAX, SaslUsers, Settings};
 
-use super::{read::Reader, show::quoted};
+use super::{read::Reader, source::quoted};
 
 const READS: &str = "\"local\" or \"linearizable\"";
 const DIGEST: &str = "a user, a colon, and the Base64 of the SHA-1 of \"user:password\", as in ZooKeeper's superDigest";

@@ -2,6 +2,7 @@
 //! links, HTTP and etcd's API. All APIs that can express a request agree with each other and with a
 //! one-page model.
 
+mod operation;
 mod protocols;
 
 use std::time::Duration;
@@ -15,7 +16,7 @@ use ringfence_cluster::{
 use ringfence_harness::{TestCluster, tls};
 use ringfence_tls::Source;
 
-use self::protocols::Way;
+use self::{operation::Ask, protocols::Way};
 
 /// The number of random roles.
 const ROLES: usize = 20;
@@ -29,31 +30,6 @@ const NAMES: [&str; 5] = ["a", "a/a", "a/b", "b", "b/a"];
 const PREFIXES: [&str; 5] = ["a", "a/", "a/a", "b", "b/"];
 /// All keys at which a rule or a request begins or ends, sorted.
 const EDGES: [&str; 12] = ["a", "a/", "a/a", "a/b", "a/c", "a0", "b", "b/", "b/a", "b/b", "b0", "c"];
-
-/// A request, independent of the API that carries it.
-#[derive(Clone, Debug)]
-pub enum Ask {
-    Read(Keys),
-    History(&'static str),
-    Watch(Keys),
-    Put(&'static str),
-    /// A put that returns the previous value.
-    Replace(&'static str),
-    /// A put if there is no such key.
-    Create(&'static str),
-    Delete(Keys),
-    /// If the first key exists, write the second one, else delete the third.
-    Txn([&'static str; 3]),
-    OpenSession,
-    Sessions,
-    Lock(&'static str),
-    Campaign(&'static str),
-    /// Reads a lock's owner.
-    Holder(&'static str),
-    ForceRelease(&'static str),
-    Compact,
-    Users,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Right {

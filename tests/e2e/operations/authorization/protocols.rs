@@ -26,7 +26,7 @@ use tonic::{
     transport::Channel,
 };
 
-use super::Ask;
+use super::operation::Ask;
 
 /// The TTL of sessions that nobody renews.
 const TTL_MS: u64 = 60_000;

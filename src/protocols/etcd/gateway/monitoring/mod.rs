@@ -1,6 +1,7 @@
 //! etcd's monitoring endpoints: version, health and metrics.
 
-mod figures;
+mod checks;
+mod metrics;
 mod probes;
 
 use axum::{
@@ -8,16 +9,15 @@ use axum::{
     http::{StatusCode, header::CONTENT_TYPE},
     response::IntoResponse,
 };
-use ringfence_core::query::Stats;
-use ringfence_service::{Freshness, ServiceError, readiness::NotReady};
 use serde_json::json;
-use tonic::{Code, Request, Status};
+use tonic::Status;
 
-pub use self::{figures::metrics, probes::probes};
-use super::Gateway;
+use self::checks::{linearizable_read, serializable_read};
+pub use self::{metrics::metrics, probes::probes};
+use super::state::Gateway;
 use crate::{
     errors,
-    maintenance::{CLUSTER_VERSION, VERSION},
+    version::{CLUSTER_VERSION, VERSION},
 };
 
 const JSON: [(axum::http::HeaderName, &str); 1] = [(CONTENT_TYPE, "application/json")];
@@ -41,25 +41,4 @@ pub async fn health(State(gateway): State<Gateway>, RawQuery(query): RawQuery) -
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, "false", format!("RANGE ERROR:{}", error.message())),
     };
     (status, JSON, json!({ "health": health, "reason": reason }).to_string())
-}
-
-/// Checks that this member can read its local state.
-fn serializable_read(gateway: &Gateway) -> Result<(), Status> {
-    gateway.frontend.service(&Request::new(()))?.look(&Stats).map(drop).map_err(errors::status)
-}
-
-/// Checks that this member can serve a linearizable read. Fails at once without a leader.
-async fn linearizable_read(gateway: &Gateway) -> Result<(), Status> {
-    match gateway.frontend.members.check_ready() {
-        Err(NotReady::Waits(why)) => return Err(errors::status(ServiceError::Apart(why))),
-        Err(NotReady::NoLeader) => return Err(errors::NO_LEADER.into()),
-        // The read waits until the member has caught up.
-        Ok(()) | Err(NotReady::Asking | NotReady::CatchingUp { .. }) => {}
-        Err(why) => return Err(errors::own(Code::Unavailable, why)),
-    }
-    match gateway.frontend.service(&Request::new(()))?.fresh(Freshness::Linearizable).await {
-        // The anonymous user's rate limit doesn't make this member unhealthy.
-        Ok(()) | Err(ServiceError::Bounded { .. }) => Ok(()),
-        Err(error) => Err(errors::status(error)),
-    }
 }

@@ -11,8 +11,8 @@ use axum::{
 use ringfence_service::alarms;
 use tonic::Status;
 
-use super::{linearizable_read, serializable_read};
-use crate::gateway::Gateway;
+use super::checks::{linearizable_read, serializable_read};
+use crate::gateway::state::Gateway;
 
 /// Returns the routes of both probes.
 pub fn probes() -> Router<Gateway> {

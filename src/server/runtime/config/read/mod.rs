@@ -20,7 +20,8 @@ use ringfence_service::{AuditLog, quotas::Most};
 use super::{
     LogFormat,
     error::Problems,
-    source::{Origin, Value, Values},
+    origin::Origin,
+    source::{Value, Values},
 };
 
 /// Largest node id: ids fit into signed 64 bits.

@@ -13,7 +13,10 @@ use ringfence_service::{
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::cluster_troubles;
+use super::{
+    cluster_troubles,
+    trouble::{Kind, Severity, Trouble},
+};
 use crate::browse::lock::LockRow;
 
 /// A member lags if it is more than this many entries behind. A busy cluster commits as many in a
@@ -27,61 +30,6 @@ const CERTIFICATE_NEAR_MS: u64 = 14 * DAY_MS;
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// A wait of this length is reported as a notice.
 const LONG_WAIT_MS: u64 = 5 * 60 * 1000;
-
-/// A problem in its short form. Scripts may compare `what`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
-pub struct Trouble {
-    severity: Severity,
-    what: String,
-    /// The action to take.
-    advice: String,
-    #[serde(skip)]
-    kind: Kind,
-    #[serde(skip)]
-    node: Option<u64>,
-    /// Its start, if the member reports that.
-    #[serde(skip)]
-    pub since_wall_ms: Option<u64>,
-}
-
-impl Trouble {
-    pub fn new(node: Option<u64>, kind: Kind, severity: Severity, what: String, advice: &str) -> Self {
-        Self { severity, what, advice: advice.to_owned(), kind, node, since_wall_ms: None }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum Severity {
-    /// Clients wait or fail.
-    Critical,
-    /// They will, if something else happens.
-    Warning,
-    /// Worth knowing.
-    Notice,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-#[schemars(rename = "FindingKind")]
-pub enum Kind {
-    MajorityLost,
-    Removed,
-    NoLeader,
-    Alarm,
-    MemberDown,
-    MemberStopped,
-    CutOff,
-    Link,
-    Recovering,
-    Disk,
-    Certificate,
-    Behind,
-    Memory,
-    Upgrade,
-    Queue,
-    Saga,
-}
 
 /// A problem with its cause, its start and its subject.
 #[derive(Clone, Debug, Serialize, JsonSchema)]

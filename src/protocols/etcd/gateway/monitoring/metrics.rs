@@ -11,8 +11,8 @@ use ringfence_service::{
 };
 
 use crate::{
-    gateway::{Gateway, descriptors},
-    maintenance::{CLUSTER_VERSION, VERSION},
+    gateway::{schema::descriptors, state::Gateway},
+    version::{CLUSTER_VERSION, VERSION},
 };
 
 pub async fn metrics(State(gateway): State<Gateway>) -> impl IntoResponse {

@@ -1,0 +1,28 @@
+//! The requests whose authorization is compared across the APIs.
+
+use ringfence_client::Keys;
+
+/// A request, independent of the API that carries it.
+#[derive(Clone, Debug)]
+pub enum Ask {
+    Read(Keys),
+    History(&'static str),
+    Watch(Keys),
+    Put(&'static str),
+    /// A put that returns the previous value.
+    Replace(&'static str),
+    /// A put if there is no such key.
+    Create(&'static str),
+    Delete(Keys),
+    /// If the first key exists, write the second one, else delete the third.
+    Txn([&'static str; 3]),
+    OpenSession,
+    Sessions,
+    Lock(&'static str),
+    Campaign(&'static str),
+    /// Reads a lock's owner.
+    Holder(&'static str),
+    ForceRelease(&'static str),
+    Compact,
+    Users,
+}
