@@ -14,7 +14,7 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::{
     Frontend,
-    errors::{self, Known, own, status},
+    errors::{self, EtcdError, own, status},
     frontend::header,
     kv::{as_prefix, span},
     proto::{
@@ -61,27 +61,27 @@ fn is_enforced(service: &Service) -> Result<bool, Status> {
     }
 }
 
-async fn look(service: &Service) -> Result<(AccessAnswer, Option<ResponseHeader>), Status> {
+async fn read_access(service: &Service) -> Result<(AccessAnswer, Option<ResponseHeader>), Status> {
     let (access, head) = service.read(&Access, Freshness::Linearizable).await.map_err(status)?;
     Ok((access, header(head)))
 }
 
-/// Like `look`, but a caller that asks about itself gets only its own user and roles, and needn't
+/// Like `read_access`, but a caller that asks about itself gets only its own user and roles, and needn't
 /// be an admin.
-async fn look_at_own(
+async fn read_own_access(
     service: &Service,
     is_own: impl Fn(&Standing) -> bool + Send,
 ) -> Result<(AccessAnswer, Option<ResponseHeader>), Status> {
     if is_enforced(service)? && is_own(&service.standing().await.map_err(status)?) {
         return service.own_access().await.map(|(own, head)| (own, header(head))).map_err(status);
     }
-    look(service).await
+    read_access(service).await
 }
 
 /// Changes users, roles or rules. `change` derives the change from their current state.
 async fn change(
     service: &Service,
-    change: impl Fn(&AccessAnswer) -> Result<AccessChange, Known> + Send + Sync,
+    change: impl Fn(&AccessAnswer) -> Result<AccessChange, EtcdError> + Send + Sync,
 ) -> Result<Option<ResponseHeader>, Status> {
     // The service passes on only the state's refusals, so carry etcd's error separately.
     let known = Mutex::new(None);
@@ -98,16 +98,16 @@ async fn change(
 }
 
 /// Refuses to remove the root user or role while rules are enforced.
-fn spare_root(access: &AccessAnswer, name: &str) -> Result<(), Known> {
+fn spare_root(access: &AccessAnswer, name: &str) -> Result<(), EtcdError> {
     if access.enforced && name == ROOT { Err(errors::INVALID_MANAGEMENT) } else { Ok(()) }
 }
 
-fn user(access: &AccessAnswer, name: &str) -> Result<User, Known> {
+fn user(access: &AccessAnswer, name: &str) -> Result<User, EtcdError> {
     let found = access.users.iter().find(|user| user.name == name);
     found.map(|user| User::clone(user)).ok_or(errors::USER_NOT_FOUND)
 }
 
-fn role(access: &AccessAnswer, name: &str) -> Result<Role, Known> {
+fn role(access: &AccessAnswer, name: &str) -> Result<Role, EtcdError> {
     let found = access.roles.iter().find(|role| role.name == name);
     found.map(|role| Role::clone(role)).ok_or(errors::ROLE_NOT_FOUND)
 }
@@ -159,7 +159,7 @@ impl auth_server::Auth for Auth {
         request: Request<pb::AuthEnableRequest>,
     ) -> Result<Response<pb::AuthEnableResponse>, Status> {
         let service = self.frontend.service(&request)?;
-        let root = user(&look(&service).await?.0, ROOT).map_err(|_| errors::ROOT_USER_MISSING)?;
+        let root = user(&read_access(&service).await?.0, ROOT).map_err(|_| errors::ROOT_USER_MISSING)?;
         if !root.roles.iter().any(|role| role == ROOT) {
             return Err(errors::ROOT_ROLE_MISSING.into());
         }
@@ -229,7 +229,7 @@ impl auth_server::Auth for Auth {
         request: Request<pb::AuthUserGetRequest>,
     ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
         let (service, name) = (self.frontend.service(&request)?, request.into_inner().name);
-        let (access, header) = look_at_own(&service, |standing| standing.principal == name).await?;
+        let (access, header) = read_own_access(&service, |standing| standing.principal == name).await?;
         Ok(Response::new(pb::AuthUserGetResponse { header, roles: user(&access, &name)?.roles }))
     }
 
@@ -237,7 +237,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserListRequest>,
     ) -> Result<Response<pb::AuthUserListResponse>, Status> {
-        let (access, header) = look(&self.frontend.service(&request)?).await?;
+        let (access, header) = read_access(&self.frontend.service(&request)?).await?;
         let users = access.users.iter().map(|user| user.name.clone()).collect();
         Ok(Response::new(pb::AuthUserListResponse { header, users }))
     }
@@ -275,7 +275,7 @@ impl auth_server::Auth for Auth {
         let service = self.frontend.service(&request)?;
         let pb::AuthUserGrantRoleRequest { user: name, role: granted } = request.into_inner();
         // In etcd the root role always exists, so create it on demand.
-        if granted == ROOT && role(&look(&service).await?.0, ROOT).is_err() {
+        if granted == ROOT && role(&read_access(&service).await?.0, ROOT).is_err() {
             change(&service, |_| Ok(AccessChange::PutRole(new_role(ROOT.to_owned())))).await?;
         }
         let header = change(&service, |access| {
@@ -329,7 +329,7 @@ impl auth_server::Auth for Auth {
         request: Request<pb::AuthRoleGetRequest>,
     ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
         let (service, name) = (self.frontend.service(&request)?, request.into_inner().role);
-        let (access, header) = look_at_own(&service, |standing| standing.roles.contains(&name)).await?;
+        let (access, header) = read_own_access(&service, |standing| standing.roles.contains(&name)).await?;
         let mut perm: Vec<Permission> = role(&access, &name)?.rules.iter().filter_map(permission).collect();
         perm.sort_by(|one, other| (&one.key, &one.range_end).cmp(&(&other.key, &other.range_end)));
         if let [everything] = &mut perm[..]
@@ -345,7 +345,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleListRequest>,
     ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
-        let (access, header) = look(&self.frontend.service(&request)?).await?;
+        let (access, header) = read_access(&self.frontend.service(&request)?).await?;
         let roles = access.roles.iter().map(|role| role.name.clone()).collect();
         Ok(Response::new(pb::AuthRoleListResponse { header, roles }))
     }

@@ -9,10 +9,10 @@ const PREFIX: &str = "etcdserver: ";
 
 /// An error that etcd's clients know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Known(Code, &'static str);
+pub struct EtcdError(Code, &'static str);
 
-impl From<Known> for Status {
-    fn from(Known(code, text): Known) -> Self {
+impl From<EtcdError> for Status {
+    fn from(EtcdError(code, text): EtcdError) -> Self {
         Self::new(code, format!("{PREFIX}{text}"))
     }
 }
@@ -20,7 +20,7 @@ impl From<Known> for Status {
 /// Defines etcd's errors from a table of codes and texts.
 macro_rules! known {
     ($($name:ident = $code:ident $text:literal;)*) => {
-        $(#[doc = $text] pub const $name: Known = Known(Code::$code, $text);)*
+        $(#[doc = $text] pub const $name: EtcdError = EtcdError(Code::$code, $text);)*
     };
 }
 
@@ -96,13 +96,13 @@ pub fn status(error: ServiceError) -> Status {
         ServiceError::Forbidden { principal, .. } if principal.is_empty() => USER_EMPTY.into(),
         ServiceError::Forbidden { .. } => FORBIDDEN.into(),
         ServiceError::Apart(why) => {
-            let Known(code, text) = NO_LEADER;
+            let EtcdError(code, text) = NO_LEADER;
             own(code, format!("{text}: {why}"))
         }
         ServiceError::Unidentified(_) => INVALID_TOKEN.into(),
         error @ ServiceError::Bounded { .. } => own(Code::ResourceExhausted, error),
         error @ ServiceError::Full { .. } => {
-            let Known(code, text) = NO_SPACE;
+            let EtcdError(code, text) = NO_SPACE;
             own(code, format!("{text}: {error}"))
         }
         ServiceError::WaitTimeout => TIMED_OUT.into(),

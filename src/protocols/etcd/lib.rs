@@ -11,8 +11,6 @@
 
 #[cfg(not(madsim))]
 mod auth;
-#[cfg(not(madsim))]
-mod beside;
 mod cluster;
 mod election;
 pub mod errors;
@@ -22,6 +20,8 @@ pub mod fuzzing;
 #[cfg(not(madsim))]
 pub mod gateway;
 mod kv;
+#[cfg(not(madsim))]
+mod large_message;
 mod lease;
 mod lock;
 mod maintenance;

@@ -107,18 +107,18 @@ mod tests {
         let mut answer = v1::TxnResponse { responses, ..Default::default() };
         fit_txn(&mut answer);
         assert!(answer.encoded_len() <= ANSWER_BYTES_MAX);
-        let told = answer.responses.into_iter().map(|response| match response.op {
+        let reported = answer.responses.into_iter().map(|response| match response.op {
             Some(Op::Range(range)) => (range.kvs.len(), range.more),
             Some(Op::Delete(deletion)) => (deletion.prev_kvs.len(), false),
             other => panic!("{other:?}"),
         });
-        told.collect()
+        reported.collect()
     }
 
     #[test]
     fn a_transaction_is_cut_from_its_last_range_on() {
-        let told = fitted(vec![range(10, 100 << 10), range(100, 100 << 10), range(10, 0)]);
-        assert_eq!(told, [(10, false), (29, true), (0, true)]);
+        let reported = fitted(vec![range(10, 100 << 10), range(100, 100 << 10), range(10, 0)]);
+        assert_eq!(reported, [(10, false), (29, true), (0, true)]);
     }
 
     #[test]

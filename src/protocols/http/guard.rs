@@ -61,9 +61,9 @@ const RUN_NOTHING: HeaderValue = HeaderValue::from_static("default-src 'none'; f
 
 /// The middleware that blocks foreign pages. Clones share their settings.
 #[derive(Clone)]
-pub struct Guard(Arc<Known>);
+pub struct Guard(Arc<Allowed>);
 
-struct Known {
+struct Allowed {
     names: Vec<String>,
     origins: Vec<String>,
     members: Members,
@@ -73,7 +73,7 @@ impl Guard {
     /// Creates a guard that accepts the members' names, these extra names, and pages of these
     /// origins.
     pub fn new(members: Members, names: Vec<String>, origins: Vec<String>) -> Self {
-        Self(Arc::new(Known { names, origins, members }))
+        Self(Arc::new(Allowed { names, origins, members }))
     }
 
     /// Applies the guard to all of these routes.

@@ -186,13 +186,17 @@ mod tests {
 
     #[test]
     fn a_starting_member_omits_the_figures_it_does_not_know() {
-        let told =
+        let reported =
             |status: &MemberStatus, name| text(status, &BTreeMap::new(), &[]).contains(&format!("\nringfence_{name} "));
         let starting = MemberStatus { caught_up: Some(false), ..MemberStatus::default() };
-        assert!(told(&starting, "leader") && told(&starting, "uptime_milliseconds"));
-        assert!(!told(&starting, "raft_term") && !told(&starting, "revision") && !told(&starting, "disk_free_bytes"));
+        assert!(reported(&starting, "leader") && reported(&starting, "uptime_milliseconds"));
+        assert!(
+            !reported(&starting, "raft_term")
+                && !reported(&starting, "revision")
+                && !reported(&starting, "disk_free_bytes")
+        );
         let behind = MemberStatus { reachable: true, ..starting };
-        assert!(told(&behind, "raft_term") && !told(&behind, "revision") && !told(&behind, "keys"));
-        assert!(told(&MemberStatus { caught_up: Some(true), ..behind }, "revision"));
+        assert!(reported(&behind, "raft_term") && !reported(&behind, "revision") && !reported(&behind, "keys"));
+        assert!(reported(&MemberStatus { caught_up: Some(true), ..behind }, "revision"));
     }
 }

@@ -93,13 +93,13 @@ fn restored_object(founding: &Founding, restored: &Restored, directory: &Path) -
 }
 
 /// The cluster of a snapshot that an etcd gave has no name here.
-fn is_of_etcd(restored: &Restored) -> bool {
+fn is_from_etcd(restored: &Restored) -> bool {
     restored.backup.cluster == 0
 }
 
 fn restored_lines(founding: &Founding, restored: &Restored, directory: &Path) -> String {
     let Restored { backup, revision, keys, sessions, without_password } = restored;
-    let from = match is_of_etcd(restored) {
+    let from = match is_from_etcd(restored) {
         true => format!("an etcd, revision {}", backup.revision),
         false => {
             let taken = wall_time(backup.taken_wall_ms);
@@ -157,13 +157,13 @@ pub fn check(matches: &ArgMatches) -> ExitCode {
     let Some(directory) = matches.get_one::<PathBuf>("directory") else { return failed("no directory") };
     match matches.get_one::<PathBuf>(offline::COPIES) {
         Some(copies) => check_here(directory, copies, matches.get_flag("json")),
-        None => check_apart(directory),
+        None => check_in_child(directory),
     }
 }
 
 /// Checks in a process of its own: sled panics at some kinds of damage, and that must be told like
 /// any other.
-fn check_apart(directory: &Path) -> ExitCode {
+fn check_in_child(directory: &Path) -> ExitCode {
     let copies = match tempfile::Builder::new().prefix("ringfenced-check-").tempdir() {
         Ok(copies) => copies,
         Err(error) => return failed(&format!("no temporary directory for the copy of the log: {error}")),

@@ -40,7 +40,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// both the process and its group.
 const ECHO_TIME: Duration = Duration::from_millis(500);
 /// How often a full disk is checked.
-const ROOM_LOOK: Duration = Duration::from_millis(500);
+const DISK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub fn main() -> ExitCode {
     ringfence_metrics::build_info::set_commit(ringfence_version::COMMIT);
@@ -69,7 +69,7 @@ pub fn main() -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_multi_thread().worker_threads(workers()).enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            complain(&loaded.settings, &format!("threads can't be started: {error}"));
+            report_error(&loaded.settings, &format!("threads can't be started: {error}"));
             return ExitCode::from(CANNOT_START);
         }
     };
@@ -110,7 +110,7 @@ fn end_of_stdin(is_watched: bool) -> mpsc::Receiver<()> {
 async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
     let settings = &loaded.settings;
     let (Ok(terminate), Ok(interrupt)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt())) else {
-        complain(settings, "signals can't be received");
+        report_error(settings, "signals can't be received");
         return ExitCode::from(CANNOT_START);
     };
     let mut signals = Signals { terminate, interrupt, stdin, first: None };
@@ -137,7 +137,7 @@ async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
         );
     }
     loop {
-        if let Some(code) = live(loaded, &mut signals).await {
+        if let Some(code) = run_once(loaded, &mut signals).await {
             return code;
         }
         tokio::select! {
@@ -146,13 +146,13 @@ async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
                 tracing::info!(signal = name, "stopped while the disk was full");
                 return ExitCode::SUCCESS;
             }
-            () = room(settings) => {}
+            () = wait_for_space(settings) => {}
         }
     }
 }
 
 /// Runs the server once. Returns `None` if it stopped because the disk was full.
-async fn live(loaded: &Loaded, signals: &mut Signals) -> Option<ExitCode> {
+async fn run_once(loaded: &Loaded, signals: &mut Signals) -> Option<ExitCode> {
     let settings = &loaded.settings;
     let started = tokio::select! {
         biased;
@@ -165,7 +165,7 @@ async fn live(loaded: &Loaded, signals: &mut Signals) -> Option<ExitCode> {
     let server = match started {
         Ok(server) => server,
         Err(error) => {
-            complain(settings, &format!("can't start: {error}"));
+            report_error(settings, &format!("can't start: {error}"));
             return (!error.is_full()).then_some(ExitCode::from(CANNOT_START));
         }
     };
@@ -179,7 +179,7 @@ async fn live(loaded: &Loaded, signals: &mut Signals) -> Option<ExitCode> {
             Some(ExitCode::SUCCESS)
         }
         Ending { message, full } = server.failed() => {
-            complain(settings, &format!("can't go on: {message}"));
+            report_error(settings, &format!("can't go on: {message}"));
             (!full).then_some(ExitCode::from(CANNOT_GO_ON))
         }
         never = announce(&server, loaded) => match never {},
@@ -188,9 +188,9 @@ async fn live(loaded: &Loaded, signals: &mut Signals) -> Option<ExitCode> {
 }
 
 /// Waits until there is room on the disk again.
-async fn room(settings: &Settings) {
+async fn wait_for_space(settings: &Settings) {
     let wanted = enough(settings.node.disk_reserve_bytes);
-    complain(
+    report_error(
         settings,
         &format!("waits until {wanted} bytes are free on the disk of its data, and then goes on by itself"),
     );
@@ -198,7 +198,7 @@ async fn room(settings: &Settings) {
         let place = settings.node.data.clone();
         // If the free space can't be read, the next start reports the error.
         match tokio::task::spawn_blocking(move || free_bytes(&place)).await {
-            Ok(Ok(free)) if free < wanted => tokio::time::sleep(ROOM_LOOK).await,
+            Ok(Ok(free)) if free < wanted => tokio::time::sleep(DISK_POLL_INTERVAL).await,
             _ => break,
         }
     }
@@ -299,7 +299,7 @@ fn is_echo(first: &str, next: &str, after: Duration) -> bool {
 }
 
 /// Reports why the program exits, in the log format and regardless of the log level.
-fn complain(settings: &Settings, message: &str) {
+fn report_error(settings: &Settings, message: &str) {
     match settings.log_format {
         LogFormat::Text => {
             let _ = writeln!(std::io::stderr(), "ringfenced: {message}");

@@ -164,9 +164,9 @@ impl<S: Subscriber> Layer<S> for Spans {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         match self.0.try_reserve() {
             Ok(place) => {
-                let mut told = Told::default();
-                event.record(&mut told);
-                place.send(told.into());
+                let mut recorded = SpanFields::default();
+                event.record(&mut recorded);
+                place.send(recorded.into());
             }
             Err(_) => SPANS_DROPPED.add_one(),
         }
@@ -175,7 +175,7 @@ impl<S: Subscriber> Layer<S> for Spans {
 
 /// The fields of a span.
 #[derive(Default)]
-struct Told {
+struct SpanFields {
     trace: u128,
     span: u64,
     parent: u64,
@@ -189,7 +189,7 @@ struct Told {
     others: Vec<KeyValue>,
 }
 
-impl Visit for Told {
+impl Visit for SpanFields {
     fn record_u128(&mut self, field: &Field, value: u128) {
         if field.name() == "trace" {
             self.trace = value;
@@ -223,23 +223,23 @@ impl Visit for Told {
     }
 }
 
-impl From<Told> for SpanData {
-    fn from(told: Told) -> Self {
+impl From<SpanFields> for SpanData {
+    fn from(recorded: SpanFields) -> Self {
         let time = |ns| -> SystemTime { UNIX_EPOCH + Duration::from_nanos(ns) };
-        let (trace, span) = (TraceId::from(told.trace), SpanId::from(told.span));
+        let (trace, span) = (TraceId::from(recorded.trace), SpanId::from(recorded.span));
         Self {
-            span_context: SpanContext::new(trace, span, TraceFlags::SAMPLED, false, told.state),
-            parent_span_id: SpanId::from(told.parent),
-            parent_span_is_remote: told.kind == Some(SpanKind::Server),
-            span_kind: told.kind.unwrap_or(SpanKind::Internal),
-            name: Cow::Owned(told.name),
-            start_time: time(told.begun_ns),
-            end_time: time(told.ended_ns),
-            attributes: told.others,
+            span_context: SpanContext::new(trace, span, TraceFlags::SAMPLED, false, recorded.state),
+            parent_span_id: SpanId::from(recorded.parent),
+            parent_span_is_remote: recorded.kind == Some(SpanKind::Server),
+            span_kind: recorded.kind.unwrap_or(SpanKind::Internal),
+            name: Cow::Owned(recorded.name),
+            start_time: time(recorded.begun_ns),
+            end_time: time(recorded.ended_ns),
+            attributes: recorded.others,
             dropped_attributes_count: 0,
             events: SpanEvents::default(),
             links: SpanLinks::default(),
-            status: told.error.map_or(Status::Unset, Status::error),
+            status: recorded.error.map_or(Status::Unset, Status::error),
             instrumentation_scope: InstrumentationScope::default(),
         }
     }

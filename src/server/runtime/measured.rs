@@ -45,7 +45,7 @@ pub fn certificates() -> Vec<Certificate> {
 
 /// A request in progress. Dropping this records its end.
 pub struct Ongoing {
-    door: &'static Requests,
+    protocol: &'static Requests,
     /// `None` while the method isn't known to exist.
     method: Option<String>,
     begun: Instant,
@@ -73,25 +73,25 @@ impl Ended {
 
 impl Ongoing {
     /// Starts measuring, and stores the request's trace in its extensions for the handler.
-    fn begin<B>(door: &'static Requests, service: &Service, request: &mut http::Request<B>, ended: Ended) -> Self {
+    fn begin<B>(protocol: &'static Requests, service: &Service, request: &mut http::Request<B>, ended: Ended) -> Self {
         let begun = Instant::now();
         let span = service.span(trace(request.headers()).as_deref(), begun);
         if let Some(span) = &span {
             request.extensions_mut().insert(span.trace());
         }
-        Self { door, method: None, begun, ended, is_stream: false, span }
+        Self { protocol, method: None, begun, ended, is_stream: false, span }
     }
 
     /// A call of gRPC or of etcd's API, by its path.
     pub fn call<B>(service: &Service, request: &mut http::Request<B>) -> Self {
         let path = request.uri().path();
-        let door = if ringfence_etcd::transport::is_served(path) { &ETCD } else { &GRPC };
+        let protocol = if ringfence_etcd::transport::is_served(path) { &ETCD } else { &GRPC };
         // Without the package.
         let name = path.rsplit_once('.').map_or(path, |(_, name)| name).to_owned();
-        let mut ongoing = Self::begin(door, service, request, Ended::Call(Code::Cancelled));
-        ongoing.is_stream = std::ptr::eq(door, &ETCD) && ETCD_STREAMS.contains(&&*name);
+        let mut ongoing = Self::begin(protocol, service, request, Ended::Call(Code::Cancelled));
+        ongoing.is_stream = std::ptr::eq(protocol, &ETCD) && ETCD_STREAMS.contains(&&*name);
         if ongoing.is_stream {
-            door.stream_begun(&name);
+            protocol.stream_begun(&name);
         }
         ongoing.method = Some(name);
         ongoing
@@ -101,12 +101,12 @@ impl Ongoing {
     pub fn answered(mut self, answer: Answer) -> Answer {
         match answer {
             Answer::Unary(outcome) => {
-                self.told(code(&outcome));
+                self.set_code(code(&outcome));
                 Answer::Unary(outcome)
             }
             Answer::Begun(outcome) => Answer::Begun(Box::pin(async move {
                 let outcome = outcome.await;
-                self.told(code(&outcome));
+                self.set_code(code(&outcome));
                 outcome
             })),
             Answer::Response(response) => {
@@ -118,16 +118,16 @@ impl Ongoing {
 
     fn read_status(&mut self, headers: &HeaderMap) {
         if let Some(status) = headers.get(STATUS) {
-            self.told(Code::from_bytes(status.as_bytes()));
+            self.set_code(Code::from_bytes(status.as_bytes()));
         }
     }
 
-    fn told(&mut self, code: Code) {
+    fn set_code(&mut self, code: Code) {
         self.ended = Ended::Call(code);
         if code == Code::Unimplemented && !self.is_stream {
             self.method = None;
         }
-        if code != Code::Ok && std::ptr::eq(self.door, &ETCD) {
+        if code != Code::Ok && std::ptr::eq(self.protocol, &ETCD) {
             // etcd's errors have no reason besides their code.
             ringfence_metrics::refused(reason(code));
         }
@@ -150,17 +150,17 @@ impl Drop for Ongoing {
     fn drop(&mut self) {
         let outcome = self.ended.outcome();
         // A cancelled call doesn't prove that its method exists.
-        let is_sure = |method: &&str| outcome != Outcome::Cancelled || self.door.knows(method);
+        let is_sure = |method: &&str| outcome != Outcome::Cancelled || self.protocol.knows(method);
         let method = self.method.as_deref().filter(is_sure).unwrap_or("other");
         match self.ended {
-            Ended::Call(code) => self.door.call_ended(method, code as u32, self.begun.elapsed()),
-            Ended::Request(outcome) => self.door.ended(method, outcome, self.begun.elapsed()),
+            Ended::Call(code) => self.protocol.call_ended(method, code as u32, self.begun.elapsed()),
+            Ended::Request(outcome) => self.protocol.ended(method, outcome, self.begun.elapsed()),
         }
         if self.is_stream {
-            self.door.stream_ended(method);
+            self.protocol.stream_ended(method);
         }
         if let Some(span) = self.span.take() {
-            span.record_request(self.door.door(), method, outcome);
+            span.record_request(self.protocol.door(), method, outcome);
         }
     }
 }
@@ -168,8 +168,8 @@ impl Drop for Ongoing {
 /// Middleware that measures all requests other than gRPC.
 pub async fn request(State(service): State<Service>, mut request: Request, next: Next) -> axum::response::Response {
     let path = request.uri().path().to_owned();
-    let door = if path.starts_with(ETCD_JSON) { &ETCD } else { &HTTP };
-    let mut ongoing = Ongoing::begin(door, &service, &mut request, Ended::Request(Outcome::Cancelled));
+    let protocol = if path.starts_with(ETCD_JSON) { &ETCD } else { &HTTP };
+    let mut ongoing = Ongoing::begin(protocol, &service, &mut request, Ended::Request(Outcome::Cancelled));
     let answer = next.run(request).await;
     ongoing.ended = Ended::Request(Outcome::of_http(answer.status().as_u16()));
     ongoing.method = match answer.extensions().get::<&'static Route>() {
@@ -177,7 +177,7 @@ pub async fn request(State(service): State<Service>, mut request: Request, next:
         // The caller chooses the path, so only a path that was found counts as served.
         None => {
             let is_found = matches!(answer.status(), StatusCode::OK | StatusCode::NOT_MODIFIED);
-            Some(path).filter(|path| is_found || door.knows(path))
+            Some(path).filter(|path| is_found || protocol.knows(path))
         }
     };
     answer.map(|body| axum::body::Body::new(Followed { body, ongoing }))

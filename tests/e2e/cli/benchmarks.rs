@@ -16,8 +16,8 @@ fn arguments<'a>(workload: &'a str, more: &[&'a str]) -> Vec<&'a str> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_workload_works_and_cleans_up() {
-    let world = TestCluster::start(3).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(3).await;
+    let cli = Cli::of(&cluster);
     for workload in WORKLOADS {
         let lines = cli.objects(&arguments(workload, &[])).await;
         let last = lines.last().unwrap();
@@ -33,8 +33,8 @@ async fn each_workload_works_and_cleans_up() {
 
 #[tokio::test]
 async fn a_fixed_rate_runs_the_requested_number_of_operations() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let last = cli.objects(&arguments("put", &["--rate", "50"])).await.pop().unwrap();
     assert_eq!((&last["rate"], &last["ops"], &last["errors"]), (&Value::from(50.0), &Value::from(50), &Value::from(0)));
     for wrong in ["0", "-1", "nan", "fast"] {
@@ -44,8 +44,8 @@ async fn a_fixed_rate_runs_the_requested_number_of_operations() {
 
 #[tokio::test]
 async fn each_watcher_sees_each_write_once() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let last = cli.objects(&arguments("watch", &["--writers", "4", "--rate", "50"])).await.pop().unwrap();
     // The run doesn't wait for events that are on their way at its end.
     let seen = last["ops"].as_u64().unwrap();
@@ -54,8 +54,8 @@ async fn each_watcher_sees_each_write_once() {
 
 #[tokio::test]
 async fn more_keys_than_one_call_may_delete_are_deleted() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let last = cli.objects(&["bench", "get", "--keys", "10100", "--duration", "1s"]).await.pop().unwrap();
     assert_eq!(last["errors"], 0, "{last}");
     assert_eq!(cli.objects(&["kv", "list", "--count"]).await[0]["count"], 0);
@@ -65,8 +65,8 @@ async fn more_keys_than_one_call_may_delete_are_deleted() {
 
 #[tokio::test]
 async fn more_sessions_than_connections_are_held_and_looked_at_each_second() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let more = ["--clients", "200", "--connections", "2", "--duration", "2s", "--warmup", "1s"];
     let last = cli.objects(&[&["bench", "hold"], &more[..]].concat()).await.pop().unwrap();
     let looks = last["ops"].as_u64().unwrap();

@@ -47,8 +47,8 @@ async fn pid(lines: &mut Printed) -> i64 {
 
 #[tokio::test]
 async fn signals_end_a_command_that_is_stopped() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let lock: &[&str] = &["lock", "run", "l", "--", "sh", "-c", STOPPED];
     let elect: &[&str] = &["elect", "run", "l", "--value", "v", "--", "sh", "-c", STOPPED];
     for (arguments, asked, code) in [
@@ -70,8 +70,8 @@ async fn signals_end_a_command_that_is_stopped() {
 
 #[tokio::test]
 async fn a_stopped_part_of_a_command_ends_with_it() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let script = format!("sh -c '{}' & wait", STOPPED.replace('\'', "'\\''"));
     let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", &script]);
     let part = pid(&mut lines).await;
@@ -83,8 +83,8 @@ async fn a_stopped_part_of_a_command_ends_with_it() {
 
 #[tokio::test]
 async fn a_stopped_command_ends_when_its_lock_is_lost() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     for ignores in ["", "trap '' TERM; "] {
         let script = format!("{ignores}{STOPPED}");
         let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--grace", "100ms", "--", "sh", "-c", &script]);
@@ -115,8 +115,8 @@ fn in_terminal(cli: &Cli, script: &str) -> tokio::process::Command {
 
 #[tokio::test]
 async fn a_background_job_that_reads_from_the_terminal() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("pid");
     let reading = format!("\"$CLI\" lock run l -- sh -c 'echo $$ >{}; exec cat'", file.display());
@@ -154,8 +154,8 @@ async fn a_background_job_that_reads_from_the_terminal() {
 
 #[tokio::test]
 async fn orphans_of_a_command_leave_no_zombies() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     // Each is the child of a shell that ends at once, and ends after it.
     let script = format!("for each in 1 2 3 4 5; do (sleep 0.1 &); done; {WAITING}");
     let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", &script]);
@@ -173,8 +173,8 @@ async fn orphans_of_a_command_leave_no_zombies() {
 
 #[tokio::test]
 async fn what_was_typed_is_told_to_nobody() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let (_child, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", WAITING, "--password=hunter2"]);
     pid(&mut lines).await;
     let (_other, mut lines) = cli.start(&["elect", "run", "e", "--value", "v", "--", "sh", "-c", WAITING, "hunter2"]);
@@ -189,8 +189,8 @@ async fn what_was_typed_is_told_to_nobody() {
 
 #[tokio::test]
 async fn a_run_within_a_run() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let program = binaries::cli().display().to_string();
     // The inner lock's variables say nothing about the election around it, and the other way round.
     let script = format!(
@@ -215,14 +215,14 @@ async fn a_run_within_a_run() {
 }
 
 /// Starts the only node again.
-async fn revive(world: &TestCluster) {
-    world.start_node(1).await.unwrap();
+async fn revive(cluster: &TestCluster) {
+    cluster.start_node(1).await.unwrap();
 }
 
 #[tokio::test]
 async fn waits_go_on_through_outages_and_candidates_stand_again() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let (mut holder, mut lines) = cli.start(&["lock", "acquire", "l", "--ttl", "3s"]);
     next(&mut lines).await;
     let waiting = cli.command(&["lock", "run", "l", "--ttl", "3s", "--wait", "10m", "--", "echo", "ran"]);
@@ -239,12 +239,12 @@ async fn waits_go_on_through_outages_and_candidates_stand_again() {
     let first = next(&mut led).await.as_u64().unwrap();
     let command = pid(&mut led).await;
 
-    world.node(1).kill().await.unwrap();
+    cluster.node(1).kill().await.unwrap();
     assert_eq!(within("the holder to notice", holder.wait()).await.unwrap().code(), Some(75));
     until("the leader's command to be ended", async || state(command).map_or(Ok(()), Err)).await;
     let late = cli.command(&["--timeout", "100ms", "lock", "run", "m", "--wait", "10m", "--", "echo", "ran"]).output();
     let late = tokio::spawn(late);
-    revive(&world).await;
+    revive(&cluster).await;
 
     for mut waiting in waiting {
         let output = within("the wait to end", async { waiting.wait().await }).await.unwrap();
@@ -262,8 +262,8 @@ async fn waits_go_on_through_outages_and_candidates_stand_again() {
 
 #[tokio::test]
 async fn a_candidate_whose_leadership_is_taken_away_stands_again() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let leading = format!("echo $RINGFENCE_TOKEN; {WAITING}");
     let (candidate, mut led) = cli.start(&["elect", "run", "e", "--value", "v", "--", "sh", "-c", &leading]);
     let first = next(&mut led).await.as_u64().unwrap();
@@ -279,8 +279,8 @@ async fn a_candidate_whose_leadership_is_taken_away_stands_again() {
 
 #[tokio::test]
 async fn a_bounded_candidate_ends_with_its_leadership_if_others_lead() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let (candidate, mut led) =
         cli.start(&["elect", "run", "e", "--value", "v", "--wait", "0s", "--", "sh", "-c", WAITING]);
     pid(&mut led).await;
@@ -310,10 +310,10 @@ async fn an_unbounded_wait_ends_if_no_member_ever_answers() {
 /// The time is over, whatever the cluster did meanwhile.
 #[tokio::test]
 async fn an_outage_counts_as_waiting() {
-    let world = TestCluster::start(3).await;
-    let cli = Cli::of(&world);
-    world.node(1).kill().await.unwrap();
-    world.node(2).kill().await.unwrap();
+    let cluster = TestCluster::start(3).await;
+    let cli = Cli::of(&cluster);
+    cluster.node(1).kill().await.unwrap();
+    cluster.node(2).kill().await.unwrap();
     let arguments = ["--timeout", "200ms", "lock", "run", "l", "--wait", "1s", "--", "true"];
     assert_eq!(cli.fails(69, &arguments).await["error"], "UNAVAILABLE");
 }
@@ -327,7 +327,7 @@ async fn the_local_cluster_remembers_its_programs() {
     fs::write(&cargo, "#!/bin/sh\necho built >>\"${0%/*}/called\"; exit 1\n").unwrap();
     fs::set_permissions(&cargo, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let path = format!("{}:{}", directory.path().display(), std::env::var("PATH").unwrap());
-    let cluster = async |arguments: &[&str], named: bool| {
+    let script = async |arguments: &[&str], named: bool| {
         let mut command = tokio::process::Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/cluster"));
         command.arg("--directory").arg(directory.path().join("place")).args(arguments).env("PATH", &path);
         command.env("CARGO_TARGET_DIR", directory.path().join("target")).env_remove("RINGFENCED");
@@ -336,14 +336,14 @@ async fn the_local_cluster_remembers_its_programs() {
         }
         within("the script to end", command.output()).await.unwrap()
     };
-    let up = cluster(&["up", "--free-ports", "--nodes", "1"], true).await;
+    let up = script(&["up", "--free-ports", "--nodes", "1"], true).await;
     // These commands run as if from another shell, without the first one's environment.
     let mut ended = Vec::new();
     for arguments in [&["kill", "1"][..], &["restart", "1"], &["wipe"]] {
-        ended.push(cluster(arguments, false).await);
+        ended.push(script(arguments, false).await);
     }
     // No process may survive the test, even a failed one.
-    cluster(&["wipe"], true).await;
+    script(&["wipe"], true).await;
     assert!(up.status.success(), "{up:?}");
     assert!(ended.iter().all(|output| output.status.success()), "{ended:?}");
     assert!(!directory.path().join("called").exists(), "nothing is built");

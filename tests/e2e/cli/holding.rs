@@ -17,14 +17,14 @@ fn words(line: &str) -> Vec<&str> {
 
 #[tokio::test]
 async fn a_command_gets_the_tokens_of_its_set_in_the_order_of_the_names() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let job = r#"set -- $RINGFENCE_TOKENS; test $1 = $RINGFENCE_TOKEN || exit 9
         for name in a s b; do "$0" lock validate $name $1 || exit; shift; done"#;
     let program = ringfence_harness::binaries::cli().to_str().unwrap();
     let run = [words("lock run a --and-shared s --and b --ttl 1h -- sh -c"), vec![job, program]].concat();
     assert_eq!(cli.text(&run).await.lines().count(), 3);
-    queue_has(&world, "b", 0, 0).await;
+    queue_has(&cluster, "b", 0, 0).await;
 
     let held = cli.objects(&words("lock try b --and-shared s --detach --ttl 1h")).await;
     assert_eq!((&held[0]["mode"], &held[1]["mode"]), (&"exclusive".into(), &"shared".into()));
@@ -32,18 +32,18 @@ async fn a_command_gets_the_tokens_of_its_set_in_the_order_of_the_names() {
     assert!(refused["message"].as_str().unwrap().starts_with("the lock set `a` + `b` is not free"), "{refused}");
     let twice = cli.fails(2, &words("lock run a --and c --and-shared a -- true")).await;
     assert!(twice["message"].as_str().unwrap().contains("\"a\" twice"), "{twice}");
-    queue_has(&world, "a", 0, 0).await;
+    queue_has(&cluster, "a", 0, 0).await;
 }
 
 #[tokio::test]
 async fn a_job_at_its_limit_is_stopped_and_its_lock_is_free_after_that() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     for command in ["lock run job", "once job"] {
         let line = format!("{command} --ttl 1h --max-hold 100ms -- sleep 600");
         let stopped = cli.fails(75, &words(&line)).await;
         assert!(stopped["message"].as_str().unwrap().contains("--max-hold 100ms"), "{stopped}");
-        queue_has(&world, "job", 0, 0).await;
+        queue_has(&cluster, "job", 0, 0).await;
     }
     assert_eq!(cli.text(&words("once job --max-hold 1h -- echo again")).await, "again\n");
 
@@ -52,7 +52,7 @@ async fn a_job_at_its_limit_is_stopped_and_its_lock_is_free_after_that() {
     cli.fails(75, &[stubborn, vec!["trap '' TERM; sleep 600"]].concat()).await;
 
     cli.fails(75, &words("lock acquire elsewhere --ttl 1h --max-hold 1ms")).await;
-    let owners = world.client().await.locks().owners("elsewhere").await.unwrap();
+    let owners = cluster.client().await.locks().owners("elsewhere").await.unwrap();
     assert_eq!(owners.len(), 1, "work in another process gets the rest of the lease");
 }
 
@@ -71,8 +71,8 @@ async fn a_child_that_outlives_the_command_is_named_as_the_cause_of_an_exceeded_
 
 #[tokio::test]
 async fn a_leader_yields_after_its_command_has_ended_and_leads_again_later() {
-    let world = TestCluster::start(1).await;
-    let (cli, client, place) = (Cli::of(&world), world.client().await, tempfile::tempdir().unwrap());
+    let cluster = TestCluster::start(1).await;
+    let (cli, client, place) = (Cli::of(&cluster), cluster.client().await, tempfile::tempdir().unwrap());
     let job = "trap 'echo stopping >>log; until [ -e end ]; do sleep 0.05; done; exit' TERM
         echo leading >>log; while :; do sleep 0.05; done";
     let run = words("elect run e --value low --priority 1 --yield-after 10ms --ttl 1h --grace 1h -- sh -c");
@@ -89,7 +89,7 @@ async fn a_leader_yields_after_its_command_has_ended_and_leads_again_later() {
     assert_eq!(client.election("e").leader().await.unwrap().leader.unwrap().value, "low");
     fs::write(place.path().join("end"), "").unwrap();
     within("the hand-over", high.wait_for_leadership()).await.unwrap();
-    queue_has(&world, "e", 1, 1).await;
+    queue_has(&cluster, "e", 1, 1).await;
     assert!(cli.text(&words("lock show e")).await.contains("priority 1"));
     drop(high);
     log_is("leading\nstopping\nleading\n").await;
@@ -97,8 +97,8 @@ async fn a_leader_yields_after_its_command_has_ended_and_leads_again_later() {
 
 #[tokio::test]
 async fn a_set_that_loses_one_lock_leaves_the_others_to_the_work() {
-    let world = TestCluster::start(1).await;
-    let (cli, client) = (Cli::of(&world), world.client().await);
+    let cluster = TestCluster::start(1).await;
+    let (cli, client) = (Cli::of(&cluster), cluster.client().await);
     let (mut holder, mut lines) = cli.start(&words("lock acquire a --and b --ttl 1h"));
     next(&mut lines).await;
     client.locks().force_release("b", next(&mut lines).await["token"].as_u64().unwrap()).await.unwrap();
@@ -108,8 +108,8 @@ async fn a_set_that_loses_one_lock_leaves_the_others_to_the_work() {
 
 #[tokio::test]
 async fn the_sql_for_fences_needs_no_cluster() {
-    let world = TestCluster::prepare(ringfence_cluster::Cluster::builder().nodes(1));
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::prepare(ringfence_cluster::Cluster::builder().nodes(1));
+    let cli = Cli::of(&cluster);
     assert_eq!(cli.text(&words("fence sql PostgreSQL")).await, fence::postgres_script());
     assert_eq!(cli.object(&words("fence sql mysql")).await["sql"], fence::mysql_script());
 }

@@ -109,7 +109,7 @@ async fn an_import_reports_what_it_cannot_import() {
     assert_eq!(here.fails(2, &["import", "etcd", "--from", "nowhere"]).await["error"], Value::from("USAGE"));
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let missing = here.fails(69, &["import", "etcd", "--from", &closed]).await;
-    assert!(missing["message"].as_str().is_some_and(|told| told.contains(&closed)), "{missing}");
+    assert!(missing["message"].as_str().is_some_and(|reported| reported.contains(&closed)), "{missing}");
 
     let place = tempfile::tempdir().unwrap();
     let file = |name: &str, password: &str| {
@@ -144,13 +144,13 @@ async fn users_and_roles_move_in_if_asked_without_passwords() {
     there.text(&["user", "add", "web", "--role", "app", "--no-password"]).await;
     let from = old.endpoints().join(",");
     let import = ["import", "etcd", "--from", &from, "--switch"];
-    let told = here.objects(&import).await;
-    assert!(told.iter().any(|event| event["event"] == "left_out"), "{told:?}");
+    let reported = here.objects(&import).await;
+    assert!(reported.iter().any(|event| event["event"] == "left_out"), "{reported:?}");
     assert_eq!(here.objects(&["user", "list"]).await, Vec::<Value>::new());
     // In the second round the users already exist.
     for _ in 0..2 {
-        let told = here.objects(&[&import[..], &["--users"]].concat()).await;
-        assert!(told.iter().any(|event| event["event"] == "users" && event["users"][0] == "web"), "{told:?}");
+        let reported = here.objects(&[&import[..], &["--users"]].concat()).await;
+        assert!(reported.iter().any(|event| event["event"] == "users" && event["users"][0] == "web"), "{reported:?}");
     }
     for list in [["user", "list"], ["role", "list"]] {
         assert_eq!(here.objects(&list).await, there.objects(&list).await);
@@ -236,11 +236,11 @@ async fn an_import_outlives_the_tokens_of_etcd_and_counts_what_is_here() {
     let import = [&["import", "etcd", "--from", &etcd.endpoint][..], &login].concat();
     let switch = [&import[..], &["--switch"]].concat();
     let (mut import, mut lines) = here.start(&import);
-    let mut told = Vec::new();
-    while told.last().is_none_or(|line: &Value| line["event"] != "copied") {
-        told.push(next(&mut lines).await);
+    let mut reported = Vec::new();
+    while reported.last().is_none_or(|line: &Value| line["event"] != "copied") {
+        reported.push(next(&mut lines).await);
     }
-    let copied = &told[told.len() - 1];
+    let copied = &reported[reported.len() - 1];
     assert_eq!((&copied["keys"], &copied["written"], &copied["refused"]), (&2.into(), &2.into(), &1.into()));
     // When this token has ended, so has the one with which the import began.
     let token = log_in(&channel).await;

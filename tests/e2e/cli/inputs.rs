@@ -53,7 +53,7 @@ async fn the_server_reports_its_data_directory_at_startup() {
         }
         command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap()
     };
-    let told = async |data: Option<&str>| {
+    let reported = async |data: Option<&str>| {
         let mut server = start(data);
         let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
         let mut next = async || within("a line", lines.next_line()).await.unwrap().unwrap();
@@ -65,22 +65,22 @@ async fn the_server_reports_its_data_directory_at_startup() {
     // As a Docker env file has it.
     let data = directory.path().join("data");
     let quoted = format!("\"{}\"", data.display());
-    assert_eq!(told(Some(&quoted)).await, format!("its data are in {}", data.display()));
+    assert_eq!(reported(Some(&quoted)).await, format!("its data are in {}", data.display()));
     assert!(data.join("log").is_dir());
-    assert_eq!(told(Some("here")).await, format!("its data are in {}", directory.path().join("here").display()));
-    let temporary = told(None).await;
+    assert_eq!(reported(Some("here")).await, format!("its data are in {}", directory.path().join("here").display()));
+    let temporary = reported(None).await;
     assert!(temporary.starts_with("its data are in /") && temporary.ends_with(", until it stops"), "{temporary}");
     // Data that an earlier version put into a directory with quotes in its name.
     fs::rename(&data, directory.path().join("'odd'")).unwrap();
-    let odd = told(Some("'odd'")).await;
+    let odd = reported(Some("'odd'")).await;
     assert_eq!(odd, format!("its data are in {}/'odd'", directory.path().display()));
     assert!(!directory.path().join("odd").exists());
 }
 
 #[tokio::test]
 async fn transactions_and_values_from_files_and_pipes() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("txn.json");
     let txn = "{\"then\": [{\"put\": {\"key\": \"größe\", \"value\": \"1\"}}]}\r\n";
@@ -118,9 +118,9 @@ async fn transactions_and_values_from_files_and_pipes() {
 
 #[tokio::test]
 async fn a_backup_goes_wherever_bytes_can_go() {
-    let world = TestCluster::start(1).await;
-    world.raw(1).put("k", "v").await.unwrap();
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    cluster.raw(1).put("k", "v").await.unwrap();
+    let cli = Cli::of(&cluster);
     let directory = tempfile::tempdir().unwrap();
     let whole = async |file: &str| cli.object(&["backup", "inspect", path(&directory.path().join(file))]).await;
     for (line, file) in [
@@ -164,8 +164,8 @@ async fn a_backup_goes_wherever_bytes_can_go() {
 
 #[tokio::test]
 async fn deleting_a_prefix_leaves_the_locks_under_it() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     for key in ["app/a", "app/z", "apple", "app/0/deep"] {
         cli.text(&["kv", "put", key, "v"]).await;
     }
@@ -196,19 +196,19 @@ async fn deleting_a_prefix_leaves_the_locks_under_it() {
 
 #[tokio::test]
 async fn endpoints_and_certificates_as_env_files_have_them() {
-    let world = TestCluster::of(ringfence_cluster::Cluster::builder().nodes(1).tls()).await;
-    let own = ringfence_cluster::certs::of_name(&world.certs(), "client");
-    let ca = world.certs().join("ca.pem");
+    let cluster = TestCluster::of(ringfence_cluster::Cluster::builder().nodes(1).tls()).await;
+    let own = ringfence_cluster::certs::of_name(&cluster.certs(), "client");
+    let ca = cluster.certs().join("ca.pem");
     let run = async |endpoints: String, ca: String, rest: &[&str]| {
         let mut command = Cli::plain(&endpoints).command(rest);
         command.env("RINGFENCE_CACERT", ca);
         command.env("RINGFENCE_CERT", format!("'{}'", own.cert.display())).env("RINGFENCE_CERT_KEY", &own.key);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        let _ = child.stdin.take().unwrap().write_all(&fs::read(ca_of(&world)).unwrap()).await;
+        let _ = child.stdin.take().unwrap().write_all(&fs::read(ca_of(&cluster)).unwrap()).await;
         within("the command to end", child.wait_with_output()).await.unwrap()
     };
-    let address = world.node(1).client_address();
+    let address = cluster.node(1).client_address();
     let good = format!("\"{}\"\r", ca.display());
     for (endpoints, ca) in [
         (format!("\"HTTPS://{address}/\"\r"), good.clone()),
@@ -222,6 +222,6 @@ async fn endpoints_and_certificates_as_env_files_have_them() {
     assert!(text(&output.stderr).contains("--cacert or RINGFENCE_CACERT has a quote at one end alone"), "{output:?}");
 }
 
-fn ca_of(world: &TestCluster) -> std::path::PathBuf {
-    world.certs().join("ca.pem")
+fn ca_of(cluster: &TestCluster) -> std::path::PathBuf {
+    cluster.certs().join("ca.pem")
 }

@@ -14,11 +14,11 @@ use tokio::{
 };
 
 /// A lasting cluster in a directory of its own, which ends with this value all the same.
-struct Lasting {
+struct LocalCluster {
     directory: TempDir,
 }
 
-impl Lasting {
+impl LocalCluster {
     fn new() -> Self {
         Self { directory: tempfile::tempdir().unwrap() }
     }
@@ -64,7 +64,7 @@ impl Lasting {
     }
 }
 
-impl Drop for Lasting {
+impl Drop for LocalCluster {
     fn drop(&mut self) {
         let mut wipe = Blocking::new(binaries::tool());
         let _ = wipe.env("RINGFENCED", binaries::server()).arg("--directory").arg(self.place()).arg("wipe").output();
@@ -73,7 +73,7 @@ impl Drop for Lasting {
 
 #[tokio::test]
 async fn it_does_what_its_help_says() {
-    let cluster = Lasting::new();
+    let cluster = LocalCluster::new();
     assert!(cluster.status().await.is_empty());
     cluster.fails(&["kill", "1"], "never started").await;
     cluster.done(&["up", "--free-ports"]).await;
@@ -106,7 +106,7 @@ async fn it_does_what_its_help_says() {
 
 #[tokio::test]
 async fn its_logs_are_shown_and_followed() {
-    let cluster = Lasting::new();
+    let cluster = LocalCluster::new();
     // Free ports need no files, and `scripts/bench` names none on purpose.
     for _ in 0..2 {
         cluster.done(&["--configuration", "nowhere", "up", "--free-ports", "--nodes", "1"]).await;

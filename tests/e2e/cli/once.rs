@@ -26,8 +26,8 @@ struct Fleet {
 }
 
 impl Fleet {
-    fn of(world: &TestCluster) -> Self {
-        Self { cli: Cli::of(world), place: tempfile::tempdir().unwrap() }
+    fn of(cluster: &TestCluster) -> Self {
+        Self { cli: Cli::of(cluster), place: tempfile::tempdir().unwrap() }
     }
 
     fn command(&self, options: &[&str], job: &str) -> tokio::process::Command {
@@ -57,23 +57,23 @@ impl Fleet {
     }
 
     /// Returns the jobs' log lines as verbs with their numbers.
-    fn told(&self) -> Vec<(String, Vec<u64>)> {
-        let told = fs::read_to_string(self.file("told")).unwrap_or_default();
+    fn reported(&self) -> Vec<(String, Vec<u64>)> {
+        let reported = fs::read_to_string(self.file("told")).unwrap_or_default();
         let line = |line: &str| {
             let mut words = line.split(' ');
             (words.next().unwrap().to_owned(), words.map(|word| word.parse().unwrap()).collect())
         };
-        told.lines().map(line).collect()
+        reported.lines().map(line).collect()
     }
 
     /// Waits until `count` jobs have begun. Returns the token and process id of the last one.
     async fn begun(&self, count: usize) -> (u64, u64) {
         until("a job to begin", async || {
-            let told = self.told();
-            let begun: Vec<_> = told.iter().filter(|(verb, _)| verb == "begun").collect();
+            let reported = self.reported();
+            let begun: Vec<_> = reported.iter().filter(|(verb, _)| verb == "begun").collect();
             match begun.last() {
                 Some((_, numbers)) if begun.len() == count => Ok((numbers[0], numbers[1])),
-                _ => Err(told.clone()),
+                _ => Err(reported.clone()),
             }
         })
         .await
@@ -81,7 +81,7 @@ impl Fleet {
 
     /// The tokens under which the job has succeeded.
     fn succeeded(&self) -> Vec<u64> {
-        self.told().into_iter().filter(|(verb, _)| verb == "done").map(|(_, numbers)| numbers[0]).collect()
+        self.reported().into_iter().filter(|(verb, _)| verb == "done").map(|(_, numbers)| numbers[0]).collect()
     }
 }
 
@@ -96,8 +96,8 @@ async fn ended(call: Child) -> (Option<i32>, String) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_job_succeeds_once_over_killed_machines_and_killed_leaders() {
-    let world = TestCluster::start(3).await;
-    let fleet = Fleet::of(&world);
+    let cluster = TestCluster::start(3).await;
+    let fleet = Fleet::of(&cluster);
     let mut doomed = fleet.call(&["--ttl", "3s"]);
     let (first, _) = fleet.begun(1).await;
     // The other callers wait for the first, with a TTL that outlasts any number of elections.
@@ -107,14 +107,14 @@ async fn a_job_succeeds_once_over_killed_machines_and_killed_leaders() {
         if queue["waiting"] == 4 { Ok(()) } else { Err(queue) }
     })
     .await;
-    let leader = world.leader().await;
-    world.node(leader).kill().await.unwrap();
+    let leader = cluster.leader().await;
+    cluster.node(leader).kill().await.unwrap();
     doomed.kill().await.unwrap();
     let (second, _) = fleet.begun(2).await;
     assert!(second > first);
     // The leader changes again before the running job ends.
-    world.revive(leader).await;
-    world.node(world.leader().await).kill().await.unwrap();
+    cluster.revive(leader).await;
+    cluster.node(cluster.leader().await).kill().await.unwrap();
     fleet.let_end();
     let mut ran = 0;
     for call in others {
@@ -132,8 +132,8 @@ async fn a_job_succeeds_once_over_killed_machines_and_killed_leaders() {
 
 #[tokio::test]
 async fn a_suspended_machine_leaves_the_job_to_others() {
-    let world = TestCluster::start(1).await;
-    let fleet = Fleet::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let fleet = Fleet::of(&cluster);
     let suspended = fleet.call(&["--ttl", "3s"]);
     let (first, job) = fleet.begun(1).await;
     let machine = pid(suspended.id().unwrap().into());
@@ -153,8 +153,8 @@ async fn a_suspended_machine_leaves_the_job_to_others() {
 
 #[tokio::test]
 async fn a_failed_run_is_left_to_the_next_caller() {
-    let world = TestCluster::start(1).await;
-    let fleet = Fleet::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let fleet = Fleet::of(&cluster);
     assert_eq!(fleet.run(&[], "exit 3").await, (Some(3), String::new()));
     assert_eq!(fleet.run(&[], "kill -9 $$").await.0, Some(137));
     assert_eq!(fleet.run(&[], "exec /no/such/program").await.0, Some(127));
@@ -167,11 +167,11 @@ async fn a_failed_run_is_left_to_the_next_caller() {
     assert_eq!(fleet.cli.object(&["lock", "show", "nightly/1"]).await["owners"][0]["token"], json!(token));
     fleet.let_end();
     assert_eq!(ended(running).await.0, Some(0));
-    let told = fleet.cli.command(&["once", "nightly/1", "--", "echo", "again"]).output().await.unwrap();
-    assert!(told.status.success() && told.stdout.is_empty(), "{told:?}");
-    assert!(text(&told.stderr).contains("has succeeded before, at 20"), "{told:?}");
-    let told = fleet.cli.command(&["once", "nightly/1", "--quiet", "--", "echo", "again"]).output().await.unwrap();
-    assert!(told.status.success() && told.stdout.is_empty() && told.stderr.is_empty(), "{told:?}");
+    let reported = fleet.cli.command(&["once", "nightly/1", "--", "echo", "again"]).output().await.unwrap();
+    assert!(reported.status.success() && reported.stdout.is_empty(), "{reported:?}");
+    assert!(text(&reported.stderr).contains("has succeeded before, at 20"), "{reported:?}");
+    let reported = fleet.cli.command(&["once", "nightly/1", "--quiet", "--", "echo", "again"]).output().await.unwrap();
+    assert!(reported.status.success() && reported.stdout.is_empty() && reported.stderr.is_empty(), "{reported:?}");
 
     // Another name is another run, and one whose mark is deleted may be repeated.
     assert_eq!(fleet.cli.text(&["once", "nightly/2", "--", "echo", "first"]).await, "first\n");
@@ -181,11 +181,11 @@ async fn a_failed_run_is_left_to_the_next_caller() {
 
 #[tokio::test]
 async fn a_full_state_refuses_a_run_and_repeats_none() {
-    let world = TestCluster::of(Cluster::builder().nodes(1).setting("state_bytes_max", 4 << 20)).await;
-    let fleet = Fleet::of(&world);
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("state_bytes_max", 4 << 20)).await;
+    let fleet = Fleet::of(&cluster);
     let running = fleet.call(&["--ttl", "1m"]);
     fleet.begun(1).await;
-    let mut node = world.raw(1);
+    let mut node = cluster.raw(1);
     for size in [100_000, 1000, 1] {
         let mut number = 0;
         while node.put(&format!("{size}/{number}"), &"v".repeat(size)).await.is_ok() {
@@ -203,17 +203,17 @@ async fn a_full_state_refuses_a_run_and_repeats_none() {
 
 #[tokio::test]
 async fn a_success_that_the_cluster_did_not_record_is_reported() {
-    let world = TestCluster::start(1).await;
-    let fleet = Fleet::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let fleet = Fleet::of(&cluster);
     let cut_off = fleet.call(&["--ttl", "3s"]);
     fleet.begun(1).await;
-    world.node(1).kill().await.unwrap();
+    cluster.node(1).kill().await.unwrap();
     fleet.let_end();
     let (code, said) = ended(cut_off).await;
     // On a slow machine the lock is lost before the job has ended.
-    let told = [(Some(76), "UNKNOWN"), (Some(75), "LOCK_LOST")];
-    assert!(told.iter().any(|(expected, word)| code == *expected && said.contains(word)), "{code:?} {said}");
+    let reported = [(Some(76), "UNKNOWN"), (Some(75), "LOCK_LOST")];
+    assert!(reported.iter().any(|(expected, word)| code == *expected && said.contains(word)), "{code:?} {said}");
     assert!(said.contains("the next caller runs it again"), "{said}");
-    world.revive(1).await;
+    cluster.revive(1).await;
     assert_eq!(fleet.run(&[], "echo again").await, (Some(0), "again\n".to_owned()));
 }

@@ -12,8 +12,8 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 
 #[tokio::test]
 async fn keys_and_transactions() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     assert_eq!(cli.object(&["kv", "put", "a/1", "one"]).await["revision"], 2);
     cli.text(&["kv", "put", "a/2", "two"]).await;
     assert_eq!(cli.text(&["kv", "get", "a/1", "--raw"]).await, "one");
@@ -35,13 +35,13 @@ async fn keys_and_transactions() {
 
 #[tokio::test]
 async fn watching() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     cli.text(&["kv", "put", "w/a", "1"]).await;
     cli.text(&["kv", "put", "w/a", "2"]).await;
     let past = cli.objects(&["watch", "w/", "--from", "1", "--count", "2"]).await;
-    let told: Vec<_> = past.iter().map(|event| (event["event"].clone(), event["value"].clone())).collect();
-    assert_eq!(told, [(json!("put"), json!("1")), (json!("put"), json!("2"))]);
+    let reported: Vec<_> = past.iter().map(|event| (event["event"].clone(), event["value"].clone())).collect();
+    assert_eq!(reported, [(json!("put"), json!("1")), (json!("put"), json!("2"))]);
 
     let (mut child, mut lines) = cli.start(&["watch", "w/", "--snapshot", "--count", "1"]);
     assert_eq!(next(&mut lines).await["event"], "snapshot_start");
@@ -59,8 +59,8 @@ async fn watching() {
 
 #[tokio::test]
 async fn a_command_runs_while_the_lock_is_held() {
-    let world = TestCluster::start(3).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(3).await;
+    let cli = Cli::of(&cluster);
     let run = |rest: &[&'static str]| [&["lock", "run", "l", "--"], rest].concat();
     let script = "test $RINGFENCE_LOCK = l && echo $RINGFENCE_TOKEN";
     let first: u64 = cli.text(&run(&["sh", "-c", script])).await.trim().parse().unwrap();
@@ -94,17 +94,17 @@ async fn a_command_runs_while_the_lock_is_held() {
 
 #[tokio::test]
 async fn a_command_whose_lock_is_lost_is_stopped() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     // The command ignores TERM, so only KILL ends it.
     let script = "trap '' TERM; echo '{\"token\":'$RINGFENCE_TOKEN',\"pid\":'$$'}'; while :; do sleep 1; done";
     let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--grace", "100ms", "--", "sh", "-c", script]);
-    let told = next(&mut lines).await;
-    let token = told["token"].to_string();
-    assert_eq!(cli.object(&["lock", "release", "l", "--token", &token, "--force"]).await["token"], told["token"]);
+    let reported = next(&mut lines).await;
+    let token = reported["token"].to_string();
+    assert_eq!(cli.object(&["lock", "release", "l", "--token", &token, "--force"]).await["token"], reported["token"]);
     let status = within("the command to be stopped", child.wait()).await.unwrap();
     assert_eq!(status.code(), Some(75));
-    let process = format!("/proc/{}", told["pid"]);
+    let process = format!("/proc/{}", reported["pid"]);
     assert!(!std::path::Path::new(&process).exists(), "the command is gone");
     // A late write under the lost token is refused.
     let late = cli.run(&["kv", "put", "k", "late", "--holds", &format!("l={token}")]).await;
@@ -113,8 +113,8 @@ async fn a_command_whose_lock_is_lost_is_stopped() {
 
 #[tokio::test]
 async fn elections() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     assert_eq!(cli.run(&["elect", "leader", "e"]).await.status.code(), Some(3));
     let (mut observer, mut seen) = cli.start(&["elect", "observe", "e", "--count", "4"]);
     assert_eq!(next(&mut seen).await["leader"], Value::Null);
@@ -145,8 +145,8 @@ async fn elections() {
 
 #[tokio::test]
 async fn the_cluster() {
-    let world = TestCluster::start(3).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(3).await;
+    let cli = Cli::of(&cluster);
     let status = cli.object(&["cluster", "status"]).await;
     let leader = status["leader"].as_u64().unwrap();
     let ids: BTreeSet<u64> =
@@ -167,7 +167,7 @@ async fn the_cluster() {
     })
     .await;
 
-    world.node(heir).kill().await.unwrap();
+    cluster.node(heir).kill().await.unwrap();
     until("the others to elect", async || {
         let status = cli.object(&["cluster", "status"]).await;
         match status["leader"].as_u64() {
@@ -182,27 +182,27 @@ async fn the_cluster() {
     assert!(unreachable["error"].as_str().is_some_and(|words| !words.is_empty()));
 
     // No member is running.
-    world.kill_all().await.unwrap();
+    cluster.kill_all().await.unwrap();
     let reason = cli.fails(69, &["--timeout", "500ms", "cluster", "status"]).await;
     assert_eq!(reason["exit_code"], 69, "{reason}");
 }
 
 #[tokio::test]
 async fn a_program_without_a_login_learns_how_to_get_one() {
-    let world = TestCluster::start(1).await;
+    let cluster = TestCluster::start(1).await;
     let (home, place) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let password = place.path().join("password");
     std::fs::write(&password, "wonderland\n").unwrap();
     let password = password.to_str().unwrap();
-    let cli = Cli::of(&world).at_home(home.path());
+    let cli = Cli::of(&cluster).at_home(home.path());
     cli.text(&["access", "on", "--admin", "alice", "--password-file", password]).await;
-    let told = cli.text(&["login", "alice", "--password-file", password]).await;
-    assert!(told.starts_with("logged in as alice, until 20"), "{told}");
+    let reported = cli.text(&["login", "alice", "--password-file", password]).await;
+    assert!(reported.starts_with("logged in as alice, until 20"), "{reported}");
     let me = cli.object(&["whoami"]).await;
     assert!(me["until_wall_ms"].as_u64().is_some(), "{me}");
 
     // The same member by another name, and no login at all.
-    let address = world.node(1).client_address();
+    let address = cluster.node(1).client_address();
     let local = address.replace("127.0.0.1", "LocalHost");
     Cli::plain(&local).at_home(home.path()).text(&["lock", "run", "l", "--", "true"]).await;
     let nobody = Cli::plain(address).at_home(place.path()).fails(1, &["lock", "run", "l", "--", "true"]).await;

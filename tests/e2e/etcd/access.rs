@@ -32,9 +32,9 @@ async fn login(auth: &mut AuthClient<Channel>, name: &str) -> String {
 
 #[tokio::test]
 async fn rules_are_enforced_as_those_of_etcd() {
-    let world = TestCluster::start(1).await;
-    world.level().await;
-    let endpoint = world.endpoints().remove(0);
+    let cluster = TestCluster::start(1).await;
+    cluster.level().await;
+    let endpoint = cluster.endpoints().remove(0);
     let mut auth = AuthClient::connect(endpoint.clone()).await.unwrap();
     let mut kv = KvClient::connect(endpoint).await.unwrap();
     let enable = AuthEnableRequest {};
@@ -51,7 +51,7 @@ async fn rules_are_enforced_as_those_of_etcd() {
     let create = WatchCreateRequest { key: "app/a".into(), ..Default::default() };
     asked.send(WatchRequest { request_union: Some(watch_request::RequestUnion::CreateRequest(create)) }).unwrap();
     let requests = tokio_stream::wrappers::UnboundedReceiverStream::new(requests);
-    let mut watched = WatchClient::connect(world.endpoints().remove(0)).await.unwrap();
+    let mut watched = WatchClient::connect(cluster.endpoints().remove(0)).await.unwrap();
     let mut watched = watched.watch(requests).await.unwrap().into_inner();
     assert!(watched.message().await.unwrap().unwrap().created);
     // Nobody has a token yet: whoever enforces the rules is root from then on.

@@ -24,9 +24,9 @@ struct Calls {
 }
 
 impl Calls {
-    async fn of(world: &TestCluster) -> Self {
-        world.level().await;
-        let endpoint = world.endpoints().remove(0);
+    async fn of(cluster: &TestCluster) -> Self {
+        cluster.level().await;
+        let endpoint = cluster.endpoints().remove(0);
         let kv = KvClient::connect(endpoint.clone()).await.unwrap();
         Self { kv, lease: LeaseClient::connect(endpoint).await.unwrap() }
     }
@@ -95,8 +95,8 @@ fn compare(key: &str, result: CompareResult, target: CompareTarget, operand: Tar
 
 #[tokio::test]
 async fn keys_have_the_revisions_and_versions_of_etcd() {
-    let world = TestCluster::start(1).await;
-    let mut calls = Calls::of(&world).await;
+    let cluster = TestCluster::start(1).await;
+    let mut calls = Calls::of(&cluster).await;
     let first = calls.put("a", "1").await;
     assert_eq!(first, 2, "a new cluster is at revision 1");
     assert_eq!(calls.put("a", "1").await, first + 1, "an equal value makes a revision");
@@ -127,8 +127,8 @@ async fn keys_have_the_revisions_and_versions_of_etcd() {
 
 #[tokio::test]
 async fn an_empty_cluster_has_a_size() {
-    let world = TestCluster::start(1).await;
-    let mut maintenance = MaintenanceClient::connect(world.endpoints().remove(0)).await.unwrap();
+    let cluster = TestCluster::start(1).await;
+    let mut maintenance = MaintenanceClient::connect(cluster.endpoints().remove(0)).await.unwrap();
     let status = maintenance.status(StatusRequest {}).await.unwrap().into_inner();
     // etcdctl divides one by the other.
     assert!(0 < status.db_size_in_use && status.db_size_in_use <= status.db_size, "{status:?}");
@@ -136,8 +136,8 @@ async fn an_empty_cluster_has_a_size() {
 
 #[tokio::test]
 async fn a_range_is_never_truncated_silently() {
-    let world = TestCluster::start(1).await;
-    let mut calls = Calls::of(&world).await;
+    let cluster = TestCluster::start(1).await;
+    let mut calls = Calls::of(&cluster).await;
     let value = "v".repeat(1 << 20);
     for key in ["a", "b", "c", "d", "e"] {
         calls.put(key, &value).await;
@@ -157,8 +157,8 @@ async fn a_range_is_never_truncated_silently() {
 
 #[tokio::test]
 async fn a_transaction_is_one_revision() {
-    let world = TestCluster::start(1).await;
-    let mut calls = Calls::of(&world).await;
+    let cluster = TestCluster::start(1).await;
+    let mut calls = Calls::of(&cluster).await;
     let before = calls.put("t", "b").await;
     let nested = TxnRequest {
         compare: vec![compare("n", CompareResult::Equal, CompareTarget::Version, TargetUnion::Version(1))],
@@ -191,8 +191,8 @@ async fn a_transaction_is_one_revision() {
 
 #[tokio::test]
 async fn refusals_have_the_codes_and_texts_of_etcd() {
-    let world = TestCluster::start(1).await;
-    let mut calls = Calls::of(&world).await;
+    let cluster = TestCluster::start(1).await;
+    let mut calls = Calls::of(&cluster).await;
     let newest = calls.put("a", "1").await;
     let given = PutRequest { ignore_value: true, ..put("a", "2") };
     let leased = PutRequest { ignore_lease: true, lease: 5, ..put("a", "") };
@@ -221,8 +221,8 @@ async fn refusals_have_the_codes_and_texts_of_etcd() {
 
 #[tokio::test]
 async fn leases_live_as_those_of_etcd() {
-    let world = TestCluster::start(1).await;
-    let mut calls = Calls::of(&world).await;
+    let cluster = TestCluster::start(1).await;
+    let mut calls = Calls::of(&cluster).await;
     assert_eq!(calls.grant(0, 0).await.unwrap().ttl, 2, "the shortest");
     assert_eq!(refused(calls.grant(9_000_000_001, 0).await), (Code::OutOfRange, "too large lease TTL".to_owned()));
     assert_eq!(calls.grant(60, 7).await.unwrap().id, 7);
@@ -251,8 +251,8 @@ async fn leases_live_as_those_of_etcd() {
 
 #[tokio::test]
 async fn a_numbered_write_is_done_once() {
-    let world = TestCluster::start(1).await;
-    let mut calls = Calls::of(&world).await;
+    let cluster = TestCluster::start(1).await;
+    let mut calls = Calls::of(&cluster).await;
     calls.grant(60, 7).await.unwrap();
     let numbered = |metadata: &[(&'static str, &'static str)]| {
         let mut request = tonic::Request::new(put("a", "1"));

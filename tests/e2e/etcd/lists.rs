@@ -17,8 +17,8 @@ use tonic::transport::Channel;
 const KEYS: usize = 32;
 const VALUE_BYTES: usize = 1 << 20;
 
-fn client(world: &TestCluster) -> KvClient<Channel> {
-    KvClient::new(world.raw(1).channel).max_decoding_message_size(usize::MAX)
+fn client(cluster: &TestCluster) -> KvClient<Channel> {
+    KvClient::new(cluster.raw(1).channel).max_decoding_message_size(usize::MAX)
 }
 
 fn all() -> RangeRequest {
@@ -30,23 +30,23 @@ async fn put(client: &mut KvClient<Channel>, key: &str, value: Vec<u8>) {
     client.put(put).await.unwrap();
 }
 
-async fn fill(world: &TestCluster) {
-    world.level().await;
+async fn fill(cluster: &TestCluster) {
+    cluster.level().await;
     for key in 0..KEYS {
-        put(&mut client(world), &format!("k/{key:02}"), vec![b'v'; VALUE_BYTES]).await;
+        put(&mut client(cluster), &format!("k/{key:02}"), vec![b'v'; VALUE_BYTES]).await;
     }
 }
 
 #[tokio::test]
 async fn all_concurrent_lists_are_answered() {
-    let world = TestCluster::start(1).await;
-    fill(&world).await;
+    let cluster = TestCluster::start(1).await;
+    fill(&cluster).await;
     let lists =
-        join_all((0..6).map(async |_| client(&world).range(all()).await.map(|answer| answer.into_inner().kvs.len())));
+        join_all((0..6).map(async |_| client(&cluster).range(all()).await.map(|answer| answer.into_inner().kvs.len())));
     for keys in within("all lists", lists).await {
         assert_eq!(keys.unwrap(), KEYS);
     }
-    let mut node = world.raw(1);
+    let mut node = cluster.raw(1);
     node.put("k", "v").await.unwrap();
     let pages = join_all((0..3 * KEYS).map(|_| {
         let mut node = node.clone();
@@ -60,9 +60,9 @@ async fn all_concurrent_lists_are_answered() {
 
 #[tokio::test]
 async fn a_list_in_parts_shows_one_revision() {
-    let world = TestCluster::start(1).await;
-    fill(&world).await;
-    let mut client = client(&world);
+    let cluster = TestCluster::start(1).await;
+    fill(&cluster).await;
+    let mut client = client(&cluster);
     let mut parts = client.range_stream(all()).await.unwrap().into_inner();
     let first = parts.message().await.unwrap().unwrap().range_response.unwrap();
     assert!(first.header.is_none() && first.kvs.len() < KEYS, "the last part has the header");
@@ -82,9 +82,9 @@ async fn a_list_in_parts_shows_one_revision() {
 
 #[tokio::test]
 async fn keys_with_equal_values_stand_in_their_own_order() {
-    let world = TestCluster::start(1).await;
-    world.level().await;
-    let mut client = client(&world);
+    let cluster = TestCluster::start(1).await;
+    cluster.level().await;
+    let mut client = client(&cluster);
     for (key, value) in [("a", "1"), ("b", "1"), ("c", "2"), ("d", "1")] {
         put(&mut client, key, value.into()).await;
     }

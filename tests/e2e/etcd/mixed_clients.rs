@@ -27,29 +27,29 @@ const TURNS: u64 = 12;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_of_both_apis_share_a_lock_and_an_election_while_leaders_are_killed() {
-    let world = TestCluster::start(3).await;
-    let mut load = Load::start(&world, 1).await;
-    let endpoints = world.endpoints();
+    let cluster = TestCluster::start(3).await;
+    let mut load = Load::start(&cluster, 1).await;
+    let endpoints = cluster.endpoints();
     for (way, name) in [(Way::Lock, LOCK), (Way::Transactions, LOCK), (Way::Campaign, ELECTION)] {
         let etcd = Etcd::new(&endpoints);
         load.add(|id, shared| work(id, etcd, way, name, shared));
     }
-    let client = world.client().await;
+    let client = cluster.client().await;
     load.add(|id, shared| lead(id, client, shared));
-    let (leader, (stop, stopped)) = (world.leader().await, oneshot::channel());
+    let (leader, (stop, stopped)) = (cluster.leader().await, oneshot::channel());
     // The watch starts at the member that is killed first.
-    let leader = world.ids().iter().position(|id| *id == leader).unwrap();
+    let leader = cluster.ids().iter().position(|id| *id == leader).unwrap();
     let watch = tokio::spawn(watch(Etcd::new(&[&endpoints[leader..], &endpoints[..leader]].concat()), stopped));
 
     load.progress(TURNS).await;
     for _ in 0..2 {
-        let leader = world.leader().await;
-        world.node(leader).kill().await.unwrap();
+        let leader = cluster.leader().await;
+        cluster.node(leader).kill().await.unwrap();
         load.progress(TURNS).await;
-        world.revive(leader).await;
+        cluster.revive(leader).await;
         load.progress(TURNS).await;
     }
-    load.check(&world).await;
+    load.check(&cluster).await;
     // This is the last write.
     let last = Etcd::new(&endpoints).put("last", "").await.unwrap();
     stop.send(last).unwrap();

@@ -20,8 +20,8 @@ use serde_json::Value;
 use tonic::{Request, transport::Channel};
 
 /// Saves what `etcdctl snapshot save` gets.
-async fn save(world: &TestCluster, file: &Path) {
-    let mut maintenance = MaintenanceClient::connect(world.endpoints().remove(0)).await.unwrap();
+async fn save(cluster: &TestCluster, file: &Path) {
+    let mut maintenance = MaintenanceClient::connect(cluster.endpoints().remove(0)).await.unwrap();
     let mut parts = maintenance.snapshot(SnapshotRequest {}).await.unwrap().into_inner();
     let mut file = File::create(file).unwrap();
     while let Some(part) = parts.message().await.unwrap() {
@@ -51,8 +51,8 @@ async fn leases(channel: &Channel) -> Vec<(i64, i64, Vec<bytes::Bytes>)> {
 
 /// A cluster with keys, sessions, locks of both APIs, and users.
 async fn used() -> TestCluster {
-    let world = TestCluster::start(1).await;
-    let (cli, mut node) = (Cli::of(&world), world.raw(1));
+    let cluster = TestCluster::start(1).await;
+    let (cli, mut node) = (Cli::of(&cluster), cluster.raw(1));
     for number in 0..200 {
         node.put(&format!("many/{}", number % 70), &"v".repeat(number * 40)).await.unwrap();
     }
@@ -63,20 +63,20 @@ async fn used() -> TestCluster {
     }
     cli.text(&["role", "put", "app", "--read", "many/*"]).await;
     cli.text(&["user", "add", "web", "--role", "app", "--no-password"]).await;
-    world
+    cluster
 }
 
 #[tokio::test]
 async fn etcd_starts_from_our_snapshot_with_all_data_that_it_supports() {
     let Some(etcd) = Programs::find() else { return };
-    let world = used().await;
+    let cluster = used().await;
     let place = tempfile::tempdir().unwrap();
     let (file, data) = (place.path().join("snapshot.db"), place.path().join("data"));
-    let saved = etcd.client(&["--endpoints", &world.endpoints()[0], "snapshot", "save", file.to_str().unwrap()]);
+    let saved = etcd.client(&["--endpoints", &cluster.endpoints()[0], "snapshot", "save", file.to_str().unwrap()]);
     assert!(saved.status.success(), "{saved:?}");
     etcd.restore(&file, &data);
     let etcd = etcd.start(&data, &[]).await;
-    let (there, here) = (etcd.connect().await, Channel::from_shared(world.endpoints().remove(0)).unwrap());
+    let (there, here) = (etcd.connect().await, Channel::from_shared(cluster.endpoints().remove(0)).unwrap());
     let here = here.connect().await.unwrap();
     assert_eq!(keys(&there).await, keys(&here).await);
     assert_eq!(leases(&there).await, leases(&here).await);
@@ -94,13 +94,13 @@ async fn etcd_starts_from_our_snapshot_with_all_data_that_it_supports() {
 #[tokio::test]
 async fn an_etcd_lets_nobody_in_by_an_old_password() {
     let Some(etcd) = Programs::find() else { return };
-    let world = TestCluster::start(1).await;
+    let cluster = TestCluster::start(1).await;
     let place = tempfile::tempdir().unwrap();
     let (file, data, password) = (place.path().join("db"), place.path().join("data"), place.path().join("password"));
     fs::write(&password, "secret").unwrap();
-    let cli = Cli::of(&world).at_home(place.path());
+    let cli = Cli::of(&cluster).at_home(place.path());
     cli.text(&["access", "on", "--admin", "alice", "--password-file", password.to_str().unwrap()]).await;
-    let login = ["--user", "alice:secret", "--endpoints", &world.endpoints()[0]];
+    let login = ["--user", "alice:secret", "--endpoints", &cluster.endpoints()[0]];
     let saved = etcd.client(&[&login[..], &["snapshot", "save", file.to_str().unwrap()]].concat());
     assert!(saved.status.success(), "{saved:?}");
     etcd.restore(&file, &data);
@@ -118,14 +118,14 @@ async fn an_etcd_lets_nobody_in_by_an_old_password() {
 
 #[tokio::test]
 async fn a_new_cluster_loses_nothing() {
-    let world = used().await;
+    let cluster = used().await;
     let place = tempfile::tempdir().unwrap();
     let file = place.path().join("snapshot.db");
-    save(&world, &file).await;
+    save(&cluster, &file).await;
     let file = file.to_str().unwrap();
-    let before = Cli::of(&world);
-    let told = before.object(&["backup", "inspect", file]).await;
-    assert_eq!((&told["cluster"], &told["claims"], &told["keys"]), (&"test".into(), &2.into(), &71.into()));
+    let before = Cli::of(&cluster);
+    let reported = before.object(&["backup", "inspect", file]).await;
+    assert_eq!((&reported["cluster"], &reported["claims"], &reported["keys"]), (&"test".into(), &2.into(), &71.into()));
 
     let new = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
     let config = new.node(1).config().display().to_string();
@@ -143,9 +143,10 @@ async fn a_new_cluster_loses_nothing() {
     for list in [["user", "list"], ["role", "list"], ["session", "list"]] {
         assert_eq!(after.objects(&list).await.len(), before.objects(&list).await.len(), "{list:?}");
     }
-    let channel =
-        async |world: &TestCluster| Channel::from_shared(world.endpoints().remove(0)).unwrap().connect().await.unwrap();
-    assert_eq!(keys(&channel(&new).await).await, keys(&channel(&world).await).await);
+    let channel = async |cluster: &TestCluster| {
+        Channel::from_shared(cluster.endpoints().remove(0)).unwrap().connect().await.unwrap()
+    };
+    assert_eq!(keys(&channel(&new).await).await, keys(&channel(&cluster).await).await);
 }
 
 #[tokio::test]

@@ -22,7 +22,7 @@ use tonic::{Streaming, transport::Channel};
 
 /// One node, and one stream of watches.
 struct Stream {
-    world: TestCluster,
+    cluster: TestCluster,
     kv: KvClient<Channel>,
     requests: mpsc::UnboundedSender<WatchRequest>,
     responses: Streaming<WatchResponse>,
@@ -32,13 +32,13 @@ struct Stream {
 
 impl Stream {
     async fn open() -> Self {
-        let world = TestCluster::start(1).await;
-        let channel = world.raw(1).channel;
+        let cluster = TestCluster::start(1).await;
+        let channel = cluster.raw(1).channel;
         let (requests, receiver) = mpsc::unbounded_channel();
         let mut client = WatchClient::new(channel.clone());
         let opened = client.watch(UnboundedReceiverStream::new(receiver));
         let responses = within("a stream", opened).await.unwrap().into_inner();
-        Self { world, kv: KvClient::new(channel), requests, responses, early: VecDeque::new() }
+        Self { cluster, kv: KvClient::new(channel), requests, responses, early: VecDeque::new() }
     }
 
     fn ask(&self, request: RequestUnion) {
@@ -86,7 +86,7 @@ fn all(start_revision: i64) -> WatchCreateRequest {
 }
 
 /// Type and key of each event, and the value before.
-fn told(response: &WatchResponse) -> Vec<(EventType, String, Option<usize>)> {
+fn reported(response: &WatchResponse) -> Vec<(EventType, String, Option<usize>)> {
     let events = response.events.iter().map(|event| {
         let before = event.prev_kv.as_ref().map(|prev| prev.value.len());
         (event.r#type(), text(&event.kv.as_ref().unwrap().key), before)
@@ -116,7 +116,7 @@ async fn watches_have_ids_and_are_refused_and_cancelled_with_reasons() {
     }
     let canceled = stream.next().await;
     assert_eq!((canceled.watch_id, canceled.canceled, canceled.created), (2, true, false));
-    drop(stream.world);
+    drop(stream.cluster);
 }
 
 #[tokio::test]
@@ -127,7 +127,7 @@ async fn events_carry_previous_values_and_progress_follows_all_events() {
     let filters = vec![FilterType::Noput.into()];
     stream.create(WatchCreateRequest { filters, ..all(first) }).await;
     stream.create(all(first + 2)).await;
-    assert_eq!(told(&stream.next().await), [(EventType::Put, "w/a".into(), None)]);
+    assert_eq!(reported(&stream.next().await), [(EventType::Put, "w/a".into(), None)]);
     stream.ask(RequestUnion::ProgressRequest(WatchProgressRequest {}));
     // One of them begins in the future, and nothing can be said of all before.
     let delete = DeleteRangeRequest { key: bytes("w/a"), ..DeleteRangeRequest::default() };
@@ -140,12 +140,14 @@ async fn events_carry_previous_values_and_progress_follows_all_events() {
             break response;
         }
         assert_eq!(response.header.unwrap().revision, first + 1, "all up to there was told");
-        seen.extend(told(&response).into_iter().map(|(kind, key, before)| (response.watch_id, (kind, key), before)));
+        seen.extend(
+            reported(&response).into_iter().map(|(kind, key, before)| (response.watch_id, (kind, key), before)),
+        );
     };
     seen.sort_by_key(|(id, ..)| *id);
     assert_eq!(seen, [(0, deletion.clone(), Some(3)), (1, deletion, None)]);
     assert_eq!((progress.watch_id, progress.header.unwrap().revision), (-1, first + 1));
-    drop(stream.world);
+    drop(stream.cluster);
 }
 
 #[tokio::test]
@@ -164,12 +166,12 @@ async fn a_watch_from_the_compacted_revision_gets_all_its_events() {
 
     stream.create(all(compacted)).await;
     let (put, gone) = ((EventType::Put, "w/new".to_owned(), None), (EventType::Delete, "w/gone".to_owned(), None));
-    assert_eq!(told(&stream.next().await), [put.clone(), gone]);
-    assert_eq!(told(&stream.next().await), [put]);
+    assert_eq!(reported(&stream.next().await), [put.clone(), gone]);
+    assert_eq!(reported(&stream.next().await), [put]);
     stream.create(all(first)).await;
     let canceled = stream.next().await;
     assert_eq!((canceled.watch_id, canceled.canceled, canceled.compact_revision), (1, true, compacted));
-    drop(stream.world);
+    drop(stream.cluster);
 }
 
 #[tokio::test]
@@ -182,7 +184,7 @@ async fn a_large_revision_comes_whole_unless_fragments_are_wanted() {
     let deleted = stream.kv.delete_range(delete).await.unwrap().into_inner().header.unwrap().revision;
     stream.responses = {
         // As etcd's own clients, which take any size.
-        let channel = stream.world.raw(1).channel;
+        let channel = stream.cluster.raw(1).channel;
         let (requests, receiver) = mpsc::unbounded_channel();
         stream.requests = requests;
         let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
@@ -195,7 +197,7 @@ async fn a_large_revision_comes_whole_unless_fragments_are_wanted() {
         loop {
             let response = stream.next().await;
             messages += 1;
-            events.extend(told(&response));
+            events.extend(reported(&response));
             if !response.fragment {
                 break;
             }
@@ -208,10 +210,10 @@ async fn a_large_revision_comes_whole_unless_fragments_are_wanted() {
 
 #[tokio::test]
 async fn a_client_that_needs_a_leader_is_told_when_there_is_none() {
-    let world = TestCluster::start(3).await;
+    let cluster = TestCluster::start(3).await;
     // A leader that loses its followers is the last to notice.
-    let leader = world.leader().await;
-    let mut client = WatchClient::new(world.raw(leader).channel);
+    let leader = cluster.leader().await;
+    let mut client = WatchClient::new(cluster.raw(leader).channel);
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(all(0))) };
     let (requests, receiver) = mpsc::unbounded_channel();
     requests.send(create).unwrap();
@@ -219,22 +221,22 @@ async fn a_client_that_needs_a_leader_is_told_when_there_is_none() {
     request.metadata_mut().insert("hasleader", "true".parse().unwrap());
     let mut responses = within("a stream", client.watch(request)).await.unwrap().into_inner();
     assert!(within("the watch", responses.message()).await.unwrap().unwrap().created);
-    for other in world.ids().into_iter().filter(|id| *id != leader) {
-        world.node(other).kill().await.unwrap();
+    for other in cluster.ids().into_iter().filter(|id| *id != leader) {
+        cluster.node(other).kill().await.unwrap();
     }
-    let told = within("the end of the watch", responses.message()).await.unwrap_err();
-    assert_eq!((told.code(), told.message()), (tonic::Code::Unavailable, "etcdserver: no leader"));
+    let reported = within("the end of the watch", responses.message()).await.unwrap_err();
+    assert_eq!((reported.code(), reported.message()), (tonic::Code::Unavailable, "etcdserver: no leader"));
 }
 
 #[tokio::test]
 async fn a_member_with_an_empty_disk_cancels_no_watch() {
-    let world = TestCluster::prepare(ringfence_cluster::Cluster::builder().nodes(3));
-    world.node(1).spawn().unwrap();
-    until("the member to answer", async || world.raw(1).status().await).await;
-    let mut client = WatchClient::new(world.raw(1).channel);
+    let cluster = TestCluster::prepare(ringfence_cluster::Cluster::builder().nodes(3));
+    cluster.node(1).spawn().unwrap();
+    until("the member to answer", async || cluster.raw(1).status().await).await;
+    let mut client = WatchClient::new(cluster.raw(1).channel);
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(all(5))) };
     let mut responses = within("a stream", client.watch(tokio_stream::iter([create]))).await.unwrap().into_inner();
-    let told = within("the end of the stream", responses.message()).await.unwrap_err();
-    assert_eq!(told.code(), tonic::Code::Unavailable);
-    assert_ne!(told.message(), "etcdserver: no leader", "Go's client would give the watch up");
+    let reported = within("the end of the stream", responses.message()).await.unwrap_err();
+    assert_eq!(reported.code(), tonic::Code::Unavailable);
+    assert_ne!(reported.message(), "etcdserver: no leader", "Go's client would give the watch up");
 }

@@ -21,10 +21,10 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 #[tokio::test]
 async fn bytes_that_are_no_protocol() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     node.put("k", "v").await.unwrap();
-    world.level().await;
+    cluster.level().await;
     let before = node.status().await.unwrap();
     let settings = b"\0\0\0\x04\0\0\0\0\0";
     let monster = b"\xff\xff\xff\x01\x05\0\0\0\x01";
@@ -35,7 +35,7 @@ async fn bytes_that_are_no_protocol() {
         [PREFACE, settings, monster].concat(),
         vec![],
     ];
-    for address in [world.node(1).client_address(), world.node(1).peer_address()] {
+    for address in [cluster.node(1).client_address(), cluster.node(1).peer_address()] {
         for bytes in &junk {
             let mut socket = TcpStream::connect(address).await.unwrap();
             // The server may close before it has read everything.
@@ -112,14 +112,14 @@ const RESIDENT_BYTES_MAX: u64 = 600 << 20;
 
 #[tokio::test]
 async fn watches_that_nobody_reads() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let mut unread = Vec::new();
     for _ in 0..WATCHES {
         // Each on a connection of its own, so that none is held up by another's unread bytes.
-        unread.push(watch(&mut world.raw(1)).await);
+        unread.push(watch(&mut cluster.raw(1)).await);
     }
-    let (_reader_requests, mut reader) = watch(&mut world.raw(1)).await;
+    let (_reader_requests, mut reader) = watch(&mut cluster.raw(1)).await;
     let value = "v".repeat(VALUE_BYTES);
     let mut read = 0;
     for index in 0..WRITES {
@@ -129,7 +129,7 @@ async fn watches_that_nobody_reads() {
             read += count(&within("an event", reader.message()).await.unwrap().unwrap());
         }
     }
-    let resident = resident_bytes(&world);
+    let resident = resident_bytes(&cluster);
     assert!(resident < RESIDENT_BYTES_MAX, "the server takes {resident} bytes");
     // Compact the history that the slow watches still need. They get their buffered events in
     // order, then learn of the compaction.
@@ -178,26 +178,26 @@ fn count(message: &WatchResponse) -> usize {
 }
 
 /// Returns the server's resident memory in bytes.
-fn resident_bytes(world: &TestCluster) -> u64 {
-    let status = fs::read_to_string(format!("/proc/{}/status", world.pid(1))).unwrap();
+fn resident_bytes(cluster: &TestCluster) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{}/status", cluster.pid(1))).unwrap();
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() * 1024
 }
 
 /// Files that the server's process has open, sockets included.
-fn open_files(world: &TestCluster) -> usize {
-    fs::read_dir(format!("/proc/{}/fd", world.pid(1))).unwrap().count()
+fn open_files(cluster: &TestCluster) -> usize {
+    fs::read_dir(format!("/proc/{}/fd", cluster.pid(1))).unwrap().count()
 }
 
 #[tokio::test]
 async fn ten_thousand_connections_opened_and_dropped() {
     const CONNECTIONS: usize = 10_000;
     const AT_ONCE: usize = 200;
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     node.put("k", "v").await.unwrap();
-    let before = open_files(&world);
-    let address = world.node(1).client_address().to_owned();
+    let before = open_files(&cluster);
+    let address = cluster.node(1).client_address().to_owned();
     let mut open = JoinSet::new();
     for index in 0..CONNECTIONS {
         if open.len() == AT_ONCE {
@@ -214,12 +214,12 @@ async fn ten_thousand_connections_opened_and_dropped() {
         done.unwrap();
     }
     until("the server to let go of them", async || {
-        let now = open_files(&world);
+        let now = open_files(&cluster);
         if now <= before + 10 { Ok(()) } else { Err((before, now)) }
     })
     .await;
     assert_eq!(node.get("k").await.unwrap().as_deref(), Some("v"));
-    let mut fresh = world.raw(1);
+    let mut fresh = cluster.raw(1);
     fresh.put("k", "w").await.unwrap();
     let put = fresh.kv.put(put("k", "x")).await.unwrap().into_inner();
     assert_eq!(put.header.unwrap().revision, 4);

@@ -51,27 +51,27 @@ impl Firewall {
 
 /// Three members, and the firewall of each in the order of their ids.
 async fn behind_firewalls(builder: Builder) -> (TestCluster, Vec<Firewall>) {
-    let world = TestCluster::prepare(builder.http());
-    let (mut firewalls, mut members) = (Vec::new(), world.node(1).settings().members.clone());
+    let cluster = TestCluster::prepare(builder.http());
+    let (mut firewalls, mut members) = (Vec::new(), cluster.node(1).settings().members.clone());
     for member in &mut members {
         let (firewall, address) = Firewall::before(member.peer_address.clone()).await;
         member.peer_address = address;
         firewalls.push(firewall);
     }
     for member in &members {
-        let mut settings = world.node(member.id).settings().clone();
+        let mut settings = cluster.node(member.id).settings().clone();
         (settings.peer_address, settings.members) = (member.peer_address.clone(), members.clone());
-        settings.save(world.node(member.id).config()).unwrap();
-        world.node(member.id).spawn().unwrap();
+        settings.save(cluster.node(member.id).config()).unwrap();
+        cluster.node(member.id).spawn().unwrap();
     }
-    world.wait_ready().await.unwrap();
-    world.level().await;
-    (world, firewalls)
+    cluster.wait_ready().await.unwrap();
+    cluster.level().await;
+    (cluster, firewalls)
 }
 
 /// Waits until a member's `/readyz` says these words.
-async fn readyz_says(world: &TestCluster, id: u64, words: &str) {
-    until(words, async || match http::ask(world.node(id).http_address().unwrap(), "GET", "/readyz").await {
+async fn readyz_says(cluster: &TestCluster, id: u64, words: &str) {
+    until(words, async || match http::ask(cluster.node(id).http_address().unwrap(), "GET", "/readyz").await {
         Ok(answer) if answer.body.contains(words) && (answer.code == 200) == (words == "ok\n") => Ok(()),
         other => Err(other),
     })
@@ -79,9 +79,9 @@ async fn readyz_says(world: &TestCluster, id: u64, words: &str) {
 }
 
 /// Waits until a member's overview has a problem of this kind, and returns both.
-async fn problem(world: &TestCluster, id: u64, kind: &str) -> (Value, Value) {
+async fn problem(cluster: &TestCluster, id: u64, kind: &str) -> (Value, Value) {
     until(kind, async || {
-        let answer = http::ask(world.node(id).client_address(), "GET", "/v1/overview").await;
+        let answer = http::ask(cluster.node(id).client_address(), "GET", "/v1/overview").await;
         let answer = answer.map_err(|error| error.to_string())?;
         let overview: Value = serde_json::from_str(&answer.body).map_err(|_| answer.body.clone())?;
         let found = overview["problems"].as_array().into_iter().flatten().find(|it| it["kind"] == kind).cloned();
@@ -98,9 +98,9 @@ fn needing_a_leader<T>(message: T) -> tonic::Request<T> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_is_cut_off_sends_its_clients_away() {
-    let (world, firewalls) = behind_firewalls(TestCluster::steady(3)).await;
-    let (leader, follower) = (world.leader().await, world.follower().await);
-    let mut raw = world.raw(follower);
+    let (cluster, firewalls) = behind_firewalls(TestCluster::steady(3)).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let mut raw = cluster.raw(follower);
     raw.put("k", "v").await.unwrap();
     let create = RequestUnion::CreateRequest(WatchCreateRequest { key: "k".into(), ..Default::default() });
     let requests = needing_a_leader(tokio_stream::iter([WatchRequest { request_union: Some(create) }]));
@@ -116,37 +116,37 @@ async fn a_follower_that_is_cut_off_sends_its_clients_away() {
     assert_eq!(etcd.range(stale()).await.unwrap().into_inner().kvs[0].value, "v", "stale reads go on");
     // Its calls still reach the leader, so this write would be done if the member passed it on.
     assert_eq!(refusal(raw.put("k", "lost").await).1, "NO_LEADER");
-    readyz_says(&world, follower, "no leader").await;
-    assert_eq!(problem(&world, follower, "cut_off").await.0["node"], follower);
-    let title = problem(&world, follower, "link").await.0["title"].take();
+    readyz_says(&cluster, follower, "no leader").await;
+    assert_eq!(problem(&cluster, follower, "cut_off").await.0["node"], follower);
+    let title = problem(&cluster, follower, "link").await.0["title"].take();
     assert!(title.as_str().unwrap().ends_with(&format!("can't reach node {follower}")), "{title}");
-    assert_eq!(world.raw(leader).get("k").await.unwrap().as_deref(), Some("v"));
+    assert_eq!(cluster.raw(leader).get("k").await.unwrap().as_deref(), Some("v"));
 
     firewalls[follower as usize - 1].0.send_replace(false);
-    readyz_says(&world, follower, "ok\n").await;
+    readyz_says(&cluster, follower, "ok\n").await;
     until("it to serve again", async || raw.put("k", "again").await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_its_followers_cannot_call_hands_over() {
-    let (world, firewalls) = behind_firewalls(TestCluster::steady(3)).await;
-    let leader = world.leader().await;
+    let (cluster, firewalls) = behind_firewalls(TestCluster::steady(3)).await;
+    let leader = cluster.leader().await;
     firewalls[leader as usize - 1].0.send_replace(true);
-    for id in world.ids().into_iter().filter(|id| *id != leader) {
-        until("a write through a follower", async || world.raw(id).put("k", "v").await).await;
+    for id in cluster.ids().into_iter().filter(|id| *id != leader) {
+        until("a write through a follower", async || cluster.raw(id).put("k", "v").await).await;
     }
-    readyz_says(&world, leader, "no leader").await;
+    readyz_says(&cluster, leader, "no leader").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_that_needs_a_leader_outlasts_an_election() {
-    let world = TestCluster::of(TestCluster::steady(3).http()).await;
-    let (leader, follower) = (world.leader().await, world.follower().await);
-    world.raw(leader).put("k", "v").await.unwrap();
-    readyz_says(&world, follower, "ok\n").await;
-    let mut raw = world.raw(follower);
+    let cluster = TestCluster::of(TestCluster::steady(3).http()).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    cluster.raw(leader).put("k", "v").await.unwrap();
+    readyz_says(&cluster, follower, "ok\n").await;
+    let mut raw = cluster.raw(follower);
     assert_eq!(raw.get("k").await.unwrap().as_deref(), Some("v"));
-    world.node(leader).pause().await.unwrap();
+    cluster.node(leader).pause().await.unwrap();
     let mut etcd = KvClient::new(raw.channel.clone());
     until("another leader", async || {
         let stale = RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
@@ -159,9 +159,9 @@ async fn a_read_that_needs_a_leader_outlasts_an_election() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_with_a_full_disk_is_not_ready() {
-    let world = TestCluster::of(TestCluster::steady(3).http()).await;
-    let node = world.node(world.follower().await);
-    if world.raw(node.id()).status().await.unwrap().disk_free_bytes >= RESERVE_BYTES_MAX {
+    let cluster = TestCluster::of(TestCluster::steady(3).http()).await;
+    let node = cluster.node(cluster.follower().await);
+    if cluster.raw(node.id()).status().await.unwrap().disk_free_bytes >= RESERVE_BYTES_MAX {
         return ringfence_harness::skip("needs a disk with less than 1 TiB free, the largest reserve");
     }
     node.stop().await.unwrap();
@@ -169,26 +169,26 @@ async fn a_member_with_a_full_disk_is_not_ready() {
     settings.other.insert("disk_reserve_bytes".to_owned(), RESERVE_BYTES_MAX.cast_signed().into());
     settings.save(node.config()).unwrap();
     node.spawn().unwrap();
-    readyz_says(&world, node.id(), "the disk is full").await;
+    readyz_says(&cluster, node.id(), "the disk is full").await;
     let health = until("its port", async || http::ask(node.client_address(), "GET", "/health").await).await;
     assert!(health.code == 503 && health.body.contains("the disk is full"), "{health:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_was_removed_while_it_was_down_says_so() {
-    let world = TestCluster::of(TestCluster::steady(3).http()).await;
-    let (leader, removed) = (world.leader().await, world.follower().await);
-    world.node(removed).stop().await.unwrap();
-    Cli::plain(world.node(leader).client_address()).text(&["cluster", "remove", &removed.to_string()]).await;
-    world.node(removed).spawn().unwrap();
-    readyz_says(&world, removed, "was removed").await;
-    assert_eq!(problem(&world, removed, "removed").await.0["node"], removed);
-    let cli = Cli::plain(world.node(removed).client_address());
+    let cluster = TestCluster::of(TestCluster::steady(3).http()).await;
+    let (leader, removed) = (cluster.leader().await, cluster.follower().await);
+    cluster.node(removed).stop().await.unwrap();
+    Cli::plain(cluster.node(leader).client_address()).text(&["cluster", "remove", &removed.to_string()]).await;
+    cluster.node(removed).spawn().unwrap();
+    readyz_says(&cluster, removed, "was removed").await;
+    assert_eq!(problem(&cluster, removed, "removed").await.0["node"], removed);
+    let cli = Cli::plain(cluster.node(removed).client_address());
     let status = cli.text(&["cluster", "status"]).await;
     assert!(status.lines().next().unwrap().contains(&format!("node {removed} was removed")), "{status}");
-    assert_eq!(refusal(world.raw(removed).put("k", "v").await).1, "NO_LEADER");
+    assert_eq!(refusal(cluster.raw(removed).put("k", "v").await).1, "NO_LEADER");
     until("the log to say it", async || {
-        let log = world.node(removed).log_tail(200);
+        let log = cluster.node(removed).log_tail(200);
         if log.contains("was removed") { Ok(()) } else { Err(log) }
     })
     .await;
@@ -196,18 +196,18 @@ async fn a_member_that_was_removed_while_it_was_down_says_so() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_that_lost_most_disks_names_the_rescue() {
-    let world = TestCluster::of(Cluster::builder().nodes(3)).await;
-    world.kill_all().await.unwrap();
+    let cluster = TestCluster::of(Cluster::builder().nodes(3)).await;
+    cluster.kill_all().await.unwrap();
     for id in [1, 3] {
-        std::fs::remove_dir_all(world.node(id).data()).unwrap();
+        std::fs::remove_dir_all(cluster.node(id).data()).unwrap();
     }
-    world.ids().into_iter().for_each(|id| world.node(id).spawn().unwrap());
+    cluster.ids().into_iter().for_each(|id| cluster.node(id).spawn().unwrap());
     for id in [1, 2] {
-        let (found, overview) = problem(&world, id, "majority_lost").await;
+        let (found, overview) = problem(&cluster, id, "majority_lost").await;
         let advice = found["detail"].as_str().unwrap();
         assert!(advice.contains("Node 2 has data") && advice.contains("backup --stale"), "{advice}");
-        assert_eq!(overview["nodes"][1]["page"], format!("//{}/", world.node(2).client_address()));
-        let cli = Cli::plain(world.node(id).client_address());
+        assert_eq!(overview["nodes"][1]["page"], format!("//{}/", cluster.node(2).client_address()));
+        let cli = Cli::plain(cluster.node(id).client_address());
         until("the status to name the rescue", async || {
             let status = cli.text(&["cluster", "status"]).await;
             if status.contains("ringfenced restore") && !status.contains("recovering") { Ok(()) } else { Err(status) }
@@ -218,8 +218,8 @@ async fn a_cluster_that_lost_most_disks_names_the_rescue() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_followers_stale_reads_show_the_writes_that_it_has_acknowledged() {
-    let world = TestCluster::of(TestCluster::steady(3)).await;
-    let mut raw = world.raw(world.follower().await);
+    let cluster = TestCluster::of(TestCluster::steady(3)).await;
+    let mut raw = cluster.raw(cluster.follower().await);
     let mut etcd = KvClient::new(raw.channel.clone());
     let stale = || RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
     let session = raw.open(3_600_000).await.unwrap();
@@ -235,13 +235,13 @@ async fn a_followers_stale_reads_show_the_writes_that_it_has_acknowledged() {
 
 #[tokio::test]
 async fn a_late_release_is_told_that_its_session_ended() {
-    let world = TestCluster::start(1).await;
-    let session = world.raw(1).open(3_600_000).await.unwrap();
-    let ask = async |method, path: String| http::ask(world.node(1).client_address(), method, &path).await.unwrap();
+    let cluster = TestCluster::start(1).await;
+    let session = cluster.raw(1).open(3_600_000).await.unwrap();
+    let ask = async |method, path: String| http::ask(cluster.node(1).client_address(), method, &path).await.unwrap();
     let release = format!("/v1/locks/l/release?session={session:016x}");
     let never_held = ask("POST", release.clone()).await;
     assert!(never_held.code == 409 && never_held.body.contains("neither holds"), "{never_held:?}");
-    world.raw(1).try_lock("l", session).await.unwrap();
+    cluster.raw(1).try_lock("l", session).await.unwrap();
     assert_eq!(ask("DELETE", format!("/v1/sessions/{session:016x}")).await.code, 200);
     let late = ask("POST", release).await;
     assert!(late.code == 409 && late.body.contains("TOKEN_STALE") && late.body.contains("has ended"), "{late:?}");

@@ -31,18 +31,18 @@ fn server(directory: &Path) -> PathBuf {
 }
 
 /// From now on no file of this node grows beyond the limit, as if its disk were full.
-fn fill_disk(world: &TestCluster, id: u64) {
+fn fill_disk(cluster: &TestCluster, id: u64) {
     let limit = Rlimit { current: Some(FILE_BYTES_MAX), maximum: Some(FILE_BYTES_MAX) };
-    prlimit(Pid::from_raw(world.pid(id)), Resource::Fsize, limit).unwrap();
+    prlimit(Pid::from_raw(cluster.pid(id)), Resource::Fsize, limit).unwrap();
 }
 
 #[tokio::test]
 async fn a_full_disk_ends_a_server_and_loses_nothing() {
     let directory = tempfile::tempdir().unwrap();
-    let world = TestCluster::of_program(Cluster::builder().nodes(1), &server(directory.path())).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::of_program(Cluster::builder().nodes(1), &server(directory.path())).await;
+    let mut node = cluster.raw(1);
     node.put("first", "v").await.unwrap();
-    fill_disk(&world, 1);
+    fill_disk(&cluster, 1);
     let large = "v".repeat(16 * 1024);
     let mut acknowledged = Vec::new();
     let refused = loop {
@@ -53,15 +53,15 @@ async fn a_full_disk_ends_a_server_and_loses_nothing() {
         }
         assert!(acknowledged.len() < 10_000, "the limit must be felt");
     };
-    world.node(1).ended(PATIENCE).await.unwrap();
-    let log = world.node(1).log_tail(20);
-    assert_eq!(world.node(1).exit_code(), Some(CANNOT_GO_ON), "{refused:?}: {log}");
+    cluster.node(1).ended(PATIENCE).await.unwrap();
+    let log = cluster.node(1).log_tail(20);
+    assert_eq!(cluster.node(1).exit_code(), Some(CANNOT_GO_ON), "{refused:?}: {log}");
     assert!(log.contains("can't go on: "), "{log}");
     assert!(!log.contains("panicked"), "{log}");
 
     // Restart the node without the limit.
-    world.revive(1).await;
-    let mut node = world.raw(1);
+    cluster.revive(1).await;
+    let mut node = cluster.raw(1);
     assert_eq!(node.get("first").await.unwrap().as_deref(), Some("v"));
     for key in acknowledged {
         assert!(node.get(&key).await.unwrap() == Some(large.clone()), "{key} was acknowledged and is lost");
@@ -71,21 +71,21 @@ async fn a_full_disk_ends_a_server_and_loses_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_others_go_on_without_a_leader_whose_disk_is_full() {
     let directory = tempfile::tempdir().unwrap();
-    let world = TestCluster::of_program(Cluster::builder().nodes(3), &server(directory.path())).await;
-    let load = Load::start(&world, 4).await;
+    let cluster = TestCluster::of_program(Cluster::builder().nodes(3), &server(directory.path())).await;
+    let load = Load::start(&cluster, 4).await;
     load.progress(10).await;
-    let leader = world.leader().await;
-    fill_disk(&world, leader);
+    let leader = cluster.leader().await;
+    fill_disk(&cluster, leader);
     // Large values reach the limit quickly.
     until("its disk to be full", async || {
-        let written = world.raw(leader).put("large", &"v".repeat(64 * 1024)).await;
-        if world.node(leader).has_died() { Ok(()) } else { Err(written) }
+        let written = cluster.raw(leader).put("large", &"v".repeat(64 * 1024)).await;
+        if cluster.node(leader).has_died() { Ok(()) } else { Err(written) }
     })
     .await;
-    world.node(leader).ended(PATIENCE).await.unwrap();
-    assert_eq!(world.node(leader).exit_code(), Some(CANNOT_GO_ON), "{}", world.node(leader).log_tail(20));
+    cluster.node(leader).ended(PATIENCE).await.unwrap();
+    assert_eq!(cluster.node(leader).exit_code(), Some(CANNOT_GO_ON), "{}", cluster.node(leader).log_tail(20));
     load.progress(10).await;
-    world.revive(leader).await;
+    cluster.revive(leader).await;
     load.progress(10).await;
-    load.check(&world).await;
+    load.check(&cluster).await;
 }

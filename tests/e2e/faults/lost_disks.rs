@@ -9,40 +9,40 @@ use ringfence_harness::{TestCluster, cli::Cli, http, load::Load, wait::until};
 const TURNS: u64 = 10;
 
 /// Ends a member, and starts it again with an empty disk.
-async fn lose_disk(world: &TestCluster, id: u64) {
-    if world.node(id).process().is_some() {
-        world.node(id).kill().await.unwrap();
+async fn lose_disk(cluster: &TestCluster, id: u64) {
+    if cluster.node(id).process().is_some() {
+        cluster.node(id).kill().await.unwrap();
     }
-    std::fs::remove_dir_all(world.node(id).data()).unwrap();
-    world.node(id).spawn().unwrap();
+    std::fs::remove_dir_all(cluster.node(id).data()).unwrap();
+    cluster.node(id).spawn().unwrap();
 }
 
 /// Returns the `waits_for` field of a member's status.
-async fn waits_for(world: &TestCluster, id: u64) -> String {
-    world.raw(id).status().await.map(|status| status.waits_for).unwrap_or_default()
+async fn waits_for(cluster: &TestCluster, id: u64) -> String {
+    cluster.raw(id).status().await.map(|status| status.waits_for).unwrap_or_default()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_member_loses_its_disk_while_clients_work() {
-    let world = TestCluster::start(3).await;
-    let load = Load::start(&world, 4).await;
+    let cluster = TestCluster::start(3).await;
+    let load = Load::start(&cluster, 4).await;
     load.progress(TURNS).await;
-    for id in [world.follower().await, world.leader().await] {
-        lose_disk(&world, id).await;
-        world.wait_node(id).await.unwrap();
+    for id in [cluster.follower().await, cluster.leader().await] {
+        lose_disk(&cluster, id).await;
+        cluster.wait_node(id).await.unwrap();
         load.progress(TURNS).await;
     }
-    load.check(&world).await;
+    load.check(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_lone_founder_of_a_grown_cluster_founds_no_second_one() {
-    let mut world = TestCluster::of(TestCluster::steady(1)).await;
-    let cli = Cli::of(&world);
-    world.raw(1).put("k", "acknowledged").await.unwrap();
+    let mut cluster = TestCluster::of(TestCluster::steady(1)).await;
+    let cli = Cli::of(&cluster);
+    cluster.raw(1).put("k", "acknowledged").await.unwrap();
     for _ in 0..2 {
-        let id = world.make_joining().unwrap();
-        let (node, number) = (world.node(id), id.to_string());
+        let id = cluster.make_joining().unwrap();
+        let (node, number) = (cluster.node(id), id.to_string());
         node.spawn().unwrap();
         cli.text(&["cluster", "add", &number, "--client", node.client_address(), "--peer", node.peer_address()]).await;
         until("its promotion", async || {
@@ -53,70 +53,70 @@ async fn the_lone_founder_of_a_grown_cluster_founds_no_second_one() {
     }
     // The others are silent for a while, as they are until they miss their leader.
     for id in [2, 3] {
-        world.raw(id).get("k").await.unwrap();
+        cluster.raw(id).get("k").await.unwrap();
     }
     for id in [2, 3] {
-        world.node(id).pause().await.unwrap();
+        cluster.node(id).pause().await.unwrap();
     }
-    lose_disk(&world, 1).await;
-    until("the founder to answer", async || world.raw(1).status().await).await;
+    lose_disk(&cluster, 1).await;
+    until("the founder to answer", async || cluster.raw(1).status().await).await;
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     for id in [2, 3] {
-        world.node(id).resume().await.unwrap();
+        cluster.node(id).resume().await.unwrap();
     }
-    let value = until("the founder to take part", async || world.raw(1).get("k").await).await;
+    let value = until("the founder to take part", async || cluster.raw(1).get("k").await).await;
     assert_eq!(value.as_deref(), Some("acknowledged"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_disk_and_a_member_that_missed_a_write_are_no_majority() {
-    let world = TestCluster::start(3).await;
-    let mut client = world.raw(world.leader().await);
+    let cluster = TestCluster::start(3).await;
+    let mut client = cluster.raw(cluster.leader().await);
     let session = client.open(3_600_000).await.unwrap();
-    let leader = world.leader().await;
-    let others: Vec<u64> = world.ids().into_iter().filter(|id| *id != leader).collect();
+    let leader = cluster.leader().await;
+    let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     let (late, empty) = (others[0], others[1]);
-    world.node(late).kill().await.unwrap();
+    cluster.node(late).kill().await.unwrap();
     client.put("k", "acknowledged").await.unwrap();
     let held = client.try_lock("l", session).await.unwrap();
 
-    world.node(leader).kill().await.unwrap();
-    lose_disk(&world, empty).await;
-    world.node(late).spawn().unwrap();
+    cluster.node(leader).kill().await.unwrap();
+    lose_disk(&cluster, empty).await;
+    cluster.node(late).spawn().unwrap();
     until("the empty member to name the one that is missing", async || {
-        let waits_for = waits_for(&world, empty).await;
+        let waits_for = waits_for(&cluster, empty).await;
         if waits_for.contains(&format!("member {leader} ")) { Ok(()) } else { Err(waits_for) }
     })
     .await;
     for id in [late, empty] {
-        assert!(world.raw(id).put("k", "another").await.is_err(), "two of three, of which one knows nothing");
+        assert!(cluster.raw(id).put("k", "another").await.is_err(), "two of three, of which one knows nothing");
     }
 
-    world.revive(leader).await;
+    cluster.revive(leader).await;
     for id in [late, empty] {
-        world.wait_node(id).await.unwrap();
+        cluster.wait_node(id).await.unwrap();
     }
-    for id in world.ids() {
-        let mut node = world.raw(id);
+    for id in cluster.ids() {
+        let mut node = cluster.raw(id);
         assert_eq!(node.get("k").await.unwrap().as_deref(), Some("acknowledged"));
         assert!(node.owns("l", held.token).await.unwrap());
-        assert_eq!(waits_for(&world, id).await, "");
+        assert_eq!(waits_for(&cluster, id).await, "");
     }
-    client = world.raw(empty);
+    client = cluster.raw(empty);
     let other = client.open(60_000).await.unwrap();
     assert!(client.try_lock("l", other).await.is_err(), "it is held");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_founded_when_all_founders_have_run() {
-    let world = TestCluster::prepare(Cluster::builder().nodes(3).http());
+    let cluster = TestCluster::prepare(Cluster::builder().nodes(3).http());
     for id in [1, 2] {
-        world.node(id).spawn().unwrap();
+        cluster.node(id).spawn().unwrap();
     }
-    let cli = Cli::of(&world);
+    let cli = Cli::of(&cluster);
     for id in [1, 2] {
         until("the missing founder to be named", async || {
-            let ready = http::ask(world.node(id).http_address().unwrap(), "GET", "/readyz").await;
+            let ready = http::ask(cluster.node(id).http_address().unwrap(), "GET", "/readyz").await;
             let ready = ready.map_err(|error| error.to_string())?;
             let named = ready.code == 503 && ready.body.contains("member 3 ");
             if named { Ok(()) } else { Err(format!("{ready:?}")) }
@@ -129,40 +129,40 @@ async fn a_cluster_is_founded_when_all_founders_have_run() {
         assert!(message.contains("member 3 ") && !message.contains("no majority"), "{refused}");
     }
     let renewal =
-        crate::http::api::send(world.node(1).client_address(), "POST /v3/lease/keepalive", r#"{"ID":1}"#).await;
+        crate::http::api::send(cluster.node(1).client_address(), "POST /v3/lease/keepalive", r#"{"ID":1}"#).await;
     assert!(renewal.body.contains("member 3 "), "{renewal:?}");
     for call in ["cluster/member/list", "auth/status", "auth/authenticate", "auth/role/add"] {
         let answer =
-            crate::http::api::send(world.node(1).client_address(), &format!("POST /v3/{call}"), r#"{"name":"a"}"#)
+            crate::http::api::send(cluster.node(1).client_address(), &format!("POST /v3/{call}"), r#"{"name":"a"}"#)
                 .await;
         assert!(answer.code == 503 && answer.body.contains("member 3 "), "{call}: {answer:?}");
     }
-    world.node(3).spawn().unwrap();
-    world.wait_ready().await.unwrap();
-    world.raw(1).put("a", "b").await.unwrap();
+    cluster.node(3).spawn().unwrap();
+    cluster.wait_ready().await.unwrap();
+    cluster.raw(1).put("a", "b").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_operator_founds_a_cluster_without_a_member_that_comes_later() {
-    let world = TestCluster::prepare(Cluster::builder().nodes(3).setting("found_without", "3"));
+    let cluster = TestCluster::prepare(Cluster::builder().nodes(3).setting("found_without", "3"));
     for id in [1, 2] {
-        world.node(id).spawn().unwrap();
+        cluster.node(id).spawn().unwrap();
     }
-    let first = until("two to found the cluster", async || world.raw(1).put("a", "b").await).await;
+    let first = until("two to found the cluster", async || cluster.raw(1).put("a", "b").await).await;
     assert_ne!(first.header.unwrap().instance_id, 0, "the first write waits for the instance id");
-    world.node(3).spawn().unwrap();
-    world.wait_node(3).await.unwrap();
-    assert_eq!(world.raw(3).get("a").await.unwrap().as_deref(), Some("b"));
+    cluster.node(3).spawn().unwrap();
+    cluster.wait_node(3).await.unwrap();
+    assert_eq!(cluster.raw(3).get("a").await.unwrap().as_deref(), Some("b"));
 }
 
 #[tokio::test]
 async fn an_empty_member_that_reaches_nobody_advises_no_founding() {
-    let world = TestCluster::prepare(Cluster::builder().nodes(3));
-    world.node(1).spawn().unwrap();
-    let told = until("the others to be named", async || {
-        let told = waits_for(&world, 1).await;
-        if told.contains("member 3 ") { Ok(told) } else { Err(told) }
+    let cluster = TestCluster::prepare(Cluster::builder().nodes(3));
+    cluster.node(1).spawn().unwrap();
+    let reported = until("the others to be named", async || {
+        let reported = waits_for(&cluster, 1).await;
+        if reported.contains("member 3 ") { Ok(reported) } else { Err(reported) }
     })
     .await;
-    assert!(told.contains("lost its disk") && !told.contains("--found-without"), "{told}");
+    assert!(reported.contains("lost its disk") && !reported.contains("--found-without"), "{reported}");
 }

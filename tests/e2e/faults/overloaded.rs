@@ -10,8 +10,8 @@ use ringfence_harness::{
 use tonic::Code;
 
 async fn bear(kind: Kind) {
-    let world = TestCluster::start(3).await;
-    let report = overload::run(&world, kind, Size::small(kind)).await.unwrap();
+    let cluster = TestCluster::start(3).await;
+    let report = overload::run(&cluster, kind, Size::small(kind)).await.unwrap();
     assert_eq!(report.broken, Vec::<String>::new(), "{report}");
 }
 
@@ -43,10 +43,10 @@ async fn sessions_that_expire_together() {
 #[tokio::test]
 async fn writers_who_never_end_are_refused_at_every_member_until_there_is_room() {
     let most = 16 << 20;
-    let world = TestCluster::of(Cluster::builder().nodes(3).setting("state_bytes_max", i64::from(most))).await;
+    let cluster = TestCluster::of(Cluster::builder().nodes(3).setting("state_bytes_max", i64::from(most))).await;
     // Each writer uses a different member, so two of them write through a follower.
     let write = async |id: u64| {
-        let mut node = world.raw(id);
+        let mut node = cluster.raw(id);
         for number in 0.. {
             let written = node.put(&format!("{id}/{number}"), &"v".repeat(100_000)).await;
             if written.is_err() {
@@ -55,9 +55,9 @@ async fn writers_who_never_end_are_refused_at_every_member_until_there_is_room()
         }
         unreachable!("it takes everything")
     };
-    let refused = join_all(world.ids().into_iter().map(write)).await;
+    let refused = join_all(cluster.ids().into_iter().map(write)).await;
     assert_eq!(refused, vec![(Code::ResourceExhausted, "STATE_FULL".to_owned()); 3]);
-    let mut node = world.raw(world.follower().await);
+    let mut node = cluster.raw(cluster.follower().await);
     let status = node.status().await.unwrap();
     let taken = status.state_memory_bytes;
     assert!(taken <= status.state_bytes_max && taken > status.state_bytes_max / 2, "{status:?}");

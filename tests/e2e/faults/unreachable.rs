@@ -11,17 +11,17 @@ use ringfence_cluster::{
 use ringfence_harness::{TestCluster, cli::Cli, raw::refusal, wait::until};
 
 /// Runs a node with settings that are changed like this, on a disk of its own.
-fn spawn(world: &TestCluster, id: u64, disk: &str, change: impl FnOnce(&mut NodeSettings)) {
-    let node = world.node(id);
+fn spawn(cluster: &TestCluster, id: u64, disk: &str, change: impl FnOnce(&mut NodeSettings)) {
+    let node = cluster.node(id);
     let mut settings = node.settings().clone();
-    settings.data_dir = world.directory().join(disk);
+    settings.data_dir = cluster.directory().join(disk);
     change(&mut settings);
     settings.save(node.config()).unwrap();
     node.spawn().unwrap();
 }
 
 /// Waits until `cluster status` gives a reason with these words for a member that isn't reached.
-async fn told(cli: &Cli, id: u64, words: &str) {
+async fn reported(cli: &Cli, id: u64, words: &str) {
     until(words, async || {
         let status = cli.object(&["cluster", "status"]).await;
         let member = status["members"].as_array().unwrap().iter().find(|member| member["id"] == id).cloned().unwrap();
@@ -42,33 +42,33 @@ fn secure(settings: &mut NodeSettings, certs: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_status_says_why_a_member_is_not_reached() {
-    let mut world = TestCluster::start(1).await;
-    let cli = Cli::plain(&world.endpoints().join(","));
-    let id = world.make_joining().unwrap();
-    let (client, peer) = (world.node(id).client_address().to_owned(), world.node(id).peer_address().to_owned());
+    let mut cluster = TestCluster::start(1).await;
+    let cli = Cli::plain(&cluster.endpoints().join(","));
+    let id = cluster.make_joining().unwrap();
+    let (client, peer) = (cluster.node(id).client_address().to_owned(), cluster.node(id).peer_address().to_owned());
     cli.text(&["cluster", "add", &id.to_string(), "--client", &client, "--peer", &peer]).await;
     cli.text(&["cluster", "add", "9", "--client", "nowhere.invalid:1", "--peer", "nowhere.invalid:2"]).await;
-    told(&cli, id, &format!("{peer}: nobody listens there")).await;
-    told(&cli, 9, "nowhere.invalid:2: the name can't be resolved").await;
+    reported(&cli, id, &format!("{peer}: nobody listens there")).await;
+    reported(&cli, 9, "nowhere.invalid:2: the name can't be resolved").await;
 
-    spawn(&world, id, "swapped", |settings| {
+    spawn(&cluster, id, "swapped", |settings| {
         std::mem::swap(&mut settings.client_listen, &mut settings.peer_listen);
         std::mem::swap(&mut settings.client_address, &mut settings.peer_address);
     });
-    told(&cli, id, "is it the client port").await;
-    world.node(id).kill().await.unwrap();
-    spawn(&world, id, "foreign", |settings| settings.cluster = "another".to_owned());
-    told(&cli, id, "this is a member of cluster").await;
-    world.node(id).kill().await.unwrap();
-    spawn(&world, id, "other", |settings| settings.node_id = 7);
-    told(&cli, id, "this is node 7").await;
-    world.node(id).kill().await.unwrap();
-    let certs = world.directory().join("own-certs");
-    spawn(&world, id, "secured", |settings| secure(settings, &certs));
-    told(&cli, id, "with TLS alone").await;
-    world.node(id).kill().await.unwrap();
+    reported(&cli, id, "is it the client port").await;
+    cluster.node(id).kill().await.unwrap();
+    spawn(&cluster, id, "foreign", |settings| settings.cluster = "another".to_owned());
+    reported(&cli, id, "this is a member of cluster").await;
+    cluster.node(id).kill().await.unwrap();
+    spawn(&cluster, id, "other", |settings| settings.node_id = 7);
+    reported(&cli, id, "this is node 7").await;
+    cluster.node(id).kill().await.unwrap();
+    let certs = cluster.directory().join("own-certs");
+    spawn(&cluster, id, "secured", |settings| secure(settings, &certs));
+    reported(&cli, id, "with TLS alone").await;
+    cluster.node(id).kill().await.unwrap();
 
-    spawn(&world, id, "own", |_| {});
+    spawn(&cluster, id, "own", |_| {});
     until("it to be reached", async || {
         let status = cli.object(&["cluster", "status"]).await;
         let reached =
@@ -76,38 +76,38 @@ async fn the_status_says_why_a_member_is_not_reached() {
         if reached { Ok(()) } else { Err(status) }
     })
     .await;
-    world.node(id).pause().await.unwrap();
-    told(&cli, id, "no answer").await;
+    cluster.node(id).pause().await.unwrap();
+    reported(&cli, id, "no answer").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_without_tls_among_members_with_tls_is_reported() {
-    let mut world = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
-    let cli = Cli::of(&world);
-    let id = world.make_joining().unwrap();
-    let (client, peer) = (world.node(id).client_address().to_owned(), world.node(id).peer_address().to_owned());
+    let mut cluster = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
+    let cli = Cli::of(&cluster);
+    let id = cluster.make_joining().unwrap();
+    let (client, peer) = (cluster.node(id).client_address().to_owned(), cluster.node(id).peer_address().to_owned());
     cli.text(&["cluster", "add", &id.to_string(), "--client", &client, "--peer", &peer]).await;
-    spawn(&world, id, "plain", |settings| settings.other.retain(|key, _| !key.starts_with("peer_tls")));
-    told(&cli, id, "does not speak TLS").await;
+    spawn(&cluster, id, "plain", |settings| settings.other.retain(|key, _| !key.starts_with("peer_tls")));
+    reported(&cli, id, "does not speak TLS").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_members_address_is_refused_and_the_id_stays_free() {
-    let mut world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
-    let (client, peer) = (world.node(1).client_address().to_owned(), world.node(1).peer_address().to_owned());
-    let new = world.make_joining().unwrap();
-    world.node(new).spawn().unwrap();
-    let own = (world.node(new).client_address().to_owned(), world.node(new).peer_address().to_owned());
-    until("the new one to answer", async || world.raw(new).status().await).await;
+    let mut cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
+    let (client, peer) = (cluster.node(1).client_address().to_owned(), cluster.node(1).peer_address().to_owned());
+    let new = cluster.make_joining().unwrap();
+    cluster.node(new).spawn().unwrap();
+    let own = (cluster.node(new).client_address().to_owned(), cluster.node(new).peer_address().to_owned());
+    until("the new one to answer", async || cluster.raw(new).status().await).await;
     let local = |address: &str| address.replace("127.0.0.1", "LOCALHOST");
     // After this the cluster appends no entries by itself.
     until("the feature level to be raised", async || {
-        let status = world.raw(1).status().await.map_err(|status| format!("{status:?}"))?;
+        let status = cluster.raw(1).status().await.map_err(|status| format!("{status:?}"))?;
         if status.cluster_level == status.level { Ok(()) } else { Err(format!("{status:?}")) }
     })
     .await;
-    let log = world.raw(1).status().await.unwrap().last_log_index;
+    let log = cluster.raw(1).status().await.unwrap().last_log_index;
     for (client, peer, why) in [
         (client.clone(), own.1.clone(), "node 1"),
         (own.0.clone(), peer.clone(), "node 1"),
@@ -119,8 +119,8 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
     ] {
         let arguments = ["cluster", "add", &new.to_string(), "--client", &client, "--peer", &peer];
         let refused = cli.run(&arguments).await;
-        let told = String::from_utf8_lossy(&refused.stderr).into_owned();
-        assert!(!refused.status.success() && told.contains(why), "{client} {peer}: {told}");
+        let reported = String::from_utf8_lossy(&refused.stderr).into_owned();
+        assert!(!refused.status.success() && reported.contains(why), "{client} {peer}: {reported}");
     }
     // Somebody else's number.
     let stranger = ringfence_proto::v1::ClusterAddLearnerRequest {
@@ -128,14 +128,14 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
         client_address: own.0.clone(),
         peer_address: own.1.clone(),
     };
-    let refused = world.raw(1).cluster.add_learner(stranger).await;
+    let refused = cluster.raw(1).cluster.add_learner(stranger).await;
     assert!(refused.as_ref().is_err_and(|status| status.message().contains("this is node 2")), "{refused:?}");
     assert_eq!(refusal(refused).1, "INVALID_ADDRESS");
-    assert_eq!(world.raw(1).status().await.unwrap().last_log_index, log, "nothing came into the log");
+    assert_eq!(cluster.raw(1).status().await.unwrap().last_log_index, log, "nothing came into the log");
 
     cli.text(&["cluster", "add", &new.to_string(), "--client", &own.0, "--peer", &own.1]).await;
     until("it to have the log", async || {
-        let status = world.raw(new).status().await.map_err(|status| format!("{status:?}"))?;
+        let status = cluster.raw(new).status().await.map_err(|status| format!("{status:?}"))?;
         if status.applied_index > log { Ok(()) } else { Err(format!("{status:?}")) }
     })
     .await;
@@ -143,16 +143,16 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_that_was_added_with_wrong_addresses_is_added_again() {
-    let mut world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
-    let new = world.make_joining().unwrap();
-    world.node(new).spawn().unwrap();
-    let (client, peer) = (world.node(new).client_address().to_owned(), world.node(new).peer_address().to_owned());
+    let mut cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
+    let new = cluster.make_joining().unwrap();
+    cluster.node(new).spawn().unwrap();
+    let (client, peer) = (cluster.node(new).client_address().to_owned(), cluster.node(new).peer_address().to_owned());
     let id = new.to_string();
     cli.text(&["cluster", "add", &id, "--client", "nowhere.invalid:1", "--peer", "nowhere.invalid:2"]).await;
     let again = cli.run(&["cluster", "add", &id, "--client", &client, "--peer", &peer]).await;
-    let told = String::from_utf8_lossy(&again.stderr).into_owned();
-    assert!(!again.status.success() && told.contains("removed and added again"), "{told}");
+    let reported = String::from_utf8_lossy(&again.stderr).into_owned();
+    assert!(!again.status.success() && reported.contains("removed and added again"), "{reported}");
     cli.text(&["cluster", "remove", &id]).await;
     cli.text(&["cluster", "add", &id, "--client", &client, "--peer", &peer]).await;
     until("it to be promoted", async || {
@@ -164,18 +164,18 @@ async fn a_learner_that_was_added_with_wrong_addresses_is_added_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_is_not_handed_to_a_voter_that_is_down() {
-    let world = TestCluster::of(TestCluster::steady(3)).await;
-    let cli = Cli::of(&world);
-    let leader = world.leader().await;
-    let dead = world.follower().await;
-    world.node(dead).kill().await.unwrap();
-    let before = world.raw(leader).status().await.unwrap();
+    let cluster = TestCluster::of(TestCluster::steady(3)).await;
+    let cli = Cli::of(&cluster);
+    let leader = cluster.leader().await;
+    let dead = cluster.follower().await;
+    cluster.node(dead).kill().await.unwrap();
+    let before = cluster.raw(leader).status().await.unwrap();
     let refused = cli.fails(1, &["cluster", "transfer-leader", &dead.to_string()]).await;
     assert_eq!(refused["error"], "MEMBER_UNREACHABLE", "{refused}");
     assert!(refused["message"].as_str().unwrap().contains(&format!("node {dead} can't lead")), "{refused}");
-    let after = world.raw(leader).status().await.unwrap();
+    let after = cluster.raw(leader).status().await.unwrap();
     assert_eq!((after.leader, after.term), (leader, before.term), "it leads on");
     // Without a target, leadership goes to the only voter that can take it.
-    let told = cli.object(&["cluster", "transfer-leader"]).await;
-    assert!(told["leader"] != leader && told["leader"] != dead, "{told}");
+    let reported = cli.object(&["cluster", "transfer-leader"]).await;
+    assert!(reported["leader"] != leader && reported["leader"] != dead, "{reported}");
 }

@@ -13,10 +13,10 @@ use tokio::{
 };
 
 async fn one_member() -> (TestCluster, String) {
-    let world = TestCluster::of(Cluster::builder().nodes(1).setting("http_names", "ops.example.org")).await;
-    world.leader().await;
-    let address = world.node(1).client_address().to_owned();
-    (world, address)
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("http_names", "ops.example.org")).await;
+    cluster.leader().await;
+    let address = cluster.node(1).client_address().to_owned();
+    (cluster, address)
 }
 
 /// Sends one request: a method and a path, then further lines of its head.
@@ -40,7 +40,7 @@ fn json(answer: &Answer) -> Value {
 
 #[tokio::test]
 async fn keys_are_written_read_and_listed_over_http() {
-    let (world, address) = one_member().await;
+    let (cluster, address) = one_member().await;
     let written = send(&address, "PUT /v1/kv/config/colour", "blue").await;
     let tag = header(&written, "etag");
     assert_eq!((written.code, json(&written)["key"].as_str()), (200, Some("config/colour")));
@@ -48,7 +48,7 @@ async fn keys_are_written_read_and_listed_over_http() {
     assert_eq!((read.code, read.body.as_str(), header(&read, "etag")), (200, "blue", tag.clone()));
     assert_eq!(send(&address, &format!("GET /v1/kv/config/colour\nIf-None-Match: {tag}"), "").await.code, 304);
     // A value written over HTTP is visible through the other APIs.
-    let client = world.client().await;
+    let client = cluster.client().await;
     assert_eq!(client.kv().get("config/colour").await.unwrap().unwrap().value, "blue");
 
     assert_eq!(send(&address, &format!("PUT /v1/kv/config/colour\nIf-Match: {tag}"), "red").await.code, 200);
@@ -94,7 +94,7 @@ pub async fn line(answer: &mut BufReader<TcpStream>, wanted: impl Fn(&str) -> bo
 
 #[tokio::test]
 async fn a_lock_lasts_as_long_as_its_request() {
-    let (world, address) = one_member().await;
+    let (cluster, address) = one_member().await;
     // Chunks have their length before them, in hex; a token of one digit follows it.
     let is_token = |line: &str| !line.is_empty() && line.bytes().all(|byte| byte.is_ascii_digit());
     let mut holder = open(&address, "POST /v1/locks/jobs/nightly/hold?ttl=3s").await;
@@ -134,7 +134,7 @@ async fn a_lock_lasts_as_long_as_its_request() {
         if sessions["sessions"] == serde_json::json!([]) { Ok(()) } else { Err(sessions) }
     })
     .await;
-    drop(world);
+    drop(cluster);
 }
 
 #[tokio::test]
@@ -198,9 +198,9 @@ const REFUSED: &[(&str, &str, u16, &str)] = &[
 
 #[tokio::test]
 async fn invalid_requests_are_refused_and_change_nothing() {
-    let (world, address) = one_member().await;
-    world.level().await;
-    let revision = async || world.raw(1).status().await.unwrap().revision;
+    let (cluster, address) = one_member().await;
+    cluster.level().await;
+    let revision = async || cluster.raw(1).status().await.unwrap().revision;
     let before = revision().await;
     for (request, body, code, reason) in REFUSED {
         let answer = send(&address, request, body).await;
@@ -266,8 +266,8 @@ async fn former_versions_of_etcds_api_say_what_to_use() {
     let (_world, address) = one_member().await;
     for version in ["v2", "v3alpha", "v3beta"] {
         let answer = send(&address, &format!("POST /{version}/kv/range"), "{}").await;
-        let told = json(&answer)["message"].as_str().unwrap().contains("/v3/kv/range");
-        assert!(answer.code == 404 && told, "{answer:?}");
+        let reported = json(&answer)["message"].as_str().unwrap().contains("/v3/kv/range");
+        assert!(answer.code == 404 && reported, "{answer:?}");
     }
 }
 

@@ -17,8 +17,8 @@ struct Api {
 }
 
 impl Api {
-    fn of(world: &TestCluster, id: u64) -> Self {
-        Self { address: world.node(id).client_address().to_owned(), head: String::new() }
+    fn of(cluster: &TestCluster, id: u64) -> Self {
+        Self { address: cluster.node(id).client_address().to_owned(), head: String::new() }
     }
 
     async fn code(&self, request: &str, body: &str) -> u16 {
@@ -85,10 +85,10 @@ fn fields(row: &Value, names: &[&str]) -> Value {
 }
 
 async fn start(nodes: usize) -> (TestCluster, Api) {
-    let world = TestCluster::of(TestCluster::steady(nodes)).await;
-    world.level().await;
-    let api = Api::of(&world, world.leader().await);
-    (world, api)
+    let cluster = TestCluster::of(TestCluster::steady(nodes)).await;
+    cluster.level().await;
+    let api = Api::of(&cluster, cluster.leader().await);
+    (cluster, api)
 }
 
 #[tokio::test]
@@ -147,9 +147,9 @@ async fn operators_search_locks_sessions_and_keys() {
 
 #[tokio::test]
 async fn a_narrow_role_sees_its_part_and_nothing_else_also_without_a_leader() {
-    let (world, nobody) = start(2).await;
+    let (cluster, nobody) = start(2).await;
     let home = tempfile::tempdir().unwrap();
-    let (cli, file) = (Cli::of(&world).at_home(home.path()), home.path().join("password").display().to_string());
+    let (cli, file) = (Cli::of(&cluster).at_home(home.path()), home.path().join("password").display().to_string());
     std::fs::write(&file, "secret").unwrap();
     cli.text(&["role", "put", "app", "--read", "app/*", "--lock", "jobs/*"]).await;
     cli.text(&["user", "add", "bob", "--role", "app", "--password-file", &file]).await;
@@ -170,10 +170,10 @@ async fn a_narrow_role_sees_its_part_and_nothing_else_also_without_a_leader() {
     }
 
     // The member that the waiters don't use stays, so that no claim is withdrawn.
-    let [gone, stays] = if nobody.address == world.node(1).client_address() { [1, 2] } else { [2, 1] };
-    world.settle().await;
-    world.node(gone).kill().await.unwrap();
-    let nobody = Api::of(&world, stays);
+    let [gone, stays] = if nobody.address == cluster.node(1).client_address() { [1, 2] } else { [2, 1] };
+    cluster.settle().await;
+    cluster.node(gone).kill().await.unwrap();
+    let nobody = Api::of(&cluster, stays);
     nobody.get_when("pulse", |pulse| pulse["leader"].is_null()).await;
     let (alice, bob) = (Api { head: alice.head, ..nobody.clone() }, nobody.signed_in("bob").await);
     for path in ["overview", "events", "search", "browse/locks", "browse/sessions", "browse/keys?claims"] {
@@ -195,13 +195,13 @@ async fn a_narrow_role_sees_its_part_and_nothing_else_also_without_a_leader() {
 
 #[tokio::test]
 async fn members_agree_on_the_past_and_tell_a_crash_from_a_shutdown() {
-    let (world, api) = start(3).await;
+    let (cluster, api) = start(3).await;
     let token = api.claim("nightly", "job", "").await["token"].take();
     api.ask(&format!("DELETE /v1/locks/nightly?token={token}&reason={}", "x".repeat(2000)), "").await;
     api.keep_open("POST /v1/elections/chief/hold?ttl=10m".to_owned(), "");
     let history = api.get_when("browse/lock?name=nightly", |lock| lock["owning"] == 0).await["history"].take();
     assert_eq!(history[0]["reason"], "x".repeat(1024));
-    for member in world.ids().into_iter().map(|id| Api::of(&world, id)) {
+    for member in cluster.ids().into_iter().map(|id| Api::of(&cluster, id)) {
         member.get_when("browse/lock?name=nightly", |lock| lock["history"] == history).await;
         member.get_when("browse/lock?name=chief", |lock| lock["election"] == true).await;
         member.get_when("pulse", |pulse| pulse["up"] == 3).await;
@@ -213,20 +213,20 @@ async fn members_agree_on_the_past_and_tell_a_crash_from_a_shutdown() {
     api.get_when("timeline", has_change("handover")).await;
 
     for (reason, state, kind) in [("lost", "down", "member_down"), ("shutdown", "stopped", "member_stopped")] {
-        let leader = world.leader().await;
-        let (node, witness) = (world.node(leader), Api::of(&world, leader % 3 + 1));
+        let leader = cluster.leader().await;
+        let (node, observer) = (cluster.node(leader), Api::of(&cluster, leader % 3 + 1));
         if reason == "lost" { node.kill().await } else { node.stop().await }.unwrap();
-        witness.get_when("timeline", has_change(reason)).await;
+        observer.get_when("timeline", has_change(reason)).await;
         let spans = |timeline: &Value| column(&timeline["members"][leader as usize - 1]["spans"], "state");
-        witness.get_when("timeline", |timeline| rows(&spans(timeline)).last().unwrap() == state).await;
+        observer.get_when("timeline", |timeline| rows(&spans(timeline)).last().unwrap() == state).await;
         let has = |list: &Value, kind: &str| rows(list).any(|it| it["kind"] == kind && it["node"] == leader);
-        witness.get_when("overview", |overview| has(&overview["problems"], kind)).await;
-        world.revive(leader).await;
-        witness.get_when("events", |it| has(&it["events"], kind) && has(&it["events"], "member_restarted")).await;
-        Api::of(&world, leader).get_when("pulse", |pulse| pulse["up"] == 3).await;
+        observer.get_when("overview", |overview| has(&overview["problems"], kind)).await;
+        cluster.revive(leader).await;
+        observer.get_when("events", |it| has(&it["events"], kind) && has(&it["events"], "member_restarted")).await;
+        Api::of(&cluster, leader).get_when("pulse", |pulse| pulse["up"] == 3).await;
     }
 
-    let (busy, idle) = (Api::of(&world, 1), Api::of(&world, 2));
+    let (busy, idle) = (Api::of(&cluster, 1), Api::of(&cluster, 2));
     until("one member's load in another's samples", async || {
         busy.code("PUT /v1/kv/load", "1").await;
         busy.code("GET /v1/kv/load", "").await;
@@ -251,14 +251,14 @@ async fn pages_read_only_the_pulse_of_other_members(own: &str, other: &str) {
 #[tokio::test]
 async fn a_forced_release_works_before_the_log_can_carry_its_reason() {
     // A server in this process stands in for a version of level 2.
-    let world = TestCluster::prepare(Cluster::builder().nodes(1));
-    let node = world.node(1);
+    let cluster = TestCluster::prepare(Cluster::builder().nodes(1));
+    let node = cluster.node(1);
     let [client, peer] = [node.client_address(), node.peer_address()].map(|address| address.parse().unwrap());
     let mut settings = Settings::new("older", 1, client, peer, DataPlace::Memory(MemoryDisk::new()));
     settings.node.level = 2;
     let server = Server::start(settings).await.unwrap();
-    until("its first write", async || world.raw(1).put("a", "b").await).await;
-    let api = Api::of(&world, 1);
+    until("its first write", async || cluster.raw(1).put("a", "b").await).await;
+    let api = Api::of(&cluster, 1);
     let token = api.claim("nightly", "job", "").await["token"].take();
     api.ask(&format!("DELETE /v1/locks/nightly?token={token}&reason=hung"), "").await;
     let lock = api.get_when("browse/lock?name=nightly", |lock| lock["history"][0]["token"] == token).await;

@@ -6,15 +6,15 @@ use super::api::{line, open, send};
 use crate::native::lock_sets::{TTL, queue_has};
 
 async fn one_member() -> (TestCluster, String) {
-    let world = TestCluster::start(1).await;
-    let address = world.node(world.leader().await).client_address().to_owned();
-    (world, address)
+    let cluster = TestCluster::start(1).await;
+    let address = cluster.node(cluster.leader().await).client_address().to_owned();
+    (cluster, address)
 }
 
 #[tokio::test]
 async fn a_set_waits_for_all_its_locks_and_lists_their_tokens() {
-    let (world, address) = one_member().await;
-    let client = world.client().await;
+    let (cluster, address) = one_member().await;
+    let client = cluster.client().await;
     let owner = client.lock("b").ttl(TTL).acquire().await.unwrap();
     for (query, code, cause) in [
         ("and=b&wait=0", 409, "LOCK_HELD"),
@@ -25,11 +25,11 @@ async fn a_set_waits_for_all_its_locks_and_lists_their_tokens() {
     ] {
         let refused = send(&address, &format!("POST /v1/locks/a/hold?{query}"), "").await;
         assert!(refused.code == code && refused.body.contains(cause), "{query}: {}", refused.body);
-        queue_has(&world, "a", 0, 0).await;
+        queue_has(&cluster, "a", 0, 0).await;
     }
 
     let mut holder = open(&address, "POST /v1/locks/a/hold?and_shared=s&and=b&and=c&ttl=1h").await;
-    queue_has(&world, "b", 1, 1).await;
+    queue_has(&cluster, "b", 1, 1).await;
     owner.release().await.unwrap();
     line(&mut holder, str::is_empty).await.expect("a response");
     let tokens = line(&mut holder, |line| line.contains(' ')).await.unwrap();
@@ -45,7 +45,7 @@ async fn a_set_waits_for_all_its_locks_and_lists_their_tokens() {
 
 #[tokio::test]
 async fn a_hold_ends_at_its_limit_and_its_lock_with_its_lease() {
-    let (world, address) = one_member().await;
+    let (cluster, address) = one_member().await;
     let mut holder = open(&address, "POST /v1/locks/long/hold?max_hold=10ms&ttl=1h").await;
     assert!(line(&mut holder, |line| line.starts_with("lost:")).await.unwrap().contains("max_hold"));
     assert_eq!(line(&mut holder, |_| false).await, None);
@@ -53,18 +53,18 @@ async fn a_hold_ends_at_its_limit_and_its_lock_with_its_lease() {
     // This client hangs: it neither reads nor closes.
     let mut hung = open(&address, "POST /v1/locks/short/hold?max_hold=10ms&ttl=2s").await;
     line(&mut hung, str::is_empty).await.expect("a response");
-    queue_has(&world, "short", 0, 0).await;
-    queue_has(&world, "long", 1, 0).await;
+    queue_has(&cluster, "short", 0, 0).await;
+    queue_has(&cluster, "long", 1, 0).await;
 }
 
 #[tokio::test]
 async fn a_leader_is_asked_to_yield_and_leads_until_it_closes_the_request() {
-    let (world, address) = one_member().await;
-    let client = world.client().await;
+    let (cluster, address) = one_member().await;
+    let client = cluster.client().await;
     let mut leader = open(&address, "POST /v1/elections/e/hold?priority=1&yield_after=10ms&ttl=1h").await;
-    queue_has(&world, "e", 1, 0).await;
+    queue_has(&cluster, "e", 1, 0).await;
     let _equal = open(&address, "POST /v1/elections/e/hold?priority=1&ttl=1h").await;
-    queue_has(&world, "e", 1, 1).await;
+    queue_has(&cluster, "e", 1, 1).await;
     let high = client.latch("e").priority(2).ttl(TTL).start();
     assert!(line(&mut leader, |line| line == "yield").await.is_some());
     assert_eq!(client.locks().owners("e").await.unwrap()[0].priority(), Some(1));

@@ -55,9 +55,9 @@ const END_HEADERS: u8 = 4;
 
 #[tokio::test]
 async fn a_call_is_answered_whatever_its_authority_is() {
-    let world = TestCluster::start(1).await;
+    let cluster = TestCluster::start(1).await;
     for authority in AUTHORITIES {
-        let mut stream = TcpStream::connect(world.node(1).client_address()).await.unwrap();
+        let mut stream = TcpStream::connect(cluster.node(1).client_address()).await.unwrap();
         let fields = [
             (":method", "POST"),
             (":scheme", "http"),
@@ -116,8 +116,8 @@ async fn reached(address: &str) {
 
 #[tokio::test]
 async fn nginx_hands_on_tokens_and_changes_at_once() {
-    let (world, port) = (TestCluster::start(1).await, ports::reserve_one().unwrap());
-    let (member, address) = (world.node(1).client_address(), format!("127.0.0.1:{}", port.number()));
+    let (cluster, port) = (TestCluster::start(1).await, ports::reserve_one().unwrap());
+    let (member, address) = (cluster.node(1).client_address(), format!("127.0.0.1:{}", port.number()));
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|of| format!("{of}_temp_path .;")).concat();
     // As in nginx's introductory example, the members go by an upstream name that only the proxy
     // knows.
@@ -126,8 +126,8 @@ async fn nginx_hands_on_tokens_and_changes_at_once() {
          http {{ access_log off; {paths} upstream ringfence_members {{ server {member}; }}
                  server {{ listen {address}; location / {{ proxy_pass http://ringfence_members; }} }} }}"
     );
-    let prefix = format!("{}/", world.directory().display());
-    let Some(_nginx) = proxy("nginx", world.directory(), &configuration, &["-p", &prefix, "-c"]) else { return };
+    let prefix = format!("{}/", cluster.directory().display());
+    let Some(_nginx) = proxy("nginx", cluster.directory(), &configuration, &["-p", &prefix, "-c"]) else { return };
     reached(&address).await;
     let is_token = |line: &str| !line.is_empty() && line.bytes().all(|byte| byte.is_ascii_digit());
     let mut lock = open(&address, "POST /v1/locks/l/hold").await;
@@ -145,15 +145,15 @@ async fn nginx_hands_on_tokens_and_changes_at_once() {
 
 #[tokio::test]
 async fn haproxy_finds_members_healthy_and_asks_them_by_any_name() {
-    let (world, port) = (TestCluster::start(1).await, ports::reserve_one().unwrap());
-    let (member, address) = (world.node(1).client_address(), format!("127.0.0.1:{}", port.number()));
+    let (cluster, port) = (TestCluster::start(1).await, ports::reserve_one().unwrap());
+    let (member, address) = (cluster.node(1).client_address(), format!("127.0.0.1:{}", port.number()));
     // Its check is HTTP/1.0 without a host. The second half of the requests goes over HTTP/2.
     let configuration = format!(
         "defaults\n mode http\n timeout connect 5s\n timeout client 60s\n timeout server 60s\n timeout check 60s\n\
          listen members\n bind {address}\n option httpchk GET /health\n http-request set-header Host ringfence.internal\n \
          server one {member} check\n server two {member} proto h2 check\n"
     );
-    let Some(_haproxy) = proxy("haproxy", world.directory(), &configuration, &["-db", "-f"]) else { return };
+    let Some(_haproxy) = proxy("haproxy", cluster.directory(), &configuration, &["-db", "-f"]) else { return };
     reached(&address).await;
     for number in 0..8 {
         let written = send(&address, &format!("PUT /v1/kv/{number}"), "x").await;
@@ -163,17 +163,17 @@ async fn haproxy_finds_members_healthy_and_asks_them_by_any_name() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_outlives_a_time_without_a_leader() {
-    let world = TestCluster::start(3).await;
-    let leader = world.leader().await;
-    let left = world.follower().await;
-    let address = world.node(left).client_address().to_owned();
+    let cluster = TestCluster::start(3).await;
+    let leader = cluster.leader().await;
+    let left = cluster.follower().await;
+    let address = cluster.node(left).client_address().to_owned();
     let mut events = open(&address, "GET /v1/kv/w/?watch").await;
     // The stream breaks before anything has changed.
     let id = line(&mut events, |line| line.starts_with("id:")).await.unwrap().replace("id:", "Last-Event-ID: ");
     drop(events);
     send(&address, "PUT /v1/kv/w/a", "1").await;
-    for other in world.ids().into_iter().filter(|other| *other != left) {
-        world.node(other).kill().await.unwrap();
+    for other in cluster.ids().into_iter().filter(|other| *other != left) {
+        cluster.node(other).kill().await.unwrap();
     }
     let again = async |path: &str| send(&address, &format!("GET {path}\n{id}\nAccept: text/event-stream"), "").await;
     until("the member to have no leader", async || {
@@ -185,7 +185,7 @@ async fn a_watch_outlives_a_time_without_a_leader() {
     let election = send(&address, "GET /v1/elections/e?watch", "").await;
     assert_eq!((election.code, election.body.contains("retry: ")), (200, true), "{election:?}");
     assert_eq!(again("/v1/kv/w/?watch").await.code, 200);
-    world.revive(leader).await;
+    cluster.revive(leader).await;
     let mut events = open(&address, &format!("GET /v1/kv/w/?watch HTTP/1.1\r\n{id}\r\nX: ")).await;
     assert!(line(&mut events, |line| line.contains("\"w/a\"")).await.is_some());
 }

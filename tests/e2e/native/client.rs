@@ -22,8 +22,8 @@ use ringfence_proto::v1::{LockForceReleaseRequest, SessionCloseRequest};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_contended_lock_has_one_holder_and_growing_tokens() {
-    let world = TestCluster::start(3).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(3).await;
+    let client = cluster.client().await;
     let inside = Arc::new(AtomicBool::new(false));
     let contenders: Vec<_> = (0..8)
         .map(|_| {
@@ -59,8 +59,8 @@ async fn a_contended_lock_has_one_holder_and_growing_tokens() {
 
 #[tokio::test]
 async fn two_acquisitions_of_one_session_exclude_each_other() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let session = client.open_session(SessionOptions::new()).await.unwrap();
     let first = client.lock("l").session(&session).acquire().await.unwrap();
     let second = client.lock("l").session(&session).try_acquire().await;
@@ -78,16 +78,16 @@ async fn two_acquisitions_of_one_session_exclude_each_other() {
 
 #[tokio::test]
 async fn shared_locks_and_semaphores() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let readers =
         [client.lock("s").shared().acquire().await.unwrap(), client.lock("s").shared().acquire().await.unwrap()];
     assert!(matches!(client.lock("s").try_acquire().await, Err(Error::LockHeld { .. })));
     let lock = client.lock("s");
     let writer = tokio::spawn(async move { lock.acquire().await });
     until("the writer to wait", async || {
-        let told = client.locks().describe("s", 0).await?;
-        if told.waiting == 1 { Ok(()) } else { Err(Error::Closed) }
+        let reported = client.locks().describe("s", 0).await?;
+        if reported.waiting == 1 { Ok(()) } else { Err(Error::Closed) }
     })
     .await;
     let overtaker = client.lock("s").shared().try_acquire().await;
@@ -108,9 +108,9 @@ async fn shared_locks_and_semaphores() {
 
 #[tokio::test]
 async fn a_guard_learns_that_it_lost_its_lock() {
-    let world = TestCluster::start(3).await;
-    let client = world.client().await;
-    let mut raw = world.raw(world.follower().await);
+    let cluster = TestCluster::start(3).await;
+    let client = cluster.client().await;
+    let mut raw = cluster.raw(cluster.follower().await);
 
     let guard = client.lock("l").acquire().await.unwrap();
     assert!(guard.is_valid() && !guard.remaining().is_zero());
@@ -136,8 +136,8 @@ async fn a_guard_learns_that_it_lost_its_lock() {
 
 #[tokio::test]
 async fn a_session_binds_keys_and_writes_once() {
-    let world = TestCluster::start(3).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(3).await;
+    let client = cluster.client().await;
     let session = client.open_session(SessionOptions::new().ttl(Duration::from_secs(30)).owner("me")).await.unwrap();
     client.kv().put_with("alive", "x", PutOptions::new().bind(&session)).await.unwrap();
     for index in 0..100 {
@@ -154,8 +154,8 @@ async fn a_session_binds_keys_and_writes_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_is_renewed_when_that_is_asked_for() {
-    let world = TestCluster::start(3).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(3).await;
+    let client = cluster.client().await;
     let open = async |ttl| client.open_session(SessionOptions::new().ttl(ttl)).await.unwrap();
     let (session, other) = (open(Duration::from_secs(60)).await, open(Duration::from_secs(30)).await);
     // Much longer than members gather renewals.
@@ -166,7 +166,7 @@ async fn a_session_is_renewed_when_that_is_asked_for() {
     assert!(session.remaining() > before.0 && other.remaining() > before.1, "{before:?} {session:?} {other:?}");
 
     // When the leader is gone, renewal continues at another member.
-    world.node(world.leader().await).kill().await.unwrap();
+    cluster.node(cluster.leader().await).kill().await.unwrap();
     within("a renewal at another leader", session.renew()).await.unwrap();
     assert!(session.is_valid());
 
@@ -180,8 +180,8 @@ async fn a_session_is_renewed_when_that_is_asked_for() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_goes_over_when_a_candidate_or_a_node_goes() {
-    let world = TestCluster::start(3).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(3).await;
+    let client = cluster.client().await;
     let latch = |value: &str| client.latch("e").value(value).ttl(Duration::from_secs(30)).start();
     let (ann, bob) = (latch("ann"), latch("bob"));
     let (token, ann_leads) = within("somebody to lead", async {
@@ -196,17 +196,17 @@ async fn leadership_goes_over_when_a_candidate_or_a_node_goes() {
     assert_eq!(leader.token(), Some(token));
 
     // A node's death doesn't affect the election: the leadership neither ends nor changes hands.
-    let raft_leader = world.leader().await;
-    world.node(raft_leader).kill().await.unwrap();
+    let raft_leader = cluster.leader().await;
+    cluster.node(raft_leader).kill().await.unwrap();
     let view = until("the election to be readable again", async || client.election("e").leader().await).await;
     let seen = view.leader.unwrap();
     assert_eq!(seen.token, token);
-    world.revive(raft_leader).await;
+    cluster.revive(raft_leader).await;
 
     // Close the leading candidate's session: the other candidate leads with a greater token, and
     // the first campaigns again.
     let mut changes = leader.changes();
-    world.raw(world.leader().await).session.close(SessionCloseRequest { session_id: seen.session }).await.unwrap();
+    cluster.raw(cluster.leader().await).session.close(SessionCloseRequest { session_id: seen.session }).await.unwrap();
     let next = within("the other one to lead", other.wait_for_leadership()).await.unwrap();
     assert!(next > token);
     within("the first one to notice", async { while changes.next().await != Some(LatchState::Waiting) {} }).await;
@@ -222,8 +222,8 @@ async fn leadership_goes_over_when_a_candidate_or_a_node_goes() {
 
 #[tokio::test]
 async fn an_election_is_observed() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let mut observer = client.election("e").observe();
     let mut next = async || within("an observation", observer.next()).await.unwrap().unwrap().leader;
     assert_eq!(next().await, None);
@@ -249,20 +249,20 @@ async fn events(watcher: &mut Watcher, count: usize) -> Vec<(u64, String)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watcher_resumes_over_restarts_of_every_node() {
-    let world = TestCluster::start(3).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(3).await;
+    let client = cluster.client().await;
     let mut watcher = client.watch(WatchOptions::prefix("w/")).await.unwrap();
     let session = client.open_session(SessionOptions::new().ttl(Duration::from_secs(30))).await.unwrap();
     let mut written = Vec::new();
     let mut seen = Vec::new();
-    for id in world.ids() {
+    for id in cluster.ids() {
         for part in ["before", "while", "after"] {
             let value = format!("{part}-{id}");
             let revision = session.kv().put("w/k", &value).await.unwrap().revision;
             written.push((revision, value));
             match part {
                 "before" => seen.extend(events(&mut watcher, 1).await),
-                "while" => world.restart(id).await.unwrap(),
+                "while" => cluster.restart(id).await.unwrap(),
                 _ => {}
             }
         }
@@ -284,8 +284,8 @@ async fn a_watcher_resumes_over_restarts_of_every_node() {
 
 #[tokio::test]
 async fn errors_say_what_the_caller_can_do() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let put = client.kv().put("k".repeat(5000), "").await;
     assert!(matches!(&put, Err(Error::Refused { reason, .. }) if reason == "LIMIT_EXCEEDED"), "{put:?}");
     for value in ["1", "2", "3"] {
@@ -303,15 +303,15 @@ async fn errors_say_what_the_caller_can_do() {
     assert!(matches!(&ended, Err(Error::Refused { reason, .. }) if reason == "TTL_OUT_OF_RANGE"), "{ended:?}");
     let nowhere = Client::connect(["http://not a host"]).await.map(drop);
     assert!(matches!(nowhere, Err(Error::InvalidArgument { .. })), "{nowhere:?}");
-    world.node(1).kill().await.unwrap();
+    cluster.node(1).kill().await.unwrap();
     let get = client.with_deadline(Duration::from_secs(1)).kv().get("k").await;
     assert!(matches!(get, Err(Error::Unavailable { .. } | Error::Timeout { .. })), "{get:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wait_goes_on_through_an_outage() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let ttl = Duration::from_secs(3);
     let holder = client.lock("l").ttl(ttl).acquire().await.unwrap();
     let endless = tokio::spawn(client.lock("l").ttl(ttl).acquire());
@@ -320,14 +320,14 @@ async fn a_wait_goes_on_through_an_outage() {
         other => Err(other),
     })
     .await;
-    world.node(1).kill().await.unwrap();
+    cluster.node(1).kill().await.unwrap();
     assert_eq!(within("the end of the lease", holder.lost()).await, Loss::Lapsed);
     let impatient = client.with_deadline(Duration::from_secs(1));
     let late = tokio::spawn(impatient.lock("n").acquire());
     let short = impatient.lock("m").wait(Duration::from_secs(2)).acquire().await;
     assert!(matches!(short, Err(Error::Unavailable { .. })), "{short:?}");
     let bounded = tokio::spawn(impatient.lock("m").wait(Duration::from_secs(600)).acquire());
-    world.revive(1).await;
+    cluster.revive(1).await;
     for wait in [endless, late, bounded] {
         drop(within("the grant", wait).await.unwrap().unwrap());
     }
@@ -335,8 +335,8 @@ async fn a_wait_goes_on_through_an_outage() {
 
 #[tokio::test]
 async fn a_run_is_remembered_by_the_clusters_clock() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let guard = client.lock("r").acquire().await.unwrap();
     let misnamed = client.once("other").begin(&guard).await;
     assert!(matches!(misnamed, Err(Error::InvalidArgument { .. })), "{misnamed:?}");

@@ -9,8 +9,8 @@ use ringfence_proto::v1::*;
 
 /// Returns the leader's value in the observer's next message, or `None` if nobody leads.
 async fn seen(observer: &mut tonic::Streaming<ElectionLeaderResponse>) -> Option<String> {
-    let told = within("an observation", observer.message()).await.unwrap().unwrap();
-    told.leader.map(|claim| text(&claim.value))
+    let reported = within("an observation", observer.message()).await.unwrap().unwrap();
+    reported.leader.map(|claim| text(&claim.value))
 }
 
 async fn leader(node: &mut Raw) -> ElectionLeaderResponse {
@@ -28,8 +28,8 @@ fn resign(session_id: u64, token: u64) -> ElectionResignRequest {
 
 #[tokio::test]
 async fn an_election_has_a_leader_or_says_that_it_has_none() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let (ann, bob) = (node.open(60_000).await.unwrap(), node.open(60_000).await.unwrap());
     let observe = ElectionObserveRequest { name: bytes("e") };
     let mut observer = node.election.observe(observe).await.unwrap().into_inner();
@@ -42,8 +42,8 @@ async fn an_election_has_a_leader_or_says_that_it_has_none() {
     let stand = ElectionCampaignRequest { value: bytes("bob"), ..campaign("e", bob) };
     let waiting = tokio::spawn(async move { election.campaign(stand).await });
     until("bob to wait", async || match leader(&mut node).await {
-        told if told.waiting == 1 => Ok(()),
-        told => Err(told),
+        reported if reported.waiting == 1 => Ok(()),
+        reported => Err(reported),
     })
     .await;
     node.election.proclaim(proclaim(ann, won.token, "ann again")).await.unwrap();

@@ -20,15 +20,15 @@ use tokio::{
 const TTL: Duration = Duration::from_secs(3600);
 
 /// The log entries with requests so far. The leader's ticks don't count.
-async fn entries(world: &TestCluster) -> u64 {
-    let metrics = http::ask(world.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
+async fn entries(cluster: &TestCluster) -> u64 {
+    let metrics = http::ask(cluster.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
     metrics.lines().find_map(|line| line.strip_prefix("ringfence_entry_requests_count ")).unwrap().parse().unwrap()
 }
 
 /// Waits until a lock has this many owners and waiters together.
-async fn claims(world: &TestCluster, name: &str, number: u64) {
+async fn claims(cluster: &TestCluster, name: &str, number: u64) {
     until("the number of claims", async || {
-        let queue = world.raw(1).queue(name).await.unwrap();
+        let queue = cluster.raw(1).queue(name).await.unwrap();
         if queue.owner_count + queue.waiting == number { Ok(()) } else { Err(queue) }
     })
     .await;
@@ -36,14 +36,14 @@ async fn claims(world: &TestCluster, name: &str, number: u64) {
 
 /// The entries that `take` costs, which gets a new name each time. It is the least of several
 /// rounds, since a client repeats a call that a busy machine answers late.
-async fn cost<T>(world: &TestCluster, kind: &str, take: impl AsyncFn(&str) -> T) -> u64 {
+async fn cost<T>(cluster: &TestCluster, kind: &str, take: impl AsyncFn(&str) -> T) -> u64 {
     let (mut least, mut held) = (u64::MAX, Vec::new());
     let names = Vec::from_iter((0..5).map(|round| format!("{kind}-{round}")));
     for name in &names {
-        let before = entries(world).await;
+        let before = entries(cluster).await;
         held.push(within("the lock", take(name)).await);
-        least = least.min(entries(world).await - before);
-        claims(world, name, 1).await;
+        least = least.min(entries(cluster).await - before);
+        claims(cluster, name, 1).await;
     }
     // Releases would count for the next kind.
     std::mem::forget(held);
@@ -52,15 +52,15 @@ async fn cost<T>(world: &TestCluster, kind: &str, take: impl AsyncFn(&str) -> T)
 
 #[tokio::test]
 async fn a_lock_with_a_session_of_its_own_costs_one_entry() {
-    let world = TestCluster::of(Cluster::builder().nodes(1).http()).await;
-    world.level().await;
-    let (client, address) = (world.client().await, world.node(1).client_address().to_string());
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).http()).await;
+    cluster.level().await;
+    let (client, address) = (cluster.client().await, cluster.node(1).client_address().to_string());
 
     let etcd = async |name: &str| {
         let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
         LockClient::new(channel).lock(LockRequest { name: bytes(name), lease: 0 }).await.unwrap()
     };
-    assert_eq!(cost(&world, "etcd", etcd).await, 1);
+    assert_eq!(cost(&cluster, "etcd", etcd).await, 1);
 
     let curl = async |name: &str| {
         let (mut stream, mut status) = (TcpStream::connect(&address).await.unwrap(), [0; 12]);
@@ -70,49 +70,49 @@ async fn a_lock_with_a_session_of_its_own_costs_one_entry() {
         assert_eq!(&status, b"HTTP/1.1 200");
         stream
     };
-    assert_eq!(cost(&world, "http", curl).await, 1);
+    assert_eq!(cost(&cluster, "http", curl).await, 1);
 
     let acquire = async |name: &str| client.lock(name).ttl(TTL).acquire().await.unwrap();
-    assert_eq!(cost(&world, "free", &acquire).await, 1);
-    assert_eq!(cost(&world, "try", async |name| client.lock(name).ttl(TTL).try_acquire().await.unwrap()).await, 1);
+    assert_eq!(cost(&cluster, "free", &acquire).await, 1);
+    assert_eq!(cost(&cluster, "try", async |name| client.lock(name).ttl(TTL).try_acquire().await.unwrap()).await, 1);
 
     let eight = async |name: &str| {
         let others = (1..8).map(|number| format!("{name}.{number}"));
         client.lock_all([name.to_owned()].into_iter().chain(others)).ttl(TTL).acquire().await.unwrap()
     };
-    assert_eq!(cost(&world, "set", eight).await, 1, "a set of eight free locks");
+    assert_eq!(cost(&cluster, "set", eight).await, 1, "a set of eight free locks");
 
-    let cli = Cli::of(&world);
+    let cli = Cli::of(&cluster);
     for verb in ["acquire", "try"] {
         let command = async |name: &str| cli.text(&["lock", verb, name, "--ttl", "1h", "--detach"]).await;
-        assert_eq!(cost(&world, &format!("cli-{verb}"), command).await, 1);
+        assert_eq!(cost(&cluster, &format!("cli-{verb}"), command).await, 1);
     }
 
     let contended = async |name: &str| {
         let owner = acquire(name).await;
         let release = async {
-            claims(&world, name, 2).await;
+            claims(&cluster, name, 2).await;
             owner.release().await.unwrap();
         };
         tokio::join!(acquire(name), release).0
     };
-    assert_eq!(cost(&world, "contended", contended).await, 3, "two claims and a release");
+    assert_eq!(cost(&cluster, "contended", contended).await, 3, "two claims and a release");
 
     let contended = async |name: &str| {
         let owner = acquire(name).await;
         let release = async {
-            claims(&world, name, 2).await;
+            claims(&cluster, name, 2).await;
             owner.release().await.unwrap();
         };
         tokio::join!(curl(name), release).0
     };
-    assert_eq!(cost(&world, "contended-http", contended).await, 3, "two claims and a release");
+    assert_eq!(cost(&cluster, "contended-http", contended).await, 3, "two claims and a release");
 }
 
 #[tokio::test]
 async fn a_command_that_gets_no_lock_leaves_no_session() {
-    let world = TestCluster::start(1).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
     let (_owner, mut lines) = cli.start(&["lock", "acquire", "l", "--ttl", "1h"]);
     next(&mut lines).await;
     // A busy machine may leave a session to its TTL, so one clean round is the proof.

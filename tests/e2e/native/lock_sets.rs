@@ -18,9 +18,9 @@ use tonic::Code;
 pub const TTL: Duration = Duration::from_secs(3600);
 
 /// Waits until a name has this many owners and waiters.
-pub async fn queue_has(world: &TestCluster, name: &str, owners: u64, waiters: u64) {
+pub async fn queue_has(cluster: &TestCluster, name: &str, owners: u64, waiters: u64) {
     until(&format!("{owners} owners and {waiters} waiters of {name}"), async || {
-        let queue = world.raw(world.leader().await).queue(name).await.map_err(|status| status.to_string())?;
+        let queue = cluster.raw(cluster.leader().await).queue(name).await.map_err(|status| status.to_string())?;
         if (queue.owner_count, queue.waiting) == (owners, waiters) { Ok(()) } else { Err(format!("{queue:?}")) }
     })
     .await;
@@ -29,9 +29,9 @@ pub async fn queue_has(world: &TestCluster, name: &str, owners: u64, waiters: u6
 #[tokio::test]
 async fn sets_in_any_order_share_their_names_with_single_locks_and_etcd_without_deadlock() {
     const TURNS: usize = 5;
-    let world = TestCluster::of(TestCluster::steady(3)).await;
-    world.level().await;
-    let client = world.client().await;
+    let cluster = TestCluster::of(TestCluster::steady(3)).await;
+    cluster.level().await;
+    let client = cluster.client().await;
     // For each name: whether it is in use, and its last token.
     let seen = Mutex::new(BTreeMap::<String, (bool, u64)>::new());
     let work = async |tokens: Vec<(String, u64)>| {
@@ -50,7 +50,7 @@ async fn sets_in_any_order_share_their_names_with_single_locks_and_etcd_without_
         }
     };
     let etcd = async {
-        let address = format!("http://{}", world.node(1).client_address());
+        let address = format!("http://{}", cluster.node(1).client_address());
         let mut etcd = LockClient::new(tonic::transport::Endpoint::from_shared(address).unwrap().connect_lazy());
         for _ in 0..TURNS {
             let key = etcd.lock(LockRequest { name: bytes("b"), lease: 0 }).await.unwrap().into_inner().key;
@@ -65,16 +65,16 @@ async fn sets_in_any_order_share_their_names_with_single_locks_and_etcd_without_
 
 #[tokio::test]
 async fn a_waiting_set_keeps_its_places_when_its_member_is_killed() {
-    let world = TestCluster::start(3).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(3).await;
+    let client = cluster.client().await;
     let owner = client.lock("b").ttl(TTL).acquire().await.unwrap();
     let session = client.open_session(SessionOptions::new().ttl(TTL)).await.unwrap();
     let set = tokio::spawn(client.lock_all(["a", "b"]).session(&session).acquire());
-    queue_has(&world, "b", 1, 1).await;
+    queue_has(&cluster, "b", 1, 1).await;
     let later = tokio::spawn(client.lock_all(["b", "a"]).ttl(TTL).acquire());
-    queue_has(&world, "b", 1, 2).await;
+    queue_has(&cluster, "b", 1, 2).await;
 
-    world.node(world.leader().await).kill().await.unwrap();
+    cluster.node(cluster.leader().await).kill().await.unwrap();
     drop(owner);
     let first = within("the first set", set).await.unwrap().unwrap();
     assert_eq!(first.token_of("b"), Some(first.token() + 1));
@@ -85,20 +85,20 @@ async fn a_waiting_set_keeps_its_places_when_its_member_is_killed() {
 
 #[tokio::test]
 async fn a_set_that_is_not_granted_leaves_nothing_and_one_that_is_forced_keeps_the_rest() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let owner = client.lock("b").ttl(TTL).acquire().await.unwrap();
     let session = client.open_session(SessionOptions::new().ttl(TTL)).await.unwrap();
     for set in [client.lock_all(["a", "b"]).ttl(TTL), client.lock_all(["a", "b"]).session(&session)] {
         assert!(matches!(set.clone().try_acquire().await, Err(Error::LockHeld { .. })));
-        queue_has(&world, "a", 0, 0).await;
+        queue_has(&cluster, "a", 0, 0).await;
         set.clone().wait(Duration::from_millis(50)).acquire().await.unwrap_err();
-        queue_has(&world, "a", 0, 0).await;
+        queue_has(&cluster, "a", 0, 0).await;
         let cancelled = tokio::spawn(set.acquire());
-        queue_has(&world, "b", 1, 1).await;
+        queue_has(&cluster, "b", 1, 1).await;
         cancelled.abort();
-        queue_has(&world, "a", 0, 0).await;
-        queue_has(&world, "b", 1, 0).await;
+        queue_has(&cluster, "a", 0, 0).await;
+        queue_has(&cluster, "b", 1, 0).await;
     }
     owner.release().await.unwrap();
 
@@ -110,15 +110,15 @@ async fn a_set_that_is_not_granted_leaves_nothing_and_one_that_is_forced_keeps_t
     assert!(!client.kv().txn(write).await.unwrap().succeeded);
     assert_eq!(client.locks().owners("a").await.unwrap(), locks.claims()[..1]);
     drop((locks, reader));
-    queue_has(&world, "a", 0, 0).await;
+    queue_has(&cluster, "a", 0, 0).await;
 }
 
 #[tokio::test]
 async fn the_trail_has_each_claim_of_a_traced_set_and_a_set_needs_a_numbered_attempt() {
     let place = tempfile::tempdir().unwrap();
     let log = place.path().join("audit.log");
-    let world = TestCluster::of(Cluster::builder().nodes(1).setting("audit_log", log.display().to_string())).await;
-    let mut node = world.raw(world.leader().await);
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("audit_log", log.display().to_string())).await;
+    let mut node = cluster.raw(cluster.leader().await);
     let locks = ["a", "b", "c"].map(|name| LockSetMember { name: bytes(name), ..Default::default() }).to_vec();
     let set = LockAcquireAllRequest { session_id: node.open(3_600_000).await.unwrap(), locks, ..Default::default() };
     assert_eq!(refusal(node.lock.acquire_all(set.clone()).await), (Code::InvalidArgument, "INVALID_ARGUMENT".into()));

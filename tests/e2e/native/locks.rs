@@ -17,16 +17,16 @@ async fn two(node: &mut Raw) -> (u64, u64) {
 /// Waits until this many claims wait for the lock.
 async fn queued(node: &mut Raw, name: &str, length: u64) -> LockDescribeResponse {
     until("the queue's length", async || {
-        let told = node.queue(name).await.unwrap();
-        if told.waiting == length { Ok(told) } else { Err(told) }
+        let reported = node.queue(name).await.unwrap();
+        if reported.waiting == length { Ok(reported) } else { Err(reported) }
     })
     .await
 }
 
 #[tokio::test]
 async fn claims_queue_and_are_granted_in_order() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let (ann, bob) = two(&mut node).await;
     let held = node.try_lock("l", ann).await.unwrap();
     assert!(held.owner && held.token > 0 && text(&held.key).starts_with("l/"));
@@ -38,10 +38,10 @@ async fn claims_queue_and_are_granted_in_order() {
     let mut lock = node.lock.clone();
     let wait = LockAcquireRequest { value: bytes("bob's"), ..acquire("l", bob) };
     let waiting = tokio::spawn(async move { lock.acquire(wait).await });
-    let told = queued(&mut node, "l", 1).await;
-    assert_eq!(told.owners[0].session_id, ann);
-    assert_eq!(told.waiters[0].session_id, bob);
-    assert_eq!(text(&told.waiters[0].value), "bob's");
+    let reported = queued(&mut node, "l", 1).await;
+    assert_eq!(reported.owners[0].session_id, ann);
+    assert_eq!(reported.waiters[0].session_id, bob);
+    assert_eq!(text(&reported.waiters[0].value), "bob's");
     let list = node.lock.list(LockListRequest::default()).await.unwrap().into_inner();
     let summary = &list.locks[0];
     assert_eq!((text(&summary.name), summary.owners, summary.waiting), ("l".into(), 1, 1));
@@ -58,8 +58,8 @@ async fn claims_queue_and_are_granted_in_order() {
 
 #[tokio::test]
 async fn a_wait_that_is_over_leaves_nothing_behind() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let (ann, bob) = two(&mut node).await;
     let held = node.try_lock("l", ann).await.unwrap();
     let wait = LockAcquireRequest { wait_ms: 50, ..acquire("l", bob) };
@@ -89,8 +89,8 @@ async fn a_wait_that_is_over_leaves_nothing_behind() {
 
 #[tokio::test]
 async fn locks_are_shared_and_counted() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let mut sessions = Vec::new();
     for _ in 0..3 {
         sessions.push(node.open(60_000).await.unwrap());
@@ -117,8 +117,8 @@ async fn locks_are_shared_and_counted() {
 
 #[tokio::test]
 async fn claims_with_large_values_are_listed_as_far_as_they_fit() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let session_id = node.open(60_000).await.unwrap();
     let value = bytes(&"x".repeat(64 << 10));
     let claim = |name: &str, suffix: String, mode: LockMode| LockTryAcquireRequest {
@@ -132,9 +132,9 @@ async fn claims_with_large_values_are_listed_as_far_as_they_fit() {
         node.lock.try_acquire(shared).await.unwrap();
         node.lock.try_acquire(claim(&format!("one/{index:02}"), String::new(), LockMode::Exclusive)).await.unwrap();
     }
-    let told = node.queue("shared").await.unwrap();
-    assert!((50..66).contains(&told.owners.len()), "{}", told.owners.len());
-    assert_eq!(told.owner_count, 66);
+    let reported = node.queue("shared").await.unwrap();
+    assert!((50..66).contains(&reported.owners.len()), "{}", reported.owners.len());
+    assert_eq!(reported.owner_count, 66);
 
     let mut names = Vec::new();
     loop {

@@ -67,8 +67,8 @@ async fn the_rust_examples_run() {
     for example in examples {
         assert!(words(include_str!("manual.rs")).contains(&words(example)), "this file lacks {example}");
     }
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     longest_hold(&client).await.unwrap();
     several_locks(&client).await.unwrap();
     find_owner(&client).await.unwrap();
@@ -93,8 +93,8 @@ async fn the_rust_examples_run() {
 
 #[tokio::test]
 async fn the_shell_examples_run() {
-    let world = TestCluster::start(1).await;
-    world.leader().await;
+    let cluster = TestCluster::start(1).await;
+    cluster.leader().await;
     let place = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(binaries::cli(), place.path().join("ringfence")).unwrap();
     // A script that this process had written could still be open in a forked child, and not start.
@@ -109,8 +109,8 @@ async fn the_shell_examples_run() {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("exec {}", example.trim())]).current_dir(&place).env_clear();
         command.env("PATH", format!("{}:{}", place.path().display(), std::env::var("PATH").unwrap()));
-        command.env("HOME", place.path()).env("RINGFENCE_ENDPOINTS", world.endpoints().join(","));
-        command.env("api", format!("http://{}/v1", world.node(1).client_address()));
+        command.env("HOME", place.path()).env("RINGFENCE_ENDPOINTS", cluster.endpoints().join(","));
+        command.env("api", format!("http://{}/v1", cluster.node(1).client_address()));
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let first_line = if example.contains("/hold?") {
             let mut curl = command.spawn().unwrap();
@@ -127,6 +127,6 @@ async fn the_shell_examples_run() {
             _ if example.contains(" run ") || example.contains("/hold?") => assert_eq!(tokens, 1, "{first_line}"),
             _ => assert!(first_line.contains("report"), "{example}: {first_line}"),
         }
-        queue_has(&world, "report", 0, 0).await;
+        queue_has(&cluster, "report", 0, 0).await;
     }
 }

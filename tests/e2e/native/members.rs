@@ -11,8 +11,8 @@ use ringfence_proto::v1::*;
 
 #[tokio::test]
 async fn any_member_takes_any_call() {
-    let world = TestCluster::start(3).await;
-    let mut nodes: Vec<Raw> = world.ids().into_iter().map(|id| world.raw(id)).collect();
+    let cluster = TestCluster::start(3).await;
+    let mut nodes: Vec<Raw> = cluster.ids().into_iter().map(|id| cluster.raw(id)).collect();
     for writer in 0..3 {
         let key = format!("from-{writer}");
         let session_id = nodes[writer].open(60_000).await.unwrap();
@@ -32,13 +32,13 @@ async fn any_member_takes_any_call() {
         other.lock.release(release).await.unwrap();
         other.session.close(SessionCloseRequest { session_id }).await.unwrap();
     }
-    world.settle().await;
+    cluster.settle().await;
 }
 
 #[tokio::test]
 async fn every_member_accounts_for_all() {
-    let world = TestCluster::start(3).await;
-    let mut nodes: Vec<Raw> = world.ids().into_iter().map(|id| world.raw(id)).collect();
+    let cluster = TestCluster::start(3).await;
+    let mut nodes: Vec<Raw> = cluster.ids().into_iter().map(|id| cluster.raw(id)).collect();
     let mut clusters = BTreeSet::new();
     for node in &mut nodes {
         let header = node.list("").await.unwrap().header.unwrap();
@@ -54,20 +54,20 @@ async fn every_member_accounts_for_all() {
 
 #[tokio::test]
 async fn the_feature_level_is_raised_when_all_members_answer() {
-    let world = TestCluster::start(3).await;
-    world.level().await;
-    for id in world.ids() {
-        let status = world.raw(id).status().await.unwrap();
+    let cluster = TestCluster::start(3).await;
+    cluster.level().await;
+    for id in cluster.ids() {
+        let status = cluster.raw(id).status().await.unwrap();
         assert!(status.level > 0 && status.cluster_level == status.level, "{status:?}");
     }
     // The level is replicated state: it survives a restart of all members, even before a leader
     // could raise it again.
-    world.kill_all().await.unwrap();
+    cluster.kill_all().await.unwrap();
     for id in [1, 2] {
-        world.node(id).spawn().unwrap();
+        cluster.node(id).spawn().unwrap();
     }
     until("the level to be back with two", async || {
-        let status = world.raw(1).status().await.map_err(|status| format!("{status:?}"))?;
+        let status = cluster.raw(1).status().await.map_err(|status| format!("{status:?}"))?;
         if status.cluster_level == status.level { Ok(()) } else { Err(format!("{status:?}")) }
     })
     .await;
@@ -75,22 +75,22 @@ async fn the_feature_level_is_raised_when_all_members_answer() {
 
 #[tokio::test]
 async fn leadership_is_handed_over_on_request() {
-    let world = TestCluster::start(3).await;
-    let leader = world.leader().await;
+    let cluster = TestCluster::start(3).await;
+    let leader = cluster.leader().await;
     let heir = leader % 3 + 1;
     // Send the request to a member that is neither the leader nor the target.
-    let mut node = world.raw(heir % 3 + 1);
+    let mut node = cluster.raw(heir % 3 + 1);
     node.put("before", "x").await.unwrap();
     // On a busy machine another member may win the election. The call then fails and is retried.
     let transfer = ClusterTransferLeaderRequest { node_id: heir };
     until("the heir to lead", async || {
-        let told = node.cluster.transfer_leader(transfer).await?;
-        assert_eq!(told.into_inner().leader, heir);
+        let reported = node.cluster.transfer_leader(transfer).await?;
+        assert_eq!(reported.into_inner().leader, heir);
         Ok::<_, tonic::Status>(())
     })
     .await;
     until("the members to follow it", async || {
-        let leader = world.leader().await;
+        let leader = cluster.leader().await;
         if leader == heir { Ok(()) } else { Err(leader) }
     })
     .await;
@@ -107,8 +107,8 @@ async fn health_and_reflection_are_the_standard_ones() {
         ServerReflectionRequest, server_reflection_client::ServerReflectionClient,
         server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
     };
-    let world = TestCluster::start(1).await;
-    let channel = world.raw(1).channel;
+    let cluster = TestCluster::start(1).await;
+    let channel = cluster.raw(1).channel;
     let mut health = HealthClient::new(channel.clone());
     for service in ["", "ringfence.v1.Kv", "ringfence.v1.Lock"] {
         until("the service to be healthy", async || {

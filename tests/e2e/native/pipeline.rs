@@ -65,16 +65,16 @@ struct Calls {
 }
 
 impl Calls {
-    async fn open(way: Way, world: &TestCluster) -> Self {
+    async fn open(way: Way, cluster: &TestCluster) -> Self {
         let (requests, receiver) = mpsc::channel(16);
         let receiver = tokio_stream::wrappers::ReceiverStream::new(receiver);
         let responses = match way {
             Way::Grpc => {
-                let mut node = world.raw(1);
+                let mut node = cluster.raw(1);
                 within("the stream", node.pipeline.open(receiver)).await.unwrap().into_inner().boxed()
             }
             Way::Link => {
-                let address = world.node(1).client_address().to_string();
+                let address = cluster.node(1).client_address().to_string();
                 let port =
                     Port { address, tls: None, connect_timeout: PATIENCE, answer_timeout: PATIENCE, silence_max: None };
                 let wire = ringfence_link::dial(&port, Kind::Calls).await.unwrap().expect("the server has links");
@@ -188,17 +188,17 @@ async fn queued(node: &mut Raw, length: u64) {
 
 /// A node, a session that holds `l`, and one that can wait for it.
 async fn held() -> (TestCluster, Raw, Claim, u64) {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let (ann, bob) = (node.open(600_000).await.unwrap(), node.open(600_000).await.unwrap());
     let claim = node.try_lock("l", ann).await.unwrap();
-    (world, node, claim, bob)
+    (cluster, node, claim, bob)
 }
 
 async fn calls_of_one_message_are_all_answered_as_calls_by_themselves(way: Way) {
-    let (world, mut node, held, bob) = held().await;
-    world.level().await;
-    let mut calls = Calls::open(way, &world).await;
+    let (cluster, mut node, held, bob) = held().await;
+    cluster.level().await;
+    let mut calls = Calls::open(way, &cluster).await;
     calls.send((1..=500).map(|id| call(id, Call::Put(put(&format!("k/{id}"), &id.to_string()))))).await;
     for id in (1..=500).rev() {
         let Answer::Put(answer) = calls.answer(id).await else { panic!("call {id}") };
@@ -214,8 +214,8 @@ async fn calls_of_one_message_are_all_answered_as_calls_by_themselves(way: Way) 
     assert_eq!(calls.answer(1).await, Answer::Range(node.kv.range(prefix).await.unwrap().into_inner()));
     assert_eq!(calls.answer(2).await, Answer::Validate(node.lock.validate(validate).await.unwrap().into_inner()));
     let members = ClusterMembersRequest::default();
-    let Answer::Members(told) = calls.ask(3, Call::Members(members)).await else { panic!("members") };
-    assert_eq!(told, node.cluster.members(members).await.unwrap().into_inner());
+    let Answer::Members(reported) = calls.ask(3, Call::Members(members)).await else { panic!("members") };
+    assert_eq!(reported, node.cluster.members(members).await.unwrap().into_inner());
     // Writes, each of another kind.
     let txn = TxnRequest { then: vec![then_put(put("t", "1"))], ..Default::default() };
     let Answer::Txn(done) = calls.ask(3, Call::Txn(txn)).await else { panic!("txn") };
@@ -249,8 +249,8 @@ async fn calls_of_one_message_are_all_answered_as_calls_by_themselves(way: Way) 
 }
 
 async fn a_refusal_is_that_of_the_call_by_itself(way: Way) {
-    let (world, mut node, held, bob) = held().await;
-    let mut calls = Calls::open(way, &world).await;
+    let (cluster, mut node, held, bob) = held().await;
+    let mut calls = Calls::open(way, &cluster).await;
     let no_session = PutRequest { session_id: 77, ..put("k", "v") };
     let alone = [
         node.kv.put(put("", "v")).await.unwrap_err(),
@@ -270,17 +270,17 @@ async fn a_refusal_is_that_of_the_call_by_itself(way: Way) {
     ];
     calls.send((0..).zip(on_the_stream).map(|(id, one)| call(id, one))).await;
     for (id, alone) in (0..).zip(alone) {
-        let told = status(calls.answer(id).await);
-        assert_eq!((told.code(), told.message()), (alone.code(), alone.message()));
+        let reported = status(calls.answer(id).await);
+        assert_eq!((reported.code(), reported.message()), (alone.code(), alone.message()));
         // Metadata has no order.
         let info =
             |status: &Status| status.get_details_error_info().map(|info| (info.domain, info.reason, info.metadata));
-        assert!(info(&told).is_some() && info(&told) == info(&alone), "{told:?} instead of {alone:?}");
+        assert!(info(&reported).is_some() && info(&reported) == info(&alone), "{reported:?} instead of {alone:?}");
     }
 }
 
 async fn what_makes_no_sense_ends_the_stream(way: Way) {
-    let (world, mut node, _, bob) = held().await;
+    let (cluster, mut node, _, bob) = held().await;
     let in_use = vec![wait(7, bob), call(7, Call::Put(put("k", "v")))];
     let too_many = (0..=CALLS_PER_MESSAGE_MAX).map(cancel).collect();
     let too_large = vec![call(7, Call::Put(put("k", &"v".repeat(256 << 10))))];
@@ -289,22 +289,22 @@ async fn what_makes_no_sense_ends_the_stream(way: Way) {
         ("too many", too_many, Code::InvalidArgument),
         ("too large", too_large, Code::ResourceExhausted),
     ] {
-        let mut calls = Calls::open(way, &world).await;
+        let mut calls = Calls::open(way, &cluster).await;
         calls.send(message).await;
         let status = calls.end().await;
         assert_eq!(status.code(), code, "{what}: {status:?}");
     }
     // The stream's calls have ended with it, but the connection is still open.
     queued(&mut node, 0).await;
-    let mut calls = Calls::open(way, &world).await;
+    let mut calls = Calls::open(way, &cluster).await;
     calls.send((1..=CALLS_PER_MESSAGE_MAX).map(cancel)).await;
     assert!(matches!(calls.ask(7, Call::Put(put("k", "v"))).await, Answer::Put(_)), "a message may be full");
     assert!(matches!(calls.ask(7, Call::Range(get("k"))).await, Answer::Range(_)), "an id may be used again");
 }
 
 async fn a_wait_that_is_given_up_is_withdrawn(way: Way) {
-    let (world, mut node, _, bob) = held().await;
-    let calls = Calls::open(way, &world).await;
+    let (cluster, mut node, _, bob) = held().await;
+    let calls = Calls::open(way, &cluster).await;
     calls.send([wait(1, bob), wait(2, bob), wait(3, bob)]).await;
     queued(&mut node, 3).await;
     calls.send([cancel(2), cancel(77)]).await;
@@ -317,8 +317,8 @@ async fn a_wait_that_is_given_up_is_withdrawn(way: Way) {
 }
 
 async fn a_call_ends_when_its_time_is_over(way: Way) {
-    let (world, mut node, _, bob) = held().await;
-    let mut calls = Calls::open(way, &world).await;
+    let (cluster, mut node, _, bob) = held().await;
+    let mut calls = Calls::open(way, &cluster).await;
     calls.send([PipelinedCall { timeout_ms: 50, ..wait(1, bob) }]).await;
     assert_eq!(status(calls.answer(1).await).code(), Code::DeadlineExceeded);
     queued(&mut node, 0).await;
@@ -328,14 +328,14 @@ async fn a_call_ends_when_its_time_is_over(way: Way) {
 }
 
 async fn more_calls_than_a_stream_may_have_are_refused_and_may_be_given_up(way: Way) {
-    let (world, mut node, _, bob) = held().await;
-    let mut calls = Calls::open(way, &world).await;
+    let (cluster, mut node, _, bob) = held().await;
+    let mut calls = Calls::open(way, &cluster).await;
     for half in [1..=CALLS_MAX / 2, CALLS_MAX / 2 + 1..=CALLS_MAX] {
         calls.send(half.map(|id| wait(id, bob))).await;
     }
     queued(&mut node, CALLS_MAX).await;
-    let told = status(calls.ask(CALLS_MAX + 1, Call::Put(put("k", "v"))).await);
-    assert_eq!(refusal(Err::<(), _>(told)), (Code::ResourceExhausted, "OVERLOADED".into()));
+    let reported = status(calls.ask(CALLS_MAX + 1, Call::Put(put("k", "v"))).await);
+    assert_eq!(refusal(Err::<(), _>(reported)), (Code::ResourceExhausted, "OVERLOADED".into()));
     // A cancelled call frees its slot at once.
     calls.send([cancel(7), call(CALLS_MAX + 2, Call::Put(put("k", "v")))]).await;
     let answer = calls.answer(CALLS_MAX + 2).await;
@@ -345,11 +345,11 @@ async fn more_calls_than_a_stream_may_have_are_refused_and_may_be_given_up(way: 
 }
 
 async fn a_large_answer_and_an_unknown_call_are_left_to_calls_by_themselves(way: Way) {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     node.put("large", &"v".repeat(64 << 10)).await.unwrap();
     node.put("small", &"v".repeat(60 << 10)).await.unwrap();
-    let mut calls = Calls::open(way, &world).await;
+    let mut calls = Calls::open(way, &cluster).await;
     assert_eq!(calls.ask(1, Call::Range(get("large"))).await, Answer::Alone(PipelineAlone {}));
     calls.send([PipelinedCall { id: 2, ..Default::default() }]).await;
     assert_eq!(calls.answer(2).await, Answer::Alone(PipelineAlone {}));
@@ -364,29 +364,29 @@ async fn a_large_answer_and_an_unknown_call_are_left_to_calls_by_themselves(way:
 }
 
 async fn a_server_that_stops_says_so_and_refuses_what_comes_later(way: Way) {
-    let (world, mut node, _, bob) = held().await;
-    let mut calls = Calls::open(way, &world).await;
+    let (cluster, mut node, _, bob) = held().await;
+    let mut calls = Calls::open(way, &cluster).await;
     calls.send([wait(1, bob)]).await;
     queued(&mut node, 1).await;
-    let process = world.node(1).process().unwrap();
+    let process = cluster.node(1).process().unwrap();
     assert!(process.signal(rustix::process::Signal::TERM).unwrap());
     while !calls.closing {
         calls.next().await.unwrap().expect("a word before the end");
     }
     calls.send([call(2, Call::Put(put("k", "v")))]).await;
     for id in [1, 2] {
-        let told = status(calls.answer(id).await);
-        assert_eq!(refusal(Err::<(), _>(told)), (Code::Unavailable, "STOPPING".into()), "call {id}");
+        let reported = status(calls.answer(id).await);
+        assert_eq!(refusal(Err::<(), _>(reported)), (Code::Unavailable, "STOPPING".into()), "call {id}");
     }
     drop(calls);
-    world.node(1).ended(PATIENCE).await.unwrap();
-    assert_eq!(world.node(1).exit_code(), Some(0), "{}", world.node(1).log_tail(20));
+    cluster.node(1).ended(PATIENCE).await.unwrap();
+    assert_eq!(cluster.node(1).exit_code(), Some(0), "{}", cluster.node(1).log_tail(20));
 }
 
 #[tokio::test]
 async fn a_question_on_a_link_is_answered_at_once() {
-    let (world, mut node, _, bob) = held().await;
-    let mut calls = Calls::open(Way::Link, &world).await;
+    let (cluster, mut node, _, bob) = held().await;
+    let mut calls = Calls::open(Way::Link, &cluster).await;
     calls.send([wait(1, bob)]).await;
     queued(&mut node, 1).await;
     for _ in 0..3 {

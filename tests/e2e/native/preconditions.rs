@@ -12,8 +12,8 @@ use tonic::{Code, Response};
 
 #[tokio::test]
 async fn sessions_that_are_not_alive() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let expired = node.open(500).await.unwrap();
     until("the session to expire", async || {
         let list = node.session.list(SessionListRequest::default()).await.unwrap().into_inner();
@@ -43,8 +43,8 @@ async fn sessions_that_are_not_alive() {
 
 #[tokio::test]
 async fn tokens_that_are_stale_or_foreign() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let (ann, bob) = (node.open(60_000).await.unwrap(), node.open(60_000).await.unwrap());
     let stale = node.try_lock("l", ann).await.unwrap().token;
     let release = |session_id, token| release("l", session_id, token);
@@ -79,8 +79,8 @@ async fn tokens_that_are_stale_or_foreign() {
 
 #[tokio::test]
 async fn revisions_that_are_gone_or_not_yet_there() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     for value in ["1", "2", "3"] {
         node.put("k", value).await.unwrap();
     }

@@ -25,14 +25,14 @@ async fn waiters_are(client: &Client, priorities: &[Option<u16>]) {
 
 #[tokio::test]
 async fn the_best_candidate_takes_over_with_a_higher_token_although_a_member_is_killed() {
-    let world = TestCluster::start(3).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(3).await;
+    let client = cluster.client().await;
     let latch = |priority| client.latch("e").priority(priority).ttl(TTL).start();
     let low = latch(1);
     let first = within("a leader", low.wait_for_leadership()).await.unwrap();
     let _middle = latch(5);
     waiters_are(&client, &[Some(5)]).await;
-    world.node(world.leader().await).kill().await.unwrap();
+    cluster.node(cluster.leader().await).kill().await.unwrap();
     let high = latch(9);
     waiters_are(&client, &[Some(9), Some(5)]).await;
 
@@ -49,11 +49,11 @@ async fn the_best_candidate_takes_over_with_a_higher_token_although_a_member_is_
 
 #[tokio::test]
 async fn a_candidate_without_a_priority_keeps_its_place() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let leader = client.lock("e").priority(1).ttl(TTL).acquire().await.unwrap();
     let plain = tokio::spawn(client.lock("e").ttl(TTL).acquire());
-    queue_has(&world, "e", 1, 1).await;
+    queue_has(&cluster, "e", 1, 1).await;
     let _high = client.latch("e").priority(9).ttl(TTL).start();
     waiters_are(&client, &[None, Some(9)]).await;
     let (successor, _) = tokio::join!(leader.successor(Duration::ZERO), async {
@@ -64,15 +64,15 @@ async fn a_candidate_without_a_priority_keeps_its_place() {
     assert_eq!(within("a successor", plain.successor(Duration::ZERO)).await.unwrap().priority(), Some(9));
 
     let unnumbered = ElectionCampaignRequest { suffix: bytes("priority.3"), ..campaign("e", plain.session().id()) };
-    let refused = refusal(world.raw(1).election.campaign(unnumbered).await);
+    let refused = refusal(cluster.raw(1).election.campaign(unnumbered).await);
     assert_eq!(refused, (Code::InvalidArgument, "INVALID_ARGUMENT".into()));
 }
 
 /// With `--nocapture` it prints how long the election had no leader.
 #[tokio::test]
 async fn each_hand_over_goes_to_the_better_candidate() {
-    let world = TestCluster::of(TestCluster::steady(3)).await;
-    let client = world.client().await;
+    let cluster = TestCluster::of(TestCluster::steady(3)).await;
+    let client = cluster.client().await;
     let latch = |priority| client.latch("e").priority(priority).ttl(TTL).start();
     let mut leader = latch(0);
     let mut token = within("a leader", leader.wait_for_leadership()).await.unwrap();

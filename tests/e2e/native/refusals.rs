@@ -13,10 +13,10 @@ use crate::faults::abuse::Verbatim;
 
 #[tokio::test]
 async fn oversized_or_malformed_requests_are_not_even_proposed() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     node.put("k", "v").await.unwrap();
-    world.level().await;
+    cluster.level().await;
     let before = node.status().await.unwrap();
 
     let long_key = "k".repeat(4097);
@@ -95,8 +95,8 @@ async fn ranges(node: &mut Raw) {
 
 #[tokio::test]
 async fn invalid_names_and_claims() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let session_id = node.open(60_000).await.unwrap();
     let before = everything(&mut node).await;
     let names: [&[u8]; 6] = [b"", b"a\nb", b"a\0", b"\x7f", b"\xff\xfe", "a\u{85}".as_bytes()];
@@ -137,20 +137,20 @@ async fn invalid_names_and_claims() {
 
 #[tokio::test]
 async fn a_write_that_may_be_done_is_never_called_unavailable() {
-    let world = TestCluster::start(3).await;
-    let (leader, follower) = (world.leader().await, world.follower().await);
-    world.node(leader).pause().await.unwrap();
+    let cluster = TestCluster::start(3).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    cluster.node(leader).pause().await.unwrap();
     // Asked for a stream, the response is there when it begins. From then on no gRPC library
     // repeats the call, not even if its connection breaks.
-    let mut grpc = Grpc::new(world.raw(follower).channel);
+    let mut grpc = Grpc::new(cluster.raw(follower).channel);
     grpc.ready().await.unwrap();
     let key = Request::new(bytes::Bytes::from_static(b"\x0a\x01k"));
     let response = grpc.server_streaming(key, "/ringfence.v1.Kv/Put".parse().unwrap(), Verbatim);
     let mut outcome = within("the response to begin", response).await.unwrap().into_inner();
     // The follower can't know whether the leader applied the write.
-    let process = world.node(follower).process().unwrap();
+    let process = cluster.node(follower).process().unwrap();
     assert!(process.signal(rustix::process::Signal::TERM).unwrap());
     let outcome = within("an outcome", outcome.message()).await;
     assert_eq!(refusal(outcome), (Code::Unknown, "OUTCOME_UNKNOWN".into()));
-    world.node(leader).resume().await.unwrap();
+    cluster.node(leader).resume().await.unwrap();
 }

@@ -10,8 +10,8 @@ use tonic::Code;
 
 #[tokio::test]
 async fn sessions_live_by_renewal_and_take_their_keys_along() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let id = node.open(60_000).await.unwrap();
     // It must outlive the syncs of its own opening and of the first put.
     let short = node.open(3000).await.unwrap();
@@ -45,15 +45,15 @@ async fn sessions_live_by_renewal_and_take_their_keys_along() {
 
 #[tokio::test]
 async fn sessions_are_described_listed_and_closed() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let id = node.open(60_000).await.unwrap();
     let bound = PutRequest { session_id: id, ..put(&format!("bound/{id}"), "") };
     node.kv.put(bound).await.unwrap();
-    let told = node.session.describe(describe(id)).await.unwrap().into_inner();
-    let info = told.session.unwrap();
+    let reported = node.session.describe(describe(id)).await.unwrap().into_inner();
+    let info = reported.session.unwrap();
     assert_eq!((info.session_id, info.owner.as_str(), info.ttl_ms, info.keys), (id, "a test", 60_000, 1));
-    assert_eq!(told.keys, [bytes(&format!("bound/{id}"))]);
+    assert_eq!(reported.keys, [bytes(&format!("bound/{id}"))]);
     let list = node.session.list(SessionListRequest::default()).await.unwrap().into_inner();
     assert_eq!(list.sessions.iter().map(|info| info.session_id).collect::<Vec<_>>(), [id]);
     let closed = node.session.close(SessionCloseRequest { session_id: id }).await.unwrap().into_inner();

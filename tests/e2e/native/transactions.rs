@@ -12,10 +12,10 @@ use serde_json::json;
 
 const LEVEL: &str = "the cluster has feature level 2";
 
-async fn world() -> TestCluster {
-    let world = TestCluster::start(1).await;
-    world.level().await;
-    world
+async fn cluster() -> TestCluster {
+    let cluster = TestCluster::start(1).await;
+    cluster.level().await;
+    cluster
 }
 
 fn keys(range: &RangeResult) -> Vec<&str> {
@@ -24,8 +24,8 @@ fn keys(range: &RangeResult) -> Vec<&str> {
 
 #[tokio::test]
 async fn a_transaction_in_another_sees_what_was_before_both() {
-    let world = world().await;
-    let kv = world.client().await.kv();
+    let cluster = cluster().await;
+    let kv = cluster.client().await.kv();
     let create = Txn::new()
         .when(Compare::absent("jobs/").each_with_prefix())
         .then(Op::put("jobs/1", "first"))
@@ -51,8 +51,8 @@ async fn a_transaction_in_another_sees_what_was_before_both() {
 
 #[tokio::test]
 async fn ranges_are_sorted_and_filtered_and_begin_anywhere() {
-    let world = world().await;
-    let kv = world.client().await.kv();
+    let cluster = cluster().await;
+    let kv = cluster.client().await.kv();
     let mut revisions = Vec::new();
     for (key, value) in [("a", "3"), ("b", "1"), ("c", "2"), ("a", "4")] {
         revisions.push(kv.put(key, value).await.unwrap().revision);
@@ -66,7 +66,7 @@ async fn ranges_are_sorted_and_filtered_and_begin_anywhere() {
     assert_eq!(keys(&read(GetOptions::prefix("").created_in(..=revisions[0])).await), ["a"]);
     assert_eq!(kv.delete_with(DeleteOptions::from_key("b")).await.unwrap().deleted, 2);
 
-    let cli = Cli::of(&world);
+    let cli = Cli::of(&cluster);
     cli.text(&["kv", "put", "d", "0"]).await;
     assert_eq!(cli.text(&["kv", "list", "--sort", "value", "--keys-only"]).await, "d\na\n");
     let since = format!("{}..", revisions[3]);
@@ -75,8 +75,8 @@ async fn ranges_are_sorted_and_filtered_and_begin_anywhere() {
 
 #[tokio::test]
 async fn a_key_changes_hands_and_keeps_its_value() {
-    let world = world().await;
-    let client = world.client().await;
+    let cluster = cluster().await;
+    let client = cluster.client().await;
     let (one, other) = (
         client.open_session(SessionOptions::new()).await.unwrap(),
         client.open_session(SessionOptions::new()).await.unwrap(),
@@ -92,11 +92,11 @@ async fn a_key_changes_hands_and_keeps_its_value() {
     assert_eq!(kv.get("job").await.unwrap(), None);
     assert_eq!(kv.put_with("job", "", PutOptions::new().keep_value()).await.unwrap_err().kind(), "KEY_ABSENT");
 
-    let cli = Cli::of(&world);
+    let cli = Cli::of(&cluster);
     let refused = cli.run(&["--json", "kv", "put", "job", "--keep-value"]).await;
     assert!(text(&refused.stderr).contains("KEY_ABSENT"), "{refused:?}");
     let txn = json!({"then": [{"txn": {"if": [{"prefix": "jobs/", "version": 0}], "then": [{"put": {"key": "idle", "value": ""}}]}}]});
-    let file = world.directory().join("txn.json");
+    let file = cluster.directory().join("txn.json");
     std::fs::write(&file, txn.to_string()).unwrap();
     let done = cli.object(&["kv", "txn", "--file", file.to_str().unwrap()]).await;
     assert_eq!(done["results"][0]["txn"]["results"][0]["put"]["key"], "idle", "{done}");
@@ -105,9 +105,9 @@ async fn a_key_changes_hands_and_keeps_its_value() {
 
 #[tokio::test]
 async fn a_semaphore_grows_and_shrinks_while_it_is_held() {
-    let world = world().await;
-    let client = world.client().await;
-    let cli = Cli::of(&world);
+    let cluster = cluster().await;
+    let client = cluster.client().await;
+    let cli = Cli::of(&cluster);
     let claim = || client.lock("pool").permits(1).ttl(Duration::from_secs(600));
     let first = claim().acquire().await.unwrap();
     let second = tokio::spawn(claim().acquire());

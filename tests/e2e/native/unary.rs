@@ -18,10 +18,10 @@ use tonic::{Code, Request, Status, transport::Channel};
 use tonic_types::StatusExt;
 
 async fn one_member() -> (TestCluster, Channel) {
-    let world = TestCluster::start(1).await;
-    world.level().await;
-    let channel = Channel::from_shared(world.endpoints().remove(0)).unwrap().connect().await.unwrap();
-    (world, channel)
+    let cluster = TestCluster::start(1).await;
+    cluster.level().await;
+    let channel = Channel::from_shared(cluster.endpoints().remove(0)).unwrap().connect().await.unwrap();
+    (cluster, channel)
 }
 
 /// Waits until `count` claims wait for the lock.
@@ -35,8 +35,8 @@ async fn waiting(cli: &Cli, count: u64) {
 
 #[tokio::test]
 async fn a_cancelled_call_leaves_the_queue() {
-    let (world, channel) = one_member().await;
-    let cli = Cli::of(&world);
+    let (cluster, channel) = one_member().await;
+    let cli = Cli::of(&cluster);
     let mut locks = LockClient::new(channel.clone());
     let lock = || LockRequest { name: "a".into(), lease: 0 };
     locks.lock(lock()).await.unwrap();
@@ -64,7 +64,7 @@ const WAITERS: usize = 2100;
 
 #[tokio::test]
 async fn waits_do_not_hold_back_the_calls_that_end_them() {
-    let (world, channel) = one_member().await;
+    let (cluster, channel) = one_member().await;
     let mut locks = LockClient::new(channel.clone());
     let mut leases = LeaseClient::new(channel);
     let lease = leases.lease_grant(LeaseGrantRequest { ttl: 600, id: 0 }).await.unwrap().into_inner().id;
@@ -74,12 +74,12 @@ async fn waits_do_not_hold_back_the_calls_that_end_them() {
         tokio::spawn(async move { locks.lock(LockRequest { name: "a".into(), lease: 0 }).await })
     };
     let waits: Vec<_> = (0..WAITERS).map(wait).collect();
-    waiting(&Cli::of(&world), WAITERS as u64).await;
+    waiting(&Cli::of(&cluster), WAITERS as u64).await;
     let renewals = tokio_stream::iter([LeaseKeepAliveRequest { id: lease }]);
     let mut renewed = within("a renewal", leases.lease_keep_alive(renewals)).await.unwrap().into_inner();
     assert_eq!(within("its answer", renewed.message()).await.unwrap().unwrap().id, lease);
     within("the lock to be given back", locks.unlock(UnlockRequest { key: first.key })).await.unwrap();
-    waiting(&Cli::of(&world), WAITERS as u64 - 1).await;
+    waiting(&Cli::of(&cluster), WAITERS as u64 - 1).await;
     waits.iter().for_each(tokio::task::JoinHandle::abort);
 }
 
@@ -105,12 +105,12 @@ async fn round_trip(mut kv: KvClient<Channel>, number: u8) -> Result<bool, Statu
 
 #[tokio::test]
 async fn large_and_small_calls_share_a_connection() {
-    let (world, channel) = one_member().await;
+    let (cluster, channel) = one_member().await;
     let kv = KvClient::new(channel);
     let calls = (0..64).map(|number| round_trip(kv.clone(), number));
     for is_whole in futures::future::join_all(calls).await {
         assert!(is_whole.unwrap());
     }
-    let listed: Vec<Value> = Cli::of(&world).objects(&["kv", "list", "--keys-only"]).await;
+    let listed: Vec<Value> = Cli::of(&cluster).objects(&["kv", "list", "--keys-only"]).await;
     assert_eq!(listed.len(), 64);
 }

@@ -63,7 +63,7 @@ impl Stream {
         let mut events = Vec::new();
         while events.len() < count {
             match self.next().await {
-                (id, Response::Events(batch)) if id == watch_id => events.extend(batch.events.iter().map(told)),
+                (id, Response::Events(batch)) if id == watch_id => events.extend(batch.events.iter().map(reported)),
                 other => panic!("{other:?}"),
             }
         }
@@ -82,7 +82,7 @@ fn watch(watch_id: u64, prefix: &str, start_revision: u64) -> WatchCreate {
     WatchCreate { watch_id, key: bytes(prefix), prefix: true, start_revision, ..Default::default() }
 }
 
-fn told(event: &Event) -> (u64, String, Option<String>) {
+fn reported(event: &Event) -> (u64, String, Option<String>) {
     let kv = event.kv.as_ref().unwrap();
     let value = (event.kind() == event::Kind::Put).then(|| text(&kv.value));
     (kv.mod_revision, text(&kv.key), value)
@@ -98,8 +98,8 @@ async fn delete(node: &mut Raw, key: &str) {
 
 #[tokio::test]
 async fn from_now_and_from_the_past() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     for (key, value) in [("w/a", "1"), ("other", "2"), ("w/b", "3")] {
         node.put(key, value).await.unwrap();
     }
@@ -127,8 +127,8 @@ async fn from_now_and_from_the_past() {
 
 #[tokio::test]
 async fn a_revision_is_never_split() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let mut stream = Stream::open(&mut node).await;
     stream.create(1, "w/", 0).await;
     stream.created(1).await;
@@ -137,13 +137,13 @@ async fn a_revision_is_never_split() {
     node.kv.txn(TxnRequest { then, ..Default::default() }).await.unwrap();
     let (_, Response::Events(batch)) = stream.next().await else { panic!("no events") };
     assert_eq!(batch.events.len(), 100);
-    assert!(batch.events.iter().all(|event| told(event).0 == 2));
+    assert!(batch.events.iter().all(|event| reported(event).0 == 2));
 }
 
 #[tokio::test]
 async fn a_snapshot_and_what_follows_it() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     for (key, value) in [("w/a", "1"), ("w/a", "2"), ("w/b", "3"), ("x", "4")] {
         node.put(key, value).await.unwrap();
     }
@@ -167,15 +167,15 @@ async fn a_snapshot_and_what_follows_it() {
 
 #[tokio::test]
 async fn filters_and_the_version_before() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let mut stream = Stream::open(&mut node).await;
     stream.send(Request::Create(WatchCreate { no_put: true, prev_kv: true, ..watch(1, "w/", 0) })).await;
     stream.created(1).await;
     node.put("w/a", "1").await.unwrap();
     delete(&mut node, "w/a").await;
     let (1, Response::Events(batch)) = stream.next().await else { panic!("no events") };
-    assert_eq!(told(&batch.events[0]), (3, "w/a".into(), None));
+    assert_eq!(reported(&batch.events[0]), (3, "w/a".into(), None));
     assert_eq!(text(&batch.events[0].prev_kv.as_ref().unwrap().value), "1");
 
     let mut puts = Stream::open(&mut node).await;
@@ -187,8 +187,8 @@ async fn filters_and_the_version_before() {
 
 #[tokio::test]
 async fn progress_and_cancelling() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let mut stream = Stream::open(&mut node).await;
     stream.create(1, "w/", 0).await;
     stream.created(1).await;
@@ -211,8 +211,8 @@ async fn progress_and_cancelling() {
 
 #[tokio::test]
 async fn a_watch_reports_why_it_cannot_run() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     for value in ["1", "2", "3"] {
         node.put("w/a", value).await.unwrap();
     }
@@ -258,18 +258,18 @@ async fn a_watch_reports_why_it_cannot_run() {
 
 #[tokio::test]
 async fn every_member_sends_the_same_events() {
-    let world = TestCluster::start(3).await;
+    let cluster = TestCluster::start(3).await;
     let mut expected = Vec::new();
     let mut streams = Vec::new();
-    for id in world.ids() {
-        let mut stream = Stream::open(&mut world.raw(id)).await;
+    for id in cluster.ids() {
+        let mut stream = Stream::open(&mut cluster.raw(id)).await;
         stream.create(1, "w/", 1).await;
         stream.created(1).await;
         streams.push(stream);
     }
-    for (index, id) in world.ids().into_iter().cycle().take(9).enumerate() {
+    for (index, id) in cluster.ids().into_iter().cycle().take(9).enumerate() {
         let value = index.to_string();
-        let header = world.raw(id).put("w/k", &value).await.unwrap().header.unwrap();
+        let header = cluster.raw(id).put("w/k", &value).await.unwrap().header.unwrap();
         expected.push(change(header.revision, "w/k", &value));
     }
     for mut stream in streams {
@@ -293,8 +293,8 @@ async fn delete_long_keys(node: &mut Raw) -> u64 {
 
 #[tokio::test]
 async fn a_large_revision_comes_in_parts_if_the_watch_accepts_parts() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let in_parts = WatchCreate { fragment: true, prev_kv: true, ..watch(1, "w/", 0) };
     let mut live = Stream::open(&mut node).await;
     live.send(Request::Create(WatchCreate { no_put: true, ..in_parts.clone() })).await;
@@ -304,7 +304,7 @@ async fn a_large_revision_comes_in_parts_if_the_watch_accepts_parts() {
     later.send(Request::Create(WatchCreate { start_revision: revision, ..in_parts })).await;
     later.created(1).await;
     node.put("w/a", "after").await.unwrap();
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     for stream in [&mut live, &mut later] {
         let mut events = Vec::new();
         loop {
@@ -319,16 +319,16 @@ async fn a_large_revision_comes_in_parts_if_the_watch_accepts_parts() {
         }
         assert_eq!(events.len(), 1500);
         assert!(events.iter().all(|event| text(&event.prev_kv.as_ref().unwrap().value) == "x"));
-        told.push(events);
+        reported.push(events);
     }
-    assert_eq!(told[0], told[1], "in the same order each time");
+    assert_eq!(reported[0], reported[1], "in the same order each time");
     assert_eq!(later.events(1, 1).await, [change(revision + 1, "w/a", "after")]);
 }
 
 #[tokio::test]
 async fn a_watch_without_parts_learns_that_a_revision_is_too_large() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let deletions = WatchCreate { no_put: true, ..watch(1, "w/", 0) };
     let mut plain = Stream::open(&mut node).await;
     plain.send(Request::Create(deletions.clone())).await;
@@ -358,8 +358,8 @@ async fn a_watch_without_parts_learns_that_a_revision_is_too_large() {
 
 #[tokio::test]
 async fn former_versions_give_way_to_the_events_themselves() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let mut stream = Stream::open(&mut node).await;
     stream.send(Request::Create(WatchCreate { prev_kv: true, ..watch(1, "w/", 3) })).await;
     stream.created(1).await;
@@ -376,13 +376,13 @@ async fn former_versions_give_way_to_the_events_themselves() {
 /// More of them than have a link each, so that some are on gRPC.
 #[tokio::test]
 async fn our_client_delivers_large_revisions_whole() {
-    let world = TestCluster::start(1).await;
-    let client: Client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client: Client = cluster.client().await;
     let mut watchers = Vec::new();
     for _ in 0..4 {
         watchers.push(client.watch(WatchOptions::prefix("w/").no_put().prev()).await.unwrap());
     }
-    let revision = delete_long_keys(&mut world.raw(1)).await;
+    let revision = delete_long_keys(&mut cluster.raw(1)).await;
     for watcher in &mut watchers {
         let Some(Ok(WatchItem::Events(events))) = within("a revision", watcher.next()).await else {
             panic!("no events")
@@ -396,16 +396,16 @@ async fn our_client_delivers_large_revisions_whole() {
 #[tokio::test]
 async fn calls_that_run_out_of_time_together_leave_the_watch_beside_them_alone() {
     const CALLS: usize = 500;
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let mut stream = Stream::open(&mut node).await;
     stream.create(1, "w/", 0).await;
     stream.created(1).await;
-    world.node(1).pause().await.unwrap();
+    cluster.node(1).pause().await.unwrap();
     let call = |mut node: Raw| async move { node.get("w/a").await };
     let calls = join_all((0..CALLS).map(|_| call(node.clone())));
     assert!(timeout(Duration::from_millis(200), calls).await.is_err(), "a paused member answers nothing");
-    world.node(1).resume().await.unwrap();
+    cluster.node(1).resume().await.unwrap();
     node.put("w/a", "1").await.unwrap();
     assert_eq!(stream.events(1, 1).await, [change(2, "w/a", "1")]);
 }

@@ -13,10 +13,10 @@ use ringfence_harness::{
 };
 
 /// A command line with a home of its own, where its tokens are.
-fn person(world: &TestCluster, home: &Path, name: &str) -> Cli {
+fn person(cluster: &TestCluster, home: &Path, name: &str) -> Cli {
     let home = home.join(name);
     std::fs::create_dir_all(&home).unwrap();
-    Cli::of(world).at_home(&home)
+    Cli::of(cluster).at_home(&home)
 }
 
 /// The bytes of all files below a directory.
@@ -34,7 +34,7 @@ fn gather(directory: &Path, bytes: &mut Vec<u8>) {
 
 #[tokio::test]
 async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_machine() {
-    let world = TestCluster::start(3).await;
+    let cluster = TestCluster::start(3).await;
     let place = tempfile::tempdir().unwrap();
     let password = |name: &str, text: &str| {
         let file = place.path().join(name);
@@ -42,7 +42,7 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
         file.display().to_string()
     };
     let (of_alice, of_bob) = (password("alice.txt", "wonderland"), password("bob.txt", "builder"));
-    let [alice, bob, nobody] = ["alice", "bob", "nobody"].map(|name| person(&world, place.path(), name));
+    let [alice, bob, nobody] = ["alice", "bob", "nobody"].map(|name| person(&cluster, place.path(), name));
 
     nobody.text(&["kv", "put", "other", "1"]).await;
     nobody.text(&["role", "put", "app", "--read", "app/*", "--write", "app/*", "--lock", "app/*"]).await;
@@ -56,11 +56,11 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
 
     // On each member at once, over gRPC and over links.
     assert_eq!(nobody.fails(1, &["kv", "put", "app/a", "1"]).await["error"], "FORBIDDEN");
-    for endpoint in world.endpoints() {
+    for endpoint in cluster.endpoints() {
         let refused = Client::connect([endpoint]).await.unwrap().kv().put("app/a", "1").await;
         assert!(matches!(&refused, Err(Error::Refused { reason, .. }) if reason == "FORBIDDEN"), "{refused:?}");
     }
-    let refused = http::ask(world.node(1).client_address(), "GET", "/v1/kv/app/a").await.unwrap();
+    let refused = http::ask(cluster.node(1).client_address(), "GET", "/v1/kv/app/a").await.unwrap();
     assert!(refused.code == 403 && refused.body.contains("nobody is logged in"), "{refused:?}");
     assert_eq!(bob.fails(1, &["login", "bob", "--password-file", &of_alice]).await["error"], "UNIDENTIFIED");
     bob.text(&["login", "bob", "--password-file", &of_bob]).await;
@@ -92,7 +92,7 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
     // No secret is in the replicated log, which backups are made of, or in the servers' output.
     let token = bob.text(&["login", "bob", "--password-file", &of_bob, "--out", "-"]).await;
     let mut written = Vec::new();
-    for node in world.nodes() {
+    for node in cluster.nodes() {
         written.extend(node.log_tail(10_000).into_bytes());
         gather(node.data(), &mut written);
     }
@@ -104,7 +104,7 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
 
     // Revoking a right ends the watches that need it, and changing a password invalidates its
     // tokens.
-    let own = Client::builder(world.endpoints()).credentials(Credentials::token(&token)).build().unwrap();
+    let own = Client::builder(cluster.endpoints()).credentials(Credentials::token(&token)).build().unwrap();
     let mut watcher = own.watch(WatchOptions::prefix("app/")).await.unwrap();
     alice.text(&["user", "revoke", "bob", "app"]).await;
     let ended = async {
@@ -127,8 +127,8 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
     .await;
 
     // The machine token is the way back in.
-    let machine = world.node(1).data().join(".machine-token").display().to_string();
-    let there = Cli::plain(world.node(1).client_address()).at_home(place.path());
+    let machine = cluster.node(1).data().join(".machine-token").display().to_string();
+    let there = Cli::plain(cluster.node(1).client_address()).at_home(place.path());
     assert_eq!(there.object(&["whoami", "--credentials", &machine]).await["machine"], true);
     there.text(&["access", "off", "--credentials", &machine]).await;
     nobody.text(&["kv", "put", "other", "3"]).await;
@@ -136,9 +136,9 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
 
 #[tokio::test]
 async fn whoever_asks_for_more_than_each_may_is_refused_by_name_and_shown() {
-    let cluster = Cluster::builder().nodes(1);
-    let world = TestCluster::of(cluster.setting("requests_per_second_each", 2).setting("watches_each", 1)).await;
-    let address = world.node(1).client_address();
+    let builder = Cluster::builder().nodes(1);
+    let cluster = TestCluster::of(builder.setting("requests_per_second_each", 2).setting("watches_each", 1)).await;
+    let address = cluster.node(1).client_address();
     let refused = async |path: &str| {
         until(path, async || {
             let answer = http::ask(address, "GET", path).await.unwrap();
@@ -147,14 +147,14 @@ async fn whoever_asks_for_more_than_each_may_is_refused_by_name_and_shown() {
         .await
     };
     assert!(refused("/v1/kv/a").await.contains("the anonymous user may have 2 requests a second"));
-    let status = Cli::of(&world).object(&["cluster", "status"]).await;
+    let status = Cli::of(&cluster).object(&["cluster", "status"]).await;
     assert_eq!(status["members"][0]["bounded"][0], "(no name): 2 requests a second");
 }
 
 #[tokio::test]
 async fn at_the_key_limit_each_api_refuses_new_keys_and_accepts_other_writes() {
-    let world = TestCluster::of(Cluster::builder().nodes(3).setting("keys_each", 2)).await;
-    let (home, client) = (tempfile::tempdir().unwrap(), world.client().await);
+    let cluster = TestCluster::of(Cluster::builder().nodes(3).setting("keys_each", 2)).await;
+    let (home, client) = (tempfile::tempdir().unwrap(), cluster.client().await);
     let rule = |prefix: &'static str, rights| Rule { keys: Keys::Prefix(prefix.into()), rights };
     let write = Rights { write: true, ..Rights::default() };
     for (role, user, rule) in [("all", "alice", rule("", Rights::ALL)), ("app", "bob", rule("app/", write))] {
@@ -163,7 +163,7 @@ async fn at_the_key_limit_each_api_refuses_new_keys_and_accepts_other_writes() {
     }
     let token = async |user| client.access().login(user, "secret", Duration::ZERO).await.unwrap();
     let (of_alice, of_bob) = (token("alice").await, token("bob").await);
-    let by = |token: &str| Client::builder(world.endpoints()).credentials(Credentials::token(token)).build().unwrap();
+    let by = |token: &str| Client::builder(cluster.endpoints()).credentials(Credentials::token(token)).build().unwrap();
     let (alice, bob) = (by(&of_alice), by(&of_bob));
     alice.access().enforce(true).await.unwrap();
     for key in ["app/1", "app/2", "other/1", "other/2", "other/3"] {
@@ -171,8 +171,8 @@ async fn at_the_key_limit_each_api_refuses_new_keys_and_accepts_other_writes() {
     }
 
     // Each member counts for itself, soon after rules are enforced.
-    for id in world.ids() {
-        let address = world.node(id).client_address();
+    for id in cluster.ids() {
+        let address = cluster.node(id).client_address();
         let head =
             format!("Host: {address}\r\nConnection: close\r\nContent-Length: 0\r\nAuthorization: Bearer {of_bob}");
         until("a refusal", async || {
@@ -191,13 +191,13 @@ async fn at_the_key_limit_each_api_refuses_new_keys_and_accepts_other_writes() {
         .await;
         let mut put = tonic::Request::new(etcdserverpb::PutRequest { key: "app/3".into(), ..Default::default() });
         put.metadata_mut().insert("token", of_bob.parse().unwrap());
-        let refused = kv_client::KvClient::new(world.raw(id).channel).put(put).await.unwrap_err();
+        let refused = kv_client::KvClient::new(cluster.raw(id).channel).put(put).await.unwrap_err();
         assert_eq!(refused.code(), tonic::Code::ResourceExhausted);
         assert!(refused.message().starts_with("etcdserver: mvcc: database space exceeded: bob may"), "{refused:?}");
     }
     let refused = bob.kv().put("app/3", "v").await;
     assert!(matches!(&refused, Err(Error::Refused { reason, .. }) if reason == "STATE_FULL"), "{refused:?}");
-    let status = Cli::of(&world).at_home(home.path()).object(&["cluster", "status"]).await;
+    let status = Cli::of(&cluster).at_home(home.path()).object(&["cluster", "status"]).await;
     assert_eq!(status["members"][0]["bounded"][0], "bob: 2 keys");
 
     bob.kv().put("app/1", "a longer value").await.unwrap();
@@ -215,8 +215,9 @@ async fn a_token_of_a_former_cluster_locks_nobody_out_of_a_new_one() {
     let switch_on = ["access", "on", "--admin", "alice", "--password-file", &password];
     person(&former, place.path(), "alice").text(&switch_on).await;
     // As if the new cluster had taken over the address.
-    let kept =
-        |world: &TestCluster| place.path().join("alice/.config/ringfence/tokens").join(world.node(1).client_address());
+    let kept = |cluster: &TestCluster| {
+        place.path().join("alice/.config/ringfence/tokens").join(cluster.node(1).client_address())
+    };
     std::fs::rename(kept(&former), kept(&new)).unwrap();
 
     let alice = person(&new, place.path(), "alice");
@@ -229,7 +230,7 @@ async fn a_token_of_a_former_cluster_locks_nobody_out_of_a_new_one() {
 
 #[tokio::test]
 async fn users_change_their_own_passwords_by_the_present_one() {
-    let world = TestCluster::start(1).await;
+    let cluster = TestCluster::start(1).await;
     let place = tempfile::tempdir().unwrap();
     let password = |name: &str| {
         let file = place.path().join(name);
@@ -237,7 +238,7 @@ async fn users_change_their_own_passwords_by_the_present_one() {
         file.display().to_string()
     };
     let [of_alice, of_bob, new] = ["wonderland", "builder", "cement"].map(password);
-    let [alice, bob] = ["alice", "bob"].map(|name| person(&world, place.path(), name));
+    let [alice, bob] = ["alice", "bob"].map(|name| person(&cluster, place.path(), name));
     alice.text(&["role", "put", "app", "--write", "app/*"]).await;
     alice.text(&["user", "add", "bob", "--role", "app", "--password-file", &of_bob]).await;
     alice.text(&["access", "on", "--admin", "alice", "--password-file", &of_alice]).await;
@@ -257,14 +258,14 @@ async fn users_change_their_own_passwords_by_the_present_one() {
 
 #[tokio::test]
 async fn a_member_that_is_open_to_others_says_so_with_the_cure() {
-    let world = TestCluster::prepare(Cluster::builder().nodes(1));
-    let config = std::fs::read_to_string(world.node(1).config()).unwrap();
-    let own = format!("client_listen = \"{}\"", world.node(1).client_address());
+    let cluster = TestCluster::prepare(Cluster::builder().nodes(1));
+    let config = std::fs::read_to_string(cluster.node(1).config()).unwrap();
+    let own = format!("client_listen = \"{}\"", cluster.node(1).client_address());
     assert!(config.contains(&own), "{config}");
-    std::fs::write(world.node(1).config(), config.replace(&own, &own.replace("127.0.0.1", "0.0.0.0"))).unwrap();
-    Cluster::start(&world).await.unwrap();
+    std::fs::write(cluster.node(1).config(), config.replace(&own, &own.replace("127.0.0.1", "0.0.0.0"))).unwrap();
+    Cluster::start(&cluster).await.unwrap();
     let lines = until("the line about it", async || {
-        let log = world.node(1).log_tail(1000);
+        let log = cluster.node(1).log_tail(1000);
         let lines: Vec<_> =
             log.lines().filter(|line| line.contains("beyond this machine")).map(str::to_owned).collect();
         if lines.is_empty() { Err(log) } else { Ok(lines) }
@@ -275,13 +276,13 @@ async fn a_member_that_is_open_to_others_says_so_with_the_cure() {
 
 #[tokio::test]
 async fn a_certificate_identifies_its_client_on_links_too() {
-    let world = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
     let home = tempfile::tempdir().unwrap();
-    let cli = Cli::of(&world).at_home(home.path());
+    let cli = Cli::of(&cluster).at_home(home.path());
     let name = cli.object(&["whoami"]).await["principal"].as_str().unwrap().to_owned();
     assert_eq!(name, "Ringfence client");
     cli.text(&["access", "on"]).await;
-    let client = world.client().await;
+    let client = cluster.client().await;
     client.kv().put("a", "1").await.unwrap();
     client.lock("l").acquire().await.unwrap().release().await.unwrap();
     cli.text(&["role", "put", "some", "--read", "a"]).await;

@@ -36,14 +36,14 @@ async fn each_turn_of_a_lock_is_logged_across_leader_changes() {
     let place = tempfile::tempdir().unwrap();
     // Members on machines of their own have a file each.
     let log = place.path().join("audit.log");
-    let world = TestCluster::of(TestCluster::steady(3).setting("audit_log", log.display().to_string())).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::of(TestCluster::steady(3).setting("audit_log", log.display().to_string())).await;
+    let cli = Cli::of(&cluster);
     let hold = async |lock: &str| assert_eq!(cli.text(&["lock", "run", lock, "--", "echo", "held"]).await, "held\n");
     for _ in 0..TURNS {
         hold("handed over").await;
         cli.text(&["cluster", "transfer-leader"]).await;
     }
-    let told = async |lock: &str| {
+    let reported = async |lock: &str| {
         until("all turns in the trail", async || {
             let turns = turns(&log, lock);
             let all = turns.len() == TURNS && turns.values().all(|[taken, released]| *taken > 0 && *released > 0);
@@ -51,7 +51,7 @@ async fn each_turn_of_a_lock_is_logged_across_leader_changes() {
         })
         .await
     };
-    assert!(told("handed over").await.values().all(|turn| *turn == [1, 1]));
+    assert!(reported("handed over").await.values().all(|turn| *turn == [1, 1]));
     // A member answers before its line is written.
     let transfers = until("all transfers in the trail", async || {
         let transfers = lines(&log).iter().filter(|line| line["event"] == "leader.transferred").count();
@@ -62,20 +62,20 @@ async fn each_turn_of_a_lock_is_logged_across_leader_changes() {
 
     // A member that dies before it writes its lines writes them after its restart.
     for _ in 0..TURNS {
-        let leader = world.leader().await;
+        let leader = cluster.leader().await;
         hold("killed").await;
-        world.node(leader).kill().await.unwrap();
-        world.restart(leader).await.unwrap();
+        cluster.node(leader).kill().await.unwrap();
+        cluster.restart(leader).await.unwrap();
     }
-    told("killed").await;
+    reported("killed").await;
 }
 
 #[tokio::test]
 async fn waits_losses_changes_and_refusals_are_logged_in_the_current_file() {
     let place = tempfile::tempdir().unwrap();
     let [log, old] = ["audit.log", "audit.log.1"].map(|name| place.path().join(name));
-    let world = TestCluster::of(Cluster::builder().nodes(1).setting("audit_log", log.display().to_string())).await;
-    let cli = Cli::of(&world).at_home(place.path());
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("audit_log", log.display().to_string())).await;
+    let cli = Cli::of(&cluster).at_home(place.path());
     let line = async |event: &str| {
         until(event, async || {
             let all = lines(&log);
@@ -108,7 +108,7 @@ async fn waits_losses_changes_and_refusals_are_logged_in_the_current_file() {
     cli.text(&["access", "on", "--admin", "alice", "--password-file", &password.display().to_string()]).await;
     line("access.on").await;
     assert_eq!(line("user.put").await["name"], "alice");
-    let address = world.node(1).client_address();
+    let address = cluster.node(1).client_address();
     let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
     let head = format!("Host: {address}\r\nConnection: close\r\ntraceparent: 00-{trace}-00f067aa0ba902b7-01");
     let answer = http::exchange(address, format!("GET /v1/kv/other HTTP/1.1\r\n{head}\r\n\r\n").as_bytes()).await;

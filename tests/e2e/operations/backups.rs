@@ -48,11 +48,11 @@ fn place() -> (TempDir, PathBuf) {
 
 /// One node of a new cluster, restored and not started.
 async fn restored(file: &Path) -> (TestCluster, Value) {
-    let world = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
-    let config = path(world.node(1).config()).to_owned();
+    let cluster = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
+    let config = path(cluster.node(1).config()).to_owned();
     let output = ringfenced(&["restore", path(file), "--config", &config, "--json"]).await;
     assert!(output.status.success(), "{output:?}");
-    (world, serde_json::from_slice(&output.stdout).unwrap())
+    (cluster, serde_json::from_slice(&output.stdout).unwrap())
 }
 
 async fn takes_a_lock(node: &mut Raw, name: &str) -> Claim {
@@ -62,11 +62,11 @@ async fn takes_a_lock(node: &mut Raw, name: &str) -> Claim {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_cluster_has_everything_and_greater_tokens() {
-    let world = TestCluster::start(3).await;
-    let load = Load::start(&world, 4).await;
+    let cluster = TestCluster::start(3).await;
+    let load = Load::start(&cluster, 4).await;
     load.progress(5).await;
-    let follower = world.follower().await;
-    let mut node = world.raw(follower);
+    let follower = cluster.follower().await;
+    let mut node = cluster.raw(follower);
     let (holder, waiter) = (node.open(TTL_MS).await.unwrap(), node.open(TTL_MS).await.unwrap());
     let held = node.try_lock("held", holder).await.unwrap();
     let mut lock = node.lock.clone();
@@ -78,7 +78,7 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     .await;
     let before = node.put("before", "acknowledged").await.unwrap().header.unwrap().revision;
     let (_directory, file) = place();
-    let cli = Cli::of(&world);
+    let cli = Cli::of(&cluster);
     let backup = cli.object(&["backup", path(&file)]).await;
     let revision = backup["revision"].as_u64().unwrap();
     assert!(revision >= before, "{backup}");
@@ -95,13 +95,13 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     for session_id in [holder, waiter, last.session_id] {
         node.session.close(SessionCloseRequest { session_id }).await.unwrap();
     }
-    load.check(&world).await;
-    world.kill_all().await.unwrap();
+    load.check(&cluster).await;
+    cluster.kill_all().await.unwrap();
 
-    let (mut new, told) = restored(&file).await;
-    let jump = told["revision_jump"].as_u64().unwrap();
-    assert!(jump >= JUMP && told["revision"] == revision + jump, "{told}");
-    assert!(told["keys"].as_u64() < backup["keys"].as_u64(), "the claims that waited are gone: {told}");
+    let (mut new, reported) = restored(&file).await;
+    let jump = reported["revision_jump"].as_u64().unwrap();
+    assert!(jump >= JUMP && reported["revision"] == revision + jump, "{reported}");
+    assert!(reported["keys"].as_u64() < backup["keys"].as_u64(), "the claims that waited are gone: {reported}");
     new.start_node(1).await.unwrap();
     let mut node = new.raw(1);
     assert_eq!(node.get("before").await.unwrap().as_deref(), Some("acknowledged"));
@@ -133,15 +133,15 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
 }
 
 /// Adds two empty members and makes them voters, as docs/operations.md tells.
-async fn grow_to_three(world: &mut TestCluster) {
+async fn grow_to_three(cluster: &mut TestCluster) {
     for _ in 0..2 {
-        let id = world.make_joining().unwrap();
-        world.node(id).spawn().unwrap();
-        let (client, peer) = (world.node(id).client_address().to_owned(), world.node(id).peer_address().to_owned());
+        let id = cluster.make_joining().unwrap();
+        cluster.node(id).spawn().unwrap();
+        let (client, peer) = (cluster.node(id).client_address().to_owned(), cluster.node(id).peer_address().to_owned());
         let learner = ClusterAddLearnerRequest { node_id: id, client_address: client, peer_address: peer };
-        world.raw(1).cluster.add_learner(learner).await.unwrap();
+        cluster.raw(1).cluster.add_learner(learner).await.unwrap();
         until("the new one to be promoted", async || {
-            world.raw(1).cluster.promote(ClusterPromoteRequest { node_id: id, force: false }).await.map(drop)
+            cluster.raw(1).cluster.promote(ClusterPromoteRequest { node_id: id, force: false }).await.map(drop)
         })
         .await;
     }
@@ -149,10 +149,10 @@ async fn grow_to_three(world: &mut TestCluster) {
 
 #[tokio::test]
 async fn a_restored_member_starts_with_the_settings_of_its_restore() {
-    let world = TestCluster::start(1).await;
-    world.raw(1).put("k", "v").await.unwrap();
+    let cluster = TestCluster::start(1).await;
+    cluster.raw(1).put("k", "v").await.unwrap();
     let (_directory, file) = place();
-    Cli::of(&world).text(&["backup", path(&file)]).await;
+    Cli::of(&cluster).text(&["backup", path(&file)]).await;
     // Nobody is named as a founder, as in the example of `ringfenced restore --help`.
     let new = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
     let config = new.node(1).config();
@@ -169,13 +169,13 @@ async fn a_restored_member_starts_with_the_settings_of_its_restore() {
 
 #[tokio::test]
 async fn a_damaged_or_truncated_backup_is_refused() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     for n in 0..50 {
         node.put(&format!("k{n}"), &"v".repeat(1000)).await.unwrap();
     }
     let (directory, file) = place();
-    let cli = Cli::of(&world);
+    let cli = Cli::of(&cluster);
     cli.text(&["backup", path(&file)]).await;
     let whole = fs::read(&file).unwrap();
     let other = directory.path().join("other.backup");
@@ -203,11 +203,11 @@ async fn a_damaged_or_truncated_backup_is_refused() {
 
 #[tokio::test]
 async fn existing_files_and_data_are_not_replaced() {
-    let world = TestCluster::start(1).await;
+    let cluster = TestCluster::start(1).await;
     let (directory, file) = place();
-    let cli = Cli::of(&world);
+    let cli = Cli::of(&cluster);
     let first = cli.object(&["backup", path(&file)]).await;
-    world.raw(1).put("k", "v").await.unwrap();
+    cluster.raw(1).put("k", "v").await.unwrap();
     assert_eq!(cli.fails(2, &["backup", path(&file)]).await["error"], "FILE_EXISTS");
     assert_eq!(cli.object(&["backup", "inspect", path(&file)]).await, first);
     let second = cli.object(&["backup", path(&file), "--force"]).await;
@@ -231,8 +231,8 @@ async fn existing_files_and_data_are_not_replaced() {
 
 #[tokio::test]
 async fn a_member_streams_two_backups_at_a_time() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     // Write more than fits into the buffers of a client that doesn't read.
     let mut noise = 1_u64;
     for n in 0..24 {
@@ -247,7 +247,7 @@ async fn a_member_streams_two_backups_at_a_time() {
         let request = PutRequest { value: large.into(), ..put(&format!("k{n}"), "") };
         node.kv.put(request).await.unwrap();
     }
-    let open = async || world.raw(1).cluster.backup(ClusterBackupRequest {}).await;
+    let open = async || cluster.raw(1).cluster.backup(ClusterBackupRequest {}).await;
     let (first, second) = (open().await.unwrap(), open().await.unwrap());
     assert_eq!(ringfence_harness::raw::refusal(open().await.map(drop)).1, "BACKUPS_RUNNING");
     drop(first);

@@ -19,8 +19,8 @@ async fn a_certificate_that_expires_soon_is_reported_wherever_operators_look() {
         .setting("peer_tls_cert", own.cert.display().to_string())
         .setting("peer_tls_key", own.key.display().to_string())
         .setting("peer_tls_ca", authority.ca().display().to_string());
-    let world = TestCluster::of(builder).await;
-    let node = world.node(1);
+    let cluster = TestCluster::of(builder).await;
+    let node = cluster.node(1);
     let ask = async |address: &str, path: &str| http::ask(address, "GET", path).await.unwrap().body;
 
     let left = async || {

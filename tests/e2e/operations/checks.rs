@@ -45,8 +45,8 @@ fn all(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 /// One node with a log and a snapshot, stopped.
 async fn stopped() -> TestCluster {
-    let world = TestCluster::of(Cluster::builder().nodes(1).setting("snapshot_entries", 100)).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("snapshot_entries", 100)).await;
+    let mut node = cluster.raw(1);
     until("a snapshot to be there", async || {
         node.put("k", "v").await.unwrap();
         let index = node.status().await.unwrap().snapshot_index;
@@ -56,8 +56,8 @@ async fn stopped() -> TestCluster {
     for n in 0..20 {
         node.put(&format!("k{n}"), MARK).await.unwrap();
     }
-    world.node(1).stop().await.unwrap();
-    world
+    cluster.node(1).stop().await.unwrap();
+    cluster
 }
 
 /// Flips a bit of a file, and puts it back afterwards.
@@ -78,20 +78,21 @@ fn position(bytes: &[u8], what: &[u8]) -> usize {
 
 #[tokio::test]
 async fn damage_in_the_middle_of_a_long_log_is_named_by_the_check_the_server_and_a_restore() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     node.put("early", MARK).await.unwrap();
     for n in 0..8 {
         node.put(&format!("k{n}"), &"v".repeat(500_000)).await.unwrap();
     }
-    world.node(1).kill().await.unwrap();
-    let (directory, new) = (world.node(1).data(), TestCluster::prepare(Cluster::builder().name("new").nodes(1)));
+    cluster.node(1).kill().await.unwrap();
+    let (directory, new) = (cluster.node(1).data(), TestCluster::prepare(Cluster::builder().name("new").nodes(1)));
     let database = directory.join("log").join("db");
     // sled skips the rest of each segment after such a page, and panics at the pages that it lacks.
     let mut bytes = fs::read(&database).unwrap();
     bytes.chunks_exact_mut(2 << 20).for_each(|segment| segment[1 << 20..][..4096].fill(0xff));
     fs::write(&database, bytes).unwrap();
-    let [directory, own, new] = [directory, world.node(1).config(), new.node(1).config()].map(|p| p.to_str().unwrap());
+    let [directory, own, new] =
+        [directory, cluster.node(1).config(), new.node(1).config()].map(|p| p.to_str().unwrap());
     for arguments in [&["check", directory][..], &["restore", directory, "--config", new], &["--config", own]] {
         let (code, said) = binaries::run_server(arguments).await;
         assert!(code == Some(3) && said.contains(database.to_str().unwrap()), "{arguments:?}: {said}");
@@ -100,8 +101,8 @@ async fn damage_in_the_middle_of_a_long_log_is_named_by_the_check_the_server_and
 
 #[tokio::test]
 async fn what_is_sound_stays_as_it_is_and_damage_is_named() {
-    let world = stopped().await;
-    let directory = world.node(1).data().to_owned();
+    let cluster = stopped().await;
+    let directory = cluster.node(1).data().to_owned();
     let before = all(&directory);
     let (code, said) = check(&directory).await;
     assert_eq!(code, Some(0), "{said}");
@@ -118,14 +119,14 @@ async fn what_is_sound_stays_as_it_is_and_damage_is_named() {
     }
     // After all that the node starts with what it had.
     assert!(all(&directory) == before);
-    world.revive(1).await;
-    assert_eq!(world.raw(1).get("k19").await.unwrap().as_deref(), Some(MARK));
+    cluster.revive(1).await;
+    assert_eq!(cluster.raw(1).get("k19").await.unwrap().as_deref(), Some(MARK));
 }
 
 #[tokio::test]
 async fn a_directory_that_is_in_use_or_none_is_refused() {
-    let world = TestCluster::start(1).await;
-    let (code, said) = check(world.node(1).data()).await;
+    let cluster = TestCluster::start(1).await;
+    let (code, said) = check(cluster.node(1).data()).await;
     assert_eq!(code, Some(3), "{said}");
     assert!(said.contains("in use"), "{said}");
     // A new volume has something in it.

@@ -98,16 +98,16 @@ async fn only_the_first_pod_restores_and_only_once() {
 #[tokio::test]
 async fn a_pod_knows_its_number_and_its_names() {
     let output = run_in_pod(0, "ringfence-1", Path::new("/nowhere"), "false").await;
-    let told = String::from_utf8_lossy(&output.stdout);
+    let reported = String::from_utf8_lossy(&output.stdout);
     for known in ["node_id = 2 ", "ringfence.prod,", "ringfence.prod.svc.cluster.local,", "ringfence-page.prod.svc,"] {
-        assert!(told.contains(known), "{known}: {output:?}");
+        assert!(reported.contains(known), "{known}: {output:?}");
     }
 }
 
 #[tokio::test]
 async fn the_health_check_reports_readiness() {
-    let world = TestCluster::of(Cluster::builder().nodes(1).http()).await;
-    let address = world.node(1).http_address().unwrap().to_owned();
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).http()).await;
+    let address = cluster.node(1).http_address().unwrap().to_owned();
     let healthy = async |listen: &str| {
         let mut command = Command::new("bash");
         command.arg(file("compose/healthy")).env("RINGFENCE_HTTP_LISTEN", listen);
@@ -115,7 +115,7 @@ async fn the_health_check_reports_readiness() {
     };
     assert!(healthy(&address).await);
     assert!(healthy(&address.replace("127.0.0.1", "0.0.0.0")).await);
-    world.node(1).stop().await.unwrap();
+    cluster.node(1).stop().await.unwrap();
     assert!(!healthy(&address).await);
     assert!(healthy("").await, "there is nothing to ask");
 }

@@ -24,9 +24,9 @@ fn new_cluster() -> TestCluster {
     TestCluster::prepare(Cluster::builder().name("restored").nodes(1))
 }
 
-async fn restore(world: &TestCluster, backup: &str, input: Stdio) -> Output {
+async fn restore(cluster: &TestCluster, backup: &str, input: Stdio) -> Output {
     let mut command = Command::new(binaries::server());
-    command.args(["restore", backup, "--config"]).arg(world.node(1).config()).stdin(input).kill_on_drop(true);
+    command.args(["restore", backup, "--config"]).arg(cluster.node(1).config()).stdin(input).kill_on_drop(true);
     // These files will exist only when the server starts, and a restore must not need them.
     command.args(["--client-tls-cert", "/nowhere/cert", "--client-tls-key", "/nowhere/key"]);
     within("the restore to end", command.output()).await.unwrap()
@@ -34,33 +34,33 @@ async fn restore(world: &TestCluster, backup: &str, input: Stdio) -> Output {
 
 #[tokio::test]
 async fn the_root_of_a_new_volume_is_empty() {
-    let world = new_cluster();
-    let data = world.node(1).data();
+    let cluster = new_cluster();
+    let data = cluster.node(1).data();
     for name in ["lost+found", ".snapshot"] {
         fs::create_dir_all(data.join(name)).unwrap();
     }
-    let from_a_pipe = restore(&world, "-", File::open(BACKUP).unwrap().into()).await;
+    let from_a_pipe = restore(&cluster, "-", File::open(BACKUP).unwrap().into()).await;
     assert!(from_a_pipe.status.success(), "{from_a_pipe:?}");
-    world.revive(1).await;
-    assert_eq!(world.raw(1).get("config/colour").await.unwrap().as_deref(), Some("green"));
-    let again = restore(&world, BACKUP, Stdio::null()).await;
+    cluster.revive(1).await;
+    assert_eq!(cluster.raw(1).get("config/colour").await.unwrap().as_deref(), Some("green"));
+    let again = restore(&cluster, BACKUP, Stdio::null()).await;
     assert!(again.status.code() == Some(3) && text(&again.stderr).contains("is not empty"), "{again:?}");
 }
 
 #[tokio::test]
 async fn a_restore_that_was_cut_off_starts_no_server() {
-    let world = new_cluster();
-    let data = world.node(1).data();
+    let cluster = new_cluster();
+    let data = cluster.node(1).data();
     fs::create_dir_all(data).unwrap();
     fs::write(data.join("restoring"), "").unwrap();
-    let config = world.node(1).config().to_str().unwrap();
+    let config = cluster.node(1).config().to_str().unwrap();
     let (code, said) = binaries::run_server(&["--config", config]).await;
     assert!(code == Some(3) && said.contains("cut off"), "{said}");
     // It had written nothing yet.
-    let restored = restore(&world, BACKUP, Stdio::null()).await;
+    let restored = restore(&cluster, BACKUP, Stdio::null()).await;
     assert!(restored.status.success(), "{restored:?}");
     fs::write(data.join("restoring"), "").unwrap();
-    let refused = restore(&world, BACKUP, Stdio::null()).await;
+    let refused = restore(&cluster, BACKUP, Stdio::null()).await;
     assert!(refused.status.code() == Some(3) && text(&refused.stderr).contains("cut off"), "{refused:?}");
 }
 
@@ -77,30 +77,30 @@ fn owners(path: &Path, found: &mut Vec<(String, u32)>) {
 
 #[tokio::test]
 async fn data_that_root_restored_serve_the_owner_of_the_directory() {
-    let world = new_cluster();
-    let (data, home) = (world.node(1).data(), world.node(1).data().parent().unwrap());
+    let cluster = new_cluster();
+    let (data, home) = (cluster.node(1).data(), cluster.node(1).data().parent().unwrap());
     let is_root = rustix::process::geteuid().is_root();
     let service = if is_root { SERVICE } else { rustix::process::geteuid().as_raw() };
     chown(home, Some(service), None).unwrap();
-    fs::set_permissions(world.directory(), Permissions::from_mode(0o755)).unwrap();
-    let restored = restore(&world, BACKUP, Stdio::null()).await;
+    fs::set_permissions(cluster.directory(), Permissions::from_mode(0o755)).unwrap();
+    let restored = restore(&cluster, BACKUP, Stdio::null()).await;
     assert!(restored.status.success(), "{restored:?}");
     let mut found = vec![("the data directory".to_owned(), fs::metadata(data).unwrap().uid())];
     owners(data, &mut found);
     assert!(found.len() > 7 && found.iter().all(|(_, uid)| *uid == service), "{found:?}");
 
     // The service user may have no access to the build directory.
-    let program = world.directory().join("ringfenced");
+    let program = cluster.directory().join("ringfenced");
     fs::hard_link(binaries::server(), &program).or_else(|_| fs::copy(binaries::server(), &program).map(drop)).unwrap();
     let mut command = Command::new(&program);
     if is_root {
         command.uid(service).gid(service);
     }
-    command.arg("--config").arg(world.node(1).config()).current_dir("/");
+    command.arg("--config").arg(cluster.node(1).config()).current_dir("/");
     let mut server = command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
     let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
     let ready = within("the server to be ready", lines.next_line()).await.unwrap();
     assert!(ready.is_some_and(|line| line.contains("is ready")));
-    assert_eq!(world.raw(1).get("config/colour").await.unwrap().as_deref(), Some("green"));
+    assert_eq!(cluster.raw(1).get("config/colour").await.unwrap().as_deref(), Some("green"));
     server.kill().await.unwrap();
 }

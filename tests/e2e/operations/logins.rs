@@ -25,8 +25,8 @@ const LEASE: i64 = 0x77;
 
 /// Enforces rules: each user may do everything with keys that begin with its name and a slash, and
 /// `root` may do everything.
-async fn enforce(world: &TestCluster, users: &[&str]) {
-    let access = world.client().await.access();
+async fn enforce(cluster: &TestCluster, users: &[&str]) {
+    let access = cluster.client().await.access();
     for name in [&["root"], users].concat() {
         let prefix = if name == "root" { String::new() } else { format!("{name}/") };
         let rights = Rights { admin: name == "root", ..Rights::ALL };
@@ -34,7 +34,7 @@ async fn enforce(world: &TestCluster, users: &[&str]) {
         access.put_role(Role { name: name.to_owned(), rules: vec![rule] }).await.unwrap();
         access.add_user(name, Some(PASSWORD), &[name.to_owned()]).await.unwrap();
     }
-    let mut auth = AuthClient::new(world.raw(1).channel);
+    let mut auth = AuthClient::new(cluster.raw(1).channel);
     auth.auth_enable(etcd::AuthEnableRequest {}).await.unwrap();
 }
 
@@ -65,9 +65,10 @@ fn is_denied<T: std::fmt::Debug>(answer: Result<T, Status>) {
 
 #[tokio::test]
 async fn no_protocol_binds_anything_to_the_lease_of_another_user() {
-    let world = TestCluster::start(1).await;
-    enforce(&world, &["alice", "bob"]).await;
-    let (address, Raw { channel, mut kv, mut session, mut lock, .. }) = (world.node(1).client_address(), world.raw(1));
+    let cluster = TestCluster::start(1).await;
+    enforce(&cluster, &["alice", "bob"]).await;
+    let (address, Raw { channel, mut kv, mut session, mut lock, .. }) =
+        (cluster.node(1).client_address(), cluster.raw(1));
     let (alice, bob) = (login(&channel, "alice").await.unwrap(), login(&channel, "bob").await.unwrap());
     let mut leases = LeaseClient::new(channel.clone());
     let mut etcd_kv = KvClient::new(channel.clone());
@@ -108,9 +109,9 @@ async fn no_protocol_binds_anything_to_the_lease_of_another_user() {
     leases.lease_revoke(by(&alice, LeaseRevokeRequest { id: LEASE })).await.unwrap();
     leases.lease_grant(by(&alice, LeaseGrantRequest { ttl: 60, id: LEASE })).await.unwrap();
     let revoked = leases.lease_revoke(LeaseRevokeRequest { id: LEASE }).await.map(drop);
-    let told = leases.lease_time_to_live(term(false)).await.map(drop);
+    let reported = leases.lease_time_to_live(term(false)).await.map(drop);
     let listed = leases.lease_leases(LeaseLeasesRequest {}).await.map(drop);
-    for answer in [renew(&channel, "").await.map(drop), revoked, told, listed] {
+    for answer in [renew(&channel, "").await.map(drop), revoked, reported, listed] {
         assert_eq!(answer.unwrap_err().message(), "etcdserver: user name is empty");
     }
     assert_eq!(renew(&channel, &alice).await.unwrap(), 60);
@@ -120,9 +121,9 @@ async fn no_protocol_binds_anything_to_the_lease_of_another_user() {
 /// give up its watches.
 #[tokio::test]
 async fn clients_that_log_in_together_all_get_a_token() {
-    let world = TestCluster::start(1).await;
-    enforce(&world, &["alice", "bob"]).await;
-    let connections: Vec<Channel> = (0..10).map(|_| world.raw(1).channel).collect();
+    let cluster = TestCluster::start(1).await;
+    enforce(&cluster, &["alice", "bob"]).await;
+    let connections: Vec<Channel> = (0..10).map(|_| cluster.raw(1).channel).collect();
     let names = ["alice", "bob"].into_iter().cycle();
     let logins = connections.iter().cycle().zip(names).take(1000).map(|(channel, name)| login(channel, name));
     let tokens = try_join_all(logins).await.unwrap();
@@ -137,9 +138,9 @@ async fn clients_that_log_in_together_all_get_a_token() {
 
 #[tokio::test]
 async fn a_user_is_told_when_its_token_ends() {
-    let world = TestCluster::start(1).await;
-    enforce(&world, &["alice"]).await;
-    let mut access = AccessClient::new(world.raw(1).channel);
+    let cluster = TestCluster::start(1).await;
+    enforce(&cluster, &["alice"]).await;
+    let mut access = AccessClient::new(cluster.raw(1).channel);
     let now_ms = || u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap();
     let hour = Duration::from_secs(3600);
     for (life_ms, life) in [(0, hour * 24 * 30), (3_600_000, hour), (u64::MAX, hour * 24 * 366)] {
@@ -151,8 +152,8 @@ async fn a_user_is_told_when_its_token_ends() {
         let life = u64::try_from(life.as_millis()).unwrap();
         // Tokens count in whole seconds.
         let expected = before + life - 1000..=now_ms() + life;
-        let told = me.until_wall_ms.unwrap();
-        assert!(expected.contains(&told), "a life of {life_ms} ms: {told}, not in {expected:?}");
+        let reported = me.until_wall_ms.unwrap();
+        assert!(expected.contains(&reported), "a life of {life_ms} ms: {reported}, not in {expected:?}");
     }
     let nobody = access.who_am_i(v1::AccessWhoAmIRequest {}).await.unwrap().into_inner();
     assert_eq!(nobody.until_wall_ms, None);

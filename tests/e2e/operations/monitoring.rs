@@ -6,74 +6,74 @@ use ringfence_cluster::Cluster;
 use ringfence_etcd::proto::etcdserverpb::{PutRequest, RangeRequest, kv_client::KvClient};
 use ringfence_harness::{TestCluster, http, raw, wait::until};
 
-async fn get(world: &TestCluster, id: u64, path: &str) -> http::Answer {
-    http::ask(world.node(id).http_address().unwrap(), "GET", path).await.unwrap()
+async fn get(cluster: &TestCluster, id: u64, path: &str) -> http::Answer {
+    http::ask(cluster.node(id).http_address().unwrap(), "GET", path).await.unwrap()
 }
 
 /// Waits until a node's `/readyz` answers with this status code.
-async fn says(world: &TestCluster, id: u64, code: u16) -> http::Answer {
+async fn says(cluster: &TestCluster, id: u64, code: u16) -> http::Answer {
     until(&format!("/readyz of node {id} to say {code}"), async || {
-        let answer = get(world, id, "/readyz").await;
+        let answer = get(cluster, id, "/readyz").await;
         if answer.code == code { Ok(answer) } else { Err(answer) }
     })
     .await
 }
 
 /// Checks that a node is alive but not ready, and names the missing leader as the reason.
-async fn without_a_leader(world: &TestCluster, id: u64) {
-    let answer = says(world, id, 503).await;
+async fn without_a_leader(cluster: &TestCluster, id: u64) {
+    let answer = says(cluster, id, 503).await;
     assert!(answer.body.contains("no leader"), "{answer:?}");
-    assert_eq!(get(world, id, "/livez").await.code, 200, "it is alive all the same");
-    assert_eq!(sample(&get(world, id, "/metrics").await.body, "ringfence_leader"), Some(0.0));
+    assert_eq!(get(cluster, id, "/livez").await.code, 200, "it is alive all the same");
+    assert_eq!(sample(&get(cluster, id, "/metrics").await.body, "ringfence_leader"), Some(0.0));
 }
 
 /// Starts three nodes and waits until all are ready. Returns the cluster and its leader.
 async fn ready() -> (TestCluster, u64) {
-    let world = TestCluster::of(TestCluster::steady(3).http()).await;
-    for id in world.ids() {
-        says(&world, id, 200).await;
+    let cluster = TestCluster::of(TestCluster::steady(3).http()).await;
+    for id in cluster.ids() {
+        says(&cluster, id, 200).await;
     }
-    let leader = world.leader().await;
-    (world, leader)
+    let leader = cluster.leader().await;
+    (cluster, leader)
 }
 
 #[tokio::test]
 async fn a_leader_is_ready_while_it_has_a_majority() {
-    let (world, leader) = ready().await;
-    let others: Vec<u64> = world.ids().into_iter().filter(|id| *id != leader).collect();
+    let (cluster, leader) = ready().await;
+    let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     for id in &others {
-        world.node(*id).kill().await.unwrap();
+        cluster.node(*id).kill().await.unwrap();
     }
-    without_a_leader(&world, leader).await;
+    without_a_leader(&cluster, leader).await;
     for id in others {
-        world.revive(id).await;
+        cluster.revive(id).await;
     }
-    for id in world.ids() {
-        says(&world, id, 200).await;
+    for id in cluster.ids() {
+        says(&cluster, id, 200).await;
     }
 }
 
 #[tokio::test]
 async fn a_follower_is_ready_while_somebody_leads() {
-    let (world, leader) = ready().await;
+    let (cluster, leader) = ready().await;
     let [left, other] = [1, 2].map(|step| (leader - 1 + step) % 3 + 1);
-    world.node(other).kill().await.unwrap();
-    says(&world, left, 200).await;
-    world.node(leader).kill().await.unwrap();
-    without_a_leader(&world, left).await;
-    world.revive(other).await;
-    says(&world, left, 200).await;
+    cluster.node(other).kill().await.unwrap();
+    says(&cluster, left, 200).await;
+    cluster.node(leader).kill().await.unwrap();
+    without_a_leader(&cluster, left).await;
+    cluster.revive(other).await;
+    says(&cluster, left, 200).await;
 }
 
 #[tokio::test]
 async fn a_member_that_starts_alone_is_not_ready() {
-    let (world, _) = ready().await;
-    world.kill_all().await.unwrap();
-    world.node(1).spawn().unwrap();
-    let address = world.node(1).http_address().unwrap().to_owned();
+    let (cluster, _) = ready().await;
+    cluster.kill_all().await.unwrap();
+    cluster.node(1).spawn().unwrap();
+    let address = cluster.node(1).http_address().unwrap().to_owned();
     until("the HTTP side to be there", async || http::ask(&address, "GET", "/livez").await).await;
     // Its last vote names a leader, but that leader isn't running.
-    without_a_leader(&world, 1).await;
+    without_a_leader(&cluster, 1).await;
 }
 
 /// Counters that go on after a restart.
@@ -89,8 +89,8 @@ const LASTING: [&str; 7] = [
 
 #[tokio::test]
 async fn a_restarted_member_is_ready_once_it_has_caught_up_and_its_counters_never_fall() {
-    let (world, leader) = ready().await;
-    let (mut writer, restarted) = (world.raw(leader), leader % 3 + 1);
+    let (cluster, leader) = ready().await;
+    let (mut writer, restarted) = (cluster.raw(leader), leader % 3 + 1);
     let mut write = async |prefix| {
         for number in 0..20 {
             writer.put(&format!("{prefix}{number}"), &"v".repeat(1 << 20)).await.unwrap();
@@ -98,12 +98,12 @@ async fn a_restarted_member_is_ready_once_it_has_caught_up_and_its_counters_neve
         writer.status().await.unwrap().committed_index
     };
     write("a").await;
-    let before = get(&world, restarted, "/metrics").await.body;
-    world.node(restarted).kill().await.unwrap();
+    let before = get(&cluster, restarted, "/metrics").await.body;
+    cluster.node(restarted).kill().await.unwrap();
     let committed = write("b").await;
 
-    world.node(restarted).spawn().unwrap();
-    let address = world.node(restarted).http_address().unwrap().to_owned();
+    cluster.node(restarted).spawn().unwrap();
+    let address = cluster.node(restarted).http_address().unwrap().to_owned();
     until("it to be ready", async || {
         let ask = async |path| http::ask(&address, "GET", path).await.map_err(|error| error.to_string());
         let figures = ask("/metrics").await?.body;
@@ -116,7 +116,7 @@ async fn a_restarted_member_is_ready_once_it_has_caught_up_and_its_counters_neve
         if answer.code == 200 { Ok(()) } else { Err(answer.body) }
     })
     .await;
-    let status = world.raw(restarted).status().await.unwrap();
+    let status = cluster.raw(restarted).status().await.unwrap();
     assert!(status.applied_index >= committed && status.caught_up(), "{status:?}");
 }
 
@@ -162,30 +162,30 @@ fn documented() -> BTreeSet<String> {
 
 /// Starts a cluster and runs some load of every kind. Returns it with the leader's metrics.
 async fn busy() -> (TestCluster, String) {
-    let world = TestCluster::of(TestCluster::steady(3).http().tls()).await;
-    let leader = world.leader().await;
-    let mut raw = world.raw(leader);
+    let cluster = TestCluster::of(TestCluster::steady(3).http().tls()).await;
+    let leader = cluster.leader().await;
+    let mut raw = cluster.raw(leader);
     let (session, other) = (raw.open(10_000).await.unwrap(), raw.open(10_000).await.unwrap());
     let claim = raw.try_lock("nightly", session).await.unwrap();
     raw.try_lock("nightly", other).await.unwrap_err();
     let held = raw::release("nightly", session, claim.token);
     raw.lock.release(held).await.unwrap();
-    let address = world.node(leader).http_address().unwrap().to_owned();
+    let address = cluster.node(leader).http_address().unwrap().to_owned();
     let figures = until("the other members to be followed", async || {
         let figures = http::ask(&address, "GET", "/metrics").await.unwrap().body;
         if figures.contains("follower_lag_entries") { Ok(figures) } else { Err(figures) }
     });
     let figures = figures.await;
-    (world, figures)
+    (cluster, figures)
 }
 
 #[tokio::test]
 async fn the_metrics_are_those_that_the_manual_names() {
-    let world = TestCluster::of(Cluster::builder().nodes(1).http()).await;
-    says(&world, 1, 200).await;
-    let before = get(&world, 1, "/metrics").await;
-    world.raw(1).put("k", "v").await.unwrap();
-    let after = get(&world, 1, "/metrics").await;
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).http()).await;
+    says(&cluster, 1, 200).await;
+    let before = get(&cluster, 1, "/metrics").await;
+    cluster.raw(1).put("k", "v").await.unwrap();
+    let after = get(&cluster, 1, "/metrics").await;
     assert_eq!(after.code, 200);
     assert!(after.head.iter().any(|line| line.starts_with("content-type: text/plain; version=0.0.4")), "{after:?}");
     for (name, was, is) in
@@ -232,10 +232,10 @@ fn the_manual_says_what_to_do_about_each_alert() {
     let alerts = monitoring("alerts.yaml");
     let alerts: BTreeSet<&str> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring.md")).unwrap();
-    let told = manual.lines().filter_map(|line| line.strip_prefix("| `Ringfence")?.split_once("` | "));
-    let told: BTreeSet<String> = told.map(|(name, _)| format!("Ringfence{name}")).collect();
+    let reported = manual.lines().filter_map(|line| line.strip_prefix("| `Ringfence")?.split_once("` | "));
+    let reported: BTreeSet<String> = reported.map(|(name, _)| format!("Ringfence{name}")).collect();
     assert!(!alerts.is_empty());
-    assert_eq!(alerts, told.iter().map(String::as_str).collect());
+    assert_eq!(alerts, reported.iter().map(String::as_str).collect());
 }
 
 #[test]
@@ -249,53 +249,53 @@ fn the_alerts_fire_when_they_should() {
 
 #[tokio::test]
 async fn the_leader_reports_the_members_that_it_cannot_reach() {
-    let (world, leader) = ready().await;
+    let (cluster, leader) = ready().await;
     let other = leader % 3 + 1;
     let reachable = async |wanted: &str| {
         until("the leader to say it", async || {
-            let figures = get(&world, leader, "/metrics").await.body;
+            let figures = get(&cluster, leader, "/metrics").await.body;
             let line = format!("ringfence_member_reachable{{member=\"{other}\"}} {wanted}\n");
             if figures.contains(&line) { Ok(()) } else { Err(figures) }
         })
         .await;
     };
     reachable("1").await;
-    world.node(other).kill().await.unwrap();
+    cluster.node(other).kill().await.unwrap();
     reachable("0").await;
     let follower = (1..=3).find(|id| ![leader, other].contains(id)).unwrap();
-    let figures = get(&world, follower, "/metrics").await.body;
+    let figures = get(&cluster, follower, "/metrics").await.body;
     assert!(!figures.contains("ringfence_member_reachable"), "that is the leader's to say: {figures}");
-    world.revive(other).await;
+    cluster.revive(other).await;
     reachable("1").await;
 }
 
 /// Asks a node's client port, as monitors of etcd do.
-async fn ask_etcd(world: &TestCluster, id: u64, path: &str) -> (u16, String) {
-    let answer = http::ask(world.node(id).client_address(), "GET", path).await.unwrap();
+async fn ask_etcd(cluster: &TestCluster, id: u64, path: &str) -> (u16, String) {
+    let answer = http::ask(cluster.node(id).client_address(), "GET", path).await.unwrap();
     (answer.code, answer.body)
 }
 
 #[tokio::test]
 async fn a_member_without_a_leader_is_unhealthy_and_alive() {
-    let (world, leader) = ready().await;
+    let (cluster, leader) = ready().await;
     let healthy = (200, r#"{"health":"true","reason":""}"#.to_owned());
-    assert_eq!(ask_etcd(&world, leader, "/health").await, healthy);
-    for id in world.ids().into_iter().filter(|id| *id != leader) {
-        world.node(id).kill().await.unwrap();
+    assert_eq!(ask_etcd(&cluster, leader, "/health").await, healthy);
+    for id in cluster.ids().into_iter().filter(|id| *id != leader) {
+        cluster.node(id).kill().await.unwrap();
     }
-    until("the last member to know no leader", async || match ask_etcd(&world, leader, "/health").await {
+    until("the last member to know no leader", async || match ask_etcd(&cluster, leader, "/health").await {
         (503, body) if body == r#"{"health":"false","reason":"RAFT NO LEADER"}"# => Ok(()),
         other => Err(other),
     })
     .await;
     // A probe that restarts members that aren't alive must leave this one alone.
-    assert_eq!(ask_etcd(&world, leader, "/health?serializable=true").await, healthy);
+    assert_eq!(ask_etcd(&cluster, leader, "/health?serializable=true").await, healthy);
 }
 
 #[tokio::test]
 async fn livez_and_readyz_run_the_checks_of_etcd() {
-    let (world, leader) = ready().await;
-    let asked = async |path: &str| ask_etcd(&world, leader, path).await;
+    let (cluster, leader) = ready().await;
+    let asked = async |path: &str| ask_etcd(&cluster, leader, path).await;
     let well = (200, "ok\n".to_owned());
     for path in ["/livez", "/readyz", "/livez/serializable_read", "/readyz/linearizable_read", "/readyz/non_learner"] {
         assert_eq!(asked(path).await, well, "{path}");
@@ -306,8 +306,8 @@ async fn livez_and_readyz_run_the_checks_of_etcd() {
     assert_eq!(asked("/readyz?verbose&exclude=data_corruption").await, (200, format!("{}ok\n", lines[1..].concat())));
     assert_eq!(asked("/livez/linearizable_read").await.0, 404);
 
-    for id in world.ids().into_iter().filter(|id| *id != leader) {
-        world.node(id).kill().await.unwrap();
+    for id in cluster.ids().into_iter().filter(|id| *id != leader) {
+        cluster.node(id).kill().await.unwrap();
     }
     let reasons = until("the last member not to be ready", async || match asked("/readyz").await {
         (503, reasons) => Ok(reasons),
@@ -338,14 +338,14 @@ const ETCD_ALERTS: [&str; 12] = [
 
 #[tokio::test]
 async fn alerts_for_etcd_find_their_series_with_true_values() {
-    let world = TestCluster::of(Cluster::builder().nodes(1)).await;
-    let mut kv = KvClient::connect(world.node(1).endpoint()).await.unwrap();
+    let cluster = TestCluster::of(Cluster::builder().nodes(1)).await;
+    let mut kv = KvClient::connect(cluster.node(1).endpoint()).await.unwrap();
     for _ in 0..5 {
         kv.put(PutRequest { key: "k".into(), value: "v".into(), ..PutRequest::default() }).await.unwrap();
     }
     let future = RangeRequest { key: "k".into(), revision: 1_000_000, ..RangeRequest::default() };
     kv.range(future).await.unwrap_err();
-    let (code, figures) = ask_etcd(&world, 1, "/metrics").await;
+    let (code, figures) = ask_etcd(&cluster, 1, "/metrics").await;
     assert_eq!(code, 200);
     for name in ETCD_ALERTS {
         let is_there =
@@ -368,11 +368,11 @@ async fn alerts_for_etcd_find_their_series_with_true_values() {
 #[tokio::test]
 async fn slow_writes_are_logged_with_where_their_time_went() {
     // Two followers could commit the write before the leader's own sync has a time.
-    let world = TestCluster::of(TestCluster::steady(2).setting("slow_request_ms", 20)).await;
-    let leader = world.leader().await;
-    let others: Vec<_> = world.ids().into_iter().filter(|id| *id != leader).map(|id| world.node(id)).collect();
+    let cluster = TestCluster::of(TestCluster::steady(2).setting("slow_request_ms", 20)).await;
+    let leader = cluster.leader().await;
+    let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).map(|id| cluster.node(id)).collect();
     until("a write to be slow", async || {
-        let mut writer = world.raw(leader);
+        let mut writer = cluster.raw(leader);
         for node in &others {
             node.pause().await.unwrap();
         }
@@ -382,12 +382,12 @@ async fn slow_writes_are_logged_with_where_their_time_went() {
             node.resume().await.unwrap();
         }
         written.await.unwrap().map_err(|status| status.to_string())?;
-        let log = fs::read_to_string(world.node(leader).log()).unwrap();
+        let log = fs::read_to_string(cluster.node(leader).log()).unwrap();
         let line = log.lines().find(|line| line.contains("a slow write") && line.contains("put")).map(str::to_owned);
         line.filter(|line| line.contains("colour")).ok_or(log)
     })
     .await;
-    let log = fs::read_to_string(world.node(leader).log()).unwrap();
+    let log = fs::read_to_string(cluster.node(leader).log()).unwrap();
     let line = log.lines().find(|line| line.contains("colour")).unwrap();
     for part in ["took_ms", "queue_ms", "commit_ms", "sync_ms", "apply_ms", "left_out"] {
         assert!(line.contains(part), "{part} in {line}");
@@ -397,19 +397,19 @@ async fn slow_writes_are_logged_with_where_their_time_went() {
 
 #[tokio::test]
 async fn requests_are_counted_by_api_and_by_outcome() {
-    let (world, leader) = ready().await;
-    let client = world.client().await;
+    let (cluster, leader) = ready().await;
+    let client = cluster.client().await;
     client.kv().put("secret", "v").await.unwrap();
-    let mut raw = world.raw(leader);
+    let mut raw = cluster.raw(leader);
     raw.put("secret", "v").await.unwrap();
     raw.put("", "v").await.unwrap_err();
-    let address = world.node(leader).client_address().to_owned();
+    let address = cluster.node(leader).client_address().to_owned();
     for path in ["/v1/kv/secret", "/v1/kv/secret/none", "/secret", "/v3/secret", "/page/secret"] {
         http::ask(&address, "GET", path).await.unwrap();
     }
-    let mut told = String::new();
-    for id in world.ids() {
-        told.push_str(&get(&world, id, "/metrics").await.body);
+    let mut reported = String::new();
+    for id in cluster.ids() {
+        reported.push_str(&get(&cluster, id, "/metrics").await.body);
     }
     for (door, method, outcome, reason) in [
         ("link", "Kv/Put", "ok", ""),
@@ -420,25 +420,25 @@ async fn requests_are_counted_by_api_and_by_outcome() {
         ("http", "other", "refused", "NO_SUCH_PATH"),
     ] {
         let labels = format!("{{door=\"{door}\",method=\"{method}\",outcome=\"{outcome}\"}}");
-        let count = sample(&told, &format!("ringfence_requests_total{labels}"));
-        assert!(count.is_some_and(|count| count >= 1.0), "{labels}: {count:?} in {told}");
+        let count = sample(&reported, &format!("ringfence_requests_total{labels}"));
+        assert!(count.is_some_and(|count| count >= 1.0), "{labels}: {count:?} in {reported}");
         let refusals = format!("ringfence_refusals_total{{reason=\"{reason}\"}}");
-        assert!(reason.is_empty() || told.contains(&refusals), "{reason}");
+        assert!(reason.is_empty() || reported.contains(&refusals), "{reason}");
     }
-    assert!(!told.contains("secret"), "what users write is no label: {told}");
+    assert!(!reported.contains("secret"), "what users write is no label: {reported}");
 }
 
 #[tokio::test]
 async fn it_answers_nothing_else() {
-    let world = TestCluster::of(Cluster::builder().nodes(1).http()).await;
-    let address = world.node(1).http_address().unwrap();
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).http()).await;
+    let address = cluster.node(1).http_address().unwrap();
     for path in ["/", "/metrics/", "/v1/kv", "/livez/..", "/%00"] {
         assert_eq!(http::ask(address, "GET", path).await.unwrap().code, 404, "{path}");
     }
     for method in ["POST", "PUT", "DELETE"] {
         assert_eq!(http::ask(address, method, "/metrics").await.unwrap().code, 405, "{method}");
     }
-    assert_eq!(get(&world, 1, "/livez").await.body, "ok\n");
+    assert_eq!(get(&cluster, 1, "/livez").await.body, "ok\n");
 }
 
 /// How many ports a process listens on, by the kernel's own tables.

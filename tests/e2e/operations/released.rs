@@ -30,24 +30,24 @@ fn one_node(name: &str) -> TestCluster {
 }
 
 async fn started_on_directory(commit: &str) -> TestCluster {
-    let world = one_node("released");
-    let home = world.node(1).data().parent().unwrap();
+    let cluster = one_node("released");
+    let home = cluster.node(1).data().parent().unwrap();
     let mut unpack = Command::new("python3");
     let unpacked =
         unpack.args(["-m", "tarfile", "-e"]).arg(stored(commit, "member.tar.gz")).arg(home).output().unwrap();
     assert!(unpacked.status.success(), "{unpacked:?}");
-    world.revive(1).await;
-    world
+    cluster.revive(1).await;
+    cluster
 }
 
 async fn restored(commit: &str) -> TestCluster {
-    let world = one_node("restored");
+    let cluster = one_node("restored");
     let backup = stored(commit, "cluster.backup");
-    let arguments = ["restore", backup.to_str().unwrap(), "--config", world.node(1).config().to_str().unwrap()];
+    let arguments = ["restore", backup.to_str().unwrap(), "--config", cluster.node(1).config().to_str().unwrap()];
     let (code, said) = binaries::run_server(&arguments).await;
     assert_eq!(code, Some(0), "{}", text(said.as_bytes()));
-    world.revive(1).await;
-    world
+    cluster.revive(1).await;
+    cluster
 }
 
 fn stored_objects(commit: &str, name: &str) -> Vec<Value> {
@@ -66,14 +66,14 @@ fn assert_same_keys(commit: &str, keys: &[Value]) {
 }
 
 /// Checks the sample of level 1. New tokens must be greater than `revision`.
-async fn answers_with_the_same(world: &TestCluster, revision: u64) {
-    let cli = Cli::of(world);
+async fn answers_with_the_same(cluster: &TestCluster, revision: u64) {
+    let cli = Cli::of(cluster);
     let keys = cli.objects(&["kv", "list"]).await;
     assert_same_keys(LEVEL_1, &keys);
     let sessions = cli.objects(&["session", "list"]).await;
     assert_eq!(sessions.len(), 4);
     assert!(sessions.iter().all(|session| session["ttl_ms"] == DAY_MS), "{sessions:?}");
-    let mut node = world.raw(1);
+    let mut node = cluster.raw(1);
     for (name, token) in [("held", 70), ("chief", 71), ("pool", 72)] {
         assert!(node.owns(name, token).await.unwrap(), "{name}");
     }
@@ -84,21 +84,21 @@ async fn answers_with_the_same(world: &TestCluster, revision: u64) {
 
 #[tokio::test]
 async fn a_members_directory() {
-    let world = started_on_directory(LEVEL_1).await;
-    assert_eq!(world.raw(1).versions_since_compaction("config/colour").await, ["green", "blue"]);
-    answers_with_the_same(&world, 174).await;
+    let cluster = started_on_directory(LEVEL_1).await;
+    assert_eq!(cluster.raw(1).versions_since_compaction("config/colour").await, ["green", "blue"]);
+    answers_with_the_same(&cluster, 174).await;
 }
 
 #[tokio::test]
 async fn a_backup() {
-    let world = restored(LEVEL_1).await;
-    answers_with_the_same(&world, 1_000_000_174).await;
+    let cluster = restored(LEVEL_1).await;
+    answers_with_the_same(&cluster, 1_000_000_174).await;
 }
 
 #[tokio::test]
 async fn a_directory_and_a_backup_of_level_2() {
-    for world in [started_on_directory(LEVEL_2).await, restored(LEVEL_2).await] {
-        let (cli, token) = (Cli::of(&world), world.node(1).data().join(".machine-token"));
+    for cluster in [started_on_directory(LEVEL_2).await, restored(LEVEL_2).await] {
+        let (cli, token) = (Cli::of(&cluster), cluster.node(1).data().join(".machine-token"));
         let ask =
             async |words: &[&str]| cli.objects(&[&["--credentials", token.to_str().unwrap()], words].concat()).await;
         assert_same_keys(LEVEL_2, &ask(&["kv", "list"]).await);
@@ -108,7 +108,7 @@ async fn a_directory_and_a_backup_of_level_2() {
         assert_eq!(ask(&["elect", "leader", "chief"]).await[0]["leader"]["value"], "anna");
         let users = ask(&["user", "list"]).await;
         assert!(users[0]["user"] == "alice" && users[1]["roles"][0] == "app", "{users:?}");
-        assert!(world.raw(1).get("config/colour").await.is_err(), "the rules are still enforced");
+        assert!(cluster.raw(1).get("config/colour").await.is_err(), "the rules are still enforced");
     }
 }
 
@@ -131,14 +131,14 @@ async fn node(zk: &mut Zk, path: &str) -> Value {
 
 #[tokio::test]
 async fn a_directory_and_a_backup_of_level_3() {
-    for world in [started_on_directory(LEVEL_3).await, restored(LEVEL_3).await] {
-        let cli = Cli::of(&world);
+    for cluster in [started_on_directory(LEVEL_3).await, restored(LEVEL_3).await] {
+        let cli = Cli::of(&cluster);
         assert_same_keys(LEVEL_3, &cli.objects(&["kv", "list"]).await);
         assert_eq!(cli.objects(&["session", "list"]).await.len(), 4);
         for (name, token) in [("held", 145), ("chief", 152)] {
-            assert!(world.raw(1).owns(name, token).await.unwrap(), "{name}");
+            assert!(cluster.raw(1).owns(name, token).await.unwrap(), "{name}");
         }
-        let mut zk = Zk::open(&world, 1).await;
+        let mut zk = Zk::open(&cluster, 1).await;
         for expected in stored_objects(LEVEL_3, "nodes.jsonl") {
             assert_eq!(node(&mut zk, expected["path"].as_str().unwrap()).await, expected);
         }

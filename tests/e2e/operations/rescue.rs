@@ -23,21 +23,21 @@ fn path(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-async fn restore(world: &TestCluster, source: &str, more: &[&str]) -> (Option<i32>, String) {
-    binaries::run_server(&[&["restore", source, "--config", path(world.node(1).config())], more].concat()).await
+async fn restore(cluster: &TestCluster, source: &str, more: &[&str]) -> (Option<i32>, String) {
+    binaries::run_server(&[&["restore", source, "--config", path(cluster.node(1).config())], more].concat()).await
 }
 
 /// Restores and starts a cluster of one member.
 async fn restored(source: &str, more: &[&str]) -> TestCluster {
-    let world = TestCluster::prepare(Cluster::builder().name("restored").nodes(1).zookeeper());
-    let (code, said) = restore(&world, source, more).await;
+    let cluster = TestCluster::prepare(Cluster::builder().name("restored").nodes(1).zookeeper());
+    let (code, said) = restore(&cluster, source, more).await;
     assert_eq!(code, Some(0), "{said}");
-    world.revive(1).await;
-    world
+    cluster.revive(1).await;
+    cluster
 }
 
-async fn save_as_etcdctl(world: &TestCluster, file: &Path) {
-    let mut maintenance = MaintenanceClient::connect(world.endpoints().remove(0)).await.unwrap();
+async fn save_as_etcdctl(cluster: &TestCluster, file: &Path) {
+    let mut maintenance = MaintenanceClient::connect(cluster.endpoints().remove(0)).await.unwrap();
     let mut parts = maintenance.snapshot(SnapshotRequest {}).await.unwrap().into_inner();
     let mut bytes = Vec::new();
     while let Some(part) = parts.message().await.unwrap() {
@@ -48,31 +48,31 @@ async fn save_as_etcdctl(world: &TestCluster, file: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sole_survivor_is_rescued_in_each_way() {
-    let world = TestCluster::start(3).await;
-    until("a write", async || world.raw(1).put("k", "acknowledged").await).await;
-    until("member 1 to have it", async || world.raw(1).get("k").await).await;
+    let cluster = TestCluster::start(3).await;
+    until("a write", async || cluster.raw(1).put("k", "acknowledged").await).await;
+    until("member 1 to have it", async || cluster.raw(1).get("k").await).await;
     for id in [2, 3] {
-        world.node(id).kill().await.unwrap();
+        cluster.node(id).kill().await.unwrap();
     }
     let place = tempfile::tempdir().unwrap();
     let (backup, snapshot) = (place.path().join("backup"), place.path().join("snapshot"));
-    let cli = Cli::plain(world.node(1).client_address());
+    let cli = Cli::plain(cluster.node(1).client_address());
     let refused = cli.fails(69, &["--timeout", "1s", "backup", path(&backup)]).await;
     assert!(refused.to_string().contains("--stale"), "{refused}");
     cli.text(&["backup", "--stale", path(&backup)]).await;
-    save_as_etcdctl(&world, &snapshot).await;
+    save_as_etcdctl(&cluster, &snapshot).await;
 
-    let data = path(world.node(1).data());
+    let data = path(cluster.node(1).data());
     let early = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
     let (code, said) = restore(&early, data, &[]).await;
     assert!(code == Some(3) && said.contains("in use"), "{said}");
-    world.node(1).kill().await.unwrap();
+    cluster.node(1).kill().await.unwrap();
     for source in [path(&backup), path(&snapshot), data] {
         let new = restored(source, &[]).await;
         assert_eq!(new.raw(1).get("k").await.unwrap().as_deref(), Some("acknowledged"), "{source}");
     }
 
-    fs::remove_file(world.node(1).data().join("log.synced")).unwrap();
+    fs::remove_file(cluster.node(1).data().join("log.synced")).unwrap();
     let (code, said) = restore(&early, data, &[]).await;
     assert!(code == Some(3) && said.contains("log.synced: it is missing"), "{said}");
     assert!(!early.node(1).data().exists());
@@ -80,16 +80,16 @@ async fn a_sole_survivor_is_rescued_in_each_way() {
 
 #[tokio::test]
 async fn a_directory_gives_its_snapshot_and_its_log_and_a_snapshot_only_itself() {
-    let world = TestCluster::of(Cluster::builder().nodes(1).setting("snapshot_entries", 100)).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("snapshot_entries", 100)).await;
+    let mut node = cluster.raw(1);
     while node.status().await.unwrap().snapshot_index == 0 {
         node.put("early", "v").await.unwrap();
     }
     // Its entry is the log's last, which no mark calls committed yet.
     node.put("late", "v").await.unwrap();
-    world.node(1).kill().await.unwrap();
-    let snapshot = fs::read_dir(world.node(1).data().join("snapshots")).unwrap().next().unwrap().unwrap().path();
-    for (source, late) in [(world.node(1).data(), Some("v")), (&*snapshot, None)] {
+    cluster.node(1).kill().await.unwrap();
+    let snapshot = fs::read_dir(cluster.node(1).data().join("snapshots")).unwrap().next().unwrap().unwrap().path();
+    for (source, late) in [(cluster.node(1).data(), Some("v")), (&*snapshot, None)] {
         let new = restored(path(source), &[]).await;
         assert_eq!(new.raw(1).get("early").await.unwrap().as_deref(), Some("v"));
         assert_eq!(new.raw(1).get("late").await.unwrap().as_deref(), late);
@@ -99,24 +99,24 @@ async fn a_directory_gives_its_snapshot_and_its_log_and_a_snapshot_only_itself()
 #[tokio::test]
 async fn a_second_restore_repeats_no_revision_and_all_protocols_take_them() {
     let first = restored(BACKUP, &[]).await.raw(1).put("k", "v").await.unwrap().header.unwrap().revision;
-    let world = restored(BACKUP, &[]).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let cluster = restored(BACKUP, &[]).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     zk.all([create("/node", "", PERSISTENT)]).await;
     let zxid = zk.node("/node").await.1.czxid.cast_unsigned();
     assert!(first < zxid && zxid < 1 << 53, "{first}, {zxid}");
-    let mut etcd = KvClient::connect(world.endpoints().remove(0)).await.unwrap();
+    let mut etcd = KvClient::connect(cluster.endpoints().remove(0)).await.unwrap();
     let put = etcd.put(PutRequest { key: "k".into(), ..PutRequest::default() }).await.unwrap().into_inner();
     assert_eq!(put.header.unwrap().revision.cast_unsigned(), zxid + 1);
-    let keys = http::ask(world.node(1).client_address(), "GET", "/v1/kv?prefix=k").await.unwrap();
+    let keys = http::ask(cluster.node(1).client_address(), "GET", "/v1/kv?prefix=k").await.unwrap();
     assert!(keys.body.contains(&(zxid + 1).to_string()), "{keys:?}");
 
     let exact = restored(BACKUP, &["--revision-jump", "1000000"]).await;
     assert!((1_000_174..1_000_200).contains(&exact.raw(1).put("k", "v").await.unwrap().header.unwrap().revision));
 }
 
-async fn voters_are(world: &TestCluster, id: u64, expected: &[u64]) {
+async fn voters_are(cluster: &TestCluster, id: u64, expected: &[u64]) {
     until("the voters", async || {
-        let asked = world.raw(id).cluster.members(ClusterMembersRequest::default()).await;
+        let asked = cluster.raw(id).cluster.members(ClusterMembersRequest::default()).await;
         let members = asked.map_err(|status| status.to_string())?.into_inner().members;
         let voters: Vec<u64> = members.iter().filter(|member| member.voter).map(|member| member.node_id).collect();
         if voters == expected { Ok(()) } else { Err(format!("{voters:?}")) }
@@ -126,29 +126,29 @@ async fn voters_are(world: &TestCluster, id: u64, expected: &[u64]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn listed_members_become_voters_by_themselves_and_added_ones_do_not() {
-    let mut world = TestCluster::prepare(TestCluster::steady(3).name("restored"));
+    let mut cluster = TestCluster::prepare(TestCluster::steady(3).name("restored"));
     // Even if it starts too early, an empty member founds nothing.
-    world.node(2).spawn().unwrap();
-    let (code, said) = restore(&world, BACKUP, &[]).await;
+    cluster.node(2).spawn().unwrap();
+    let (code, said) = restore(&cluster, BACKUP, &[]).await;
     assert_eq!(code, Some(0), "{said}");
-    world.revive(1).await;
-    voters_are(&world, 1, &[1, 2]).await;
-    until("a write without member 3", async || world.raw(1).put("k", "v").await).await;
+    cluster.revive(1).await;
+    voters_are(&cluster, 1, &[1, 2]).await;
+    until("a write without member 3", async || cluster.raw(1).put("k", "v").await).await;
 
-    let added = world.make_joining().unwrap();
-    let node = world.node(added);
+    let added = cluster.make_joining().unwrap();
+    let node = cluster.node(added);
     node.spawn().unwrap();
     let (client_address, peer_address) = (node.client_address().to_owned(), node.peer_address().to_owned());
     let learner = ClusterAddLearnerRequest { node_id: added, client_address, peer_address };
-    world.raw(1).cluster.add_learner(learner).await.unwrap();
-    until("the added member to catch up", async || world.raw(added).get("k").await).await;
+    cluster.raw(1).cluster.add_learner(learner).await.unwrap();
+    until("the added member to catch up", async || cluster.raw(added).get("k").await).await;
     // Another leader knows whom to promote, too.
     until("member 2 to lead", async || {
-        world.raw(1).cluster.transfer_leader(ClusterTransferLeaderRequest { node_id: 2 }).await
+        cluster.raw(1).cluster.transfer_leader(ClusterTransferLeaderRequest { node_id: 2 }).await
     })
     .await;
-    world.node(3).spawn().unwrap();
-    voters_are(&world, 2, &[1, 2, 3]).await;
-    let colour = until("member 3 to answer", async || world.raw(3).get("config/colour").await).await;
+    cluster.node(3).spawn().unwrap();
+    voters_are(&cluster, 2, &[1, 2, 3]).await;
+    let colour = until("member 3 to answer", async || cluster.raw(3).get("config/colour").await).await;
     assert_eq!(colour.as_deref(), Some("green"));
 }

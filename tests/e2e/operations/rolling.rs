@@ -10,11 +10,11 @@ const TURNS: u64 = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_node_is_restarted_once_and_the_leader_last() {
-    let world = TestCluster::of(TestCluster::steady(3)).await;
-    let load = Load::start(&world, CLIENTS).await;
+    let cluster = TestCluster::of(TestCluster::steady(3)).await;
+    let load = Load::start(&cluster, CLIENTS).await;
     load.progress(TURNS).await;
     let mut steps = Vec::new();
-    roll(&world, |step| steps.push((step.node, step.led, step.writes.is_empty()))).await.unwrap();
+    roll(&cluster, |step| steps.push((step.node, step.led, step.writes.is_empty()))).await.unwrap();
     load.progress(TURNS).await;
     let mut nodes: Vec<u64> = steps.iter().map(|(node, _, _)| *node).collect();
     nodes.sort_unstable();
@@ -22,26 +22,26 @@ async fn each_node_is_restarted_once_and_the_leader_last() {
     let led: Vec<bool> = steps.iter().map(|(_, led, _)| *led).collect();
     assert_eq!(led, [false, false, true], "{steps:?}");
     assert!(steps.iter().all(|(_, _, idle)| !idle), "somebody wrote all the time: {steps:?}");
-    load.check(&world).await;
+    load.check(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_restarted_where_one_is_down() {
-    let world = TestCluster::start(3).await;
-    world.node(2).kill().await.unwrap();
-    let before = [1, 3].map(|id| world.node(id).process());
-    let refused = roll(&world, |step| panic!("{step:?}")).await;
+    let cluster = TestCluster::start(3).await;
+    cluster.node(2).kill().await.unwrap();
+    let before = [1, 3].map(|id| cluster.node(id).process());
+    let refused = roll(&cluster, |step| panic!("{step:?}")).await;
     assert!(matches!(&refused, Err(ClusterError::NotWhole { why }) if why.contains("node 2")), "{refused:?}");
-    assert_eq!([1, 3].map(|id| world.node(id).process()), before);
+    assert_eq!([1, 3].map(|id| cluster.node(id).process()), before);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn trouble_that_passes_is_waited_out() {
-    let world = TestCluster::start(3).await;
-    world.kill_all().await.unwrap();
+    let cluster = TestCluster::start(3).await;
+    cluster.kill_all().await.unwrap();
     // They run, but don't answer yet and have no leader.
-    world.nodes().iter().for_each(|node| node.spawn().unwrap());
+    cluster.nodes().iter().for_each(|node| node.spawn().unwrap());
     let mut restarted = 0;
-    roll(&world, |_| restarted += 1).await.unwrap();
+    roll(&cluster, |_| restarted += 1).await.unwrap();
     assert_eq!(restarted, 3);
 }

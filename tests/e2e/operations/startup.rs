@@ -28,89 +28,89 @@ async fn refuses(config: &Path, code: i32, words: &[&str]) {
 }
 
 /// A copy of the node's configuration, changed.
-fn changed(world: &TestCluster, id: u64, change: impl FnOnce(&mut NodeSettings)) -> PathBuf {
-    let mut settings = world.node(id).settings().clone();
+fn changed(cluster: &TestCluster, id: u64, change: impl FnOnce(&mut NodeSettings)) -> PathBuf {
+    let mut settings = cluster.node(id).settings().clone();
     change(&mut settings);
-    let path = world.directory().join("changed.toml");
+    let path = cluster.directory().join("changed.toml");
     settings.save(&path).unwrap();
     path
 }
 
 /// One node that has written something and was stopped.
 async fn stopped() -> TestCluster {
-    let world = TestCluster::start(1).await;
-    world.raw(1).put("k", "v").await.unwrap();
-    world.node(1).stop().await.unwrap();
-    world
+    let cluster = TestCluster::start(1).await;
+    cluster.raw(1).put("k", "v").await.unwrap();
+    cluster.node(1).stop().await.unwrap();
+    cluster
 }
 
 /// Checks that the node's data are intact: it starts with its own configuration and has the earlier
 /// writes.
-async fn lost_nothing(world: &TestCluster) {
-    world.revive(1).await;
-    assert_eq!(world.raw(1).get("k").await.unwrap().as_deref(), Some("v"));
+async fn lost_nothing(cluster: &TestCluster) {
+    cluster.revive(1).await;
+    assert_eq!(cluster.raw(1).get("k").await.unwrap().as_deref(), Some("v"));
 }
 
 #[tokio::test]
 async fn data_of_another_cluster_or_another_node() {
-    let world = stopped().await;
-    let directory = world.node(1).data().to_str().unwrap().to_owned();
-    let other = changed(&world, 1, |settings| settings.cluster = "other".into());
+    let cluster = stopped().await;
+    let directory = cluster.node(1).data().to_str().unwrap().to_owned();
+    let other = changed(&cluster, 1, |settings| settings.cluster = "other".into());
     refuses(&other, REFUSED, &[&directory, "cluster", "data directory"]).await;
-    let other = changed(&world, 1, |settings| {
+    let other = changed(&cluster, 1, |settings| {
         settings.node_id = 7;
         settings.members[0].id = 7;
     });
     refuses(&other, REFUSED, &[&directory, "node 1", "7", "data directory"]).await;
-    lost_nothing(&world).await;
+    lost_nothing(&cluster).await;
 }
 
 #[tokio::test]
 async fn a_port_that_is_in_use() {
-    let world = stopped().await;
+    let cluster = stopped().await;
     for (address, port) in [
-        (world.node(1).client_address().to_owned(), "client port"),
-        (world.node(1).peer_address().to_owned(), "peer port"),
+        (cluster.node(1).client_address().to_owned(), "client port"),
+        (cluster.node(1).peer_address().to_owned(), "peer port"),
     ] {
         let occupied = TcpListener::bind(&address).unwrap();
-        refuses(world.node(1).config(), REFUSED, &[&address, port, "another process"]).await;
+        refuses(cluster.node(1).config(), REFUSED, &[&address, port, "another process"]).await;
         drop(occupied);
     }
     let occupied = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = occupied.local_addr().unwrap().to_string();
-    let http = changed(&world, 1, |settings| {
+    let http = changed(&cluster, 1, |settings| {
         settings.other.insert(HTTP_LISTEN.to_owned(), address.clone().into());
     });
     refuses(&http, REFUSED, &[&address, "HTTP port", "another process", "metrics_listen"]).await;
-    lost_nothing(&world).await;
+    lost_nothing(&cluster).await;
 }
 
 #[tokio::test]
 async fn data_that_another_process_uses() {
-    let world = TestCluster::start(1).await;
-    world.raw(1).put("k", "v").await.unwrap();
-    let directory = world.node(1).data().to_str().unwrap().to_owned();
+    let cluster = TestCluster::start(1).await;
+    cluster.raw(1).put("k", "v").await.unwrap();
+    let directory = cluster.node(1).data().to_str().unwrap().to_owned();
     let free = |listener: TcpListener| listener.local_addr().unwrap().to_string();
-    let second = changed(&world, 1, |settings| {
+    let second = changed(&cluster, 1, |settings| {
         for address in [&mut settings.client_listen, &mut settings.peer_listen] {
             *address = free(TcpListener::bind("127.0.0.1:0").unwrap());
         }
     });
     refuses(&second, REFUSED, &[&directory, "process"]).await;
-    assert_eq!(world.raw(1).get("k").await.unwrap().as_deref(), Some("v"));
+    assert_eq!(cluster.raw(1).get("k").await.unwrap().as_deref(), Some("v"));
 }
 
 #[tokio::test]
 async fn a_directory_that_cannot_be_written() {
-    let world = stopped().await;
-    let file = world.directory().join("file");
+    let cluster = stopped().await;
+    let file = cluster.directory().join("file");
     fs::write(&file, "not a directory").unwrap();
     for directory in [file.join("data"), PathBuf::from("/proc/ringfence")] {
-        let changed = changed(&world, 1, |settings| settings.data_dir.clone_from(&directory));
+        let changed = changed(&cluster, 1, |settings| settings.data_dir.clone_from(&directory));
         refuses(&changed, REFUSED, &[directory.to_str().unwrap()]).await;
     }
     assert_eq!(fs::read_to_string(file).unwrap(), "not a directory");
-    lost_nothing(&world).await;
+    lost_nothing(&cluster).await;
 }
 
 /// All files below a directory.
@@ -130,16 +130,16 @@ fn positions(bytes: &[u8], pattern: &[u8]) -> Vec<usize> {
 
 #[tokio::test]
 async fn a_log_record_that_was_damaged() {
-    let world = TestCluster::start(1).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::start(1).await;
+    let mut node = cluster.raw(1);
     let marked = "this value is easily recognised on the disk";
     for index in 0..20 {
         node.put(&format!("k{index}"), &format!("{marked} {index:02}")).await.unwrap();
     }
     // Kill the node: a graceful stop might write a snapshot, and leave the log unread.
-    world.node(1).kill().await.unwrap();
+    cluster.node(1).kill().await.unwrap();
     let mut damaged = 0;
-    for path in files(world.node(1).data()) {
+    for path in files(cluster.node(1).data()) {
         let mut bytes = fs::read(&path).unwrap();
         for position in positions(&bytes, format!("{marked} 07").as_bytes()) {
             bytes[position] ^= 0x20;
@@ -148,17 +148,17 @@ async fn a_log_record_that_was_damaged() {
         fs::write(&path, bytes).unwrap();
     }
     assert!(damaged > 0, "the value must be on the disk somewhere");
-    refuses(world.node(1).config(), REFUSED, &["log/db", "may have lost writes", "data directory"]).await;
+    refuses(cluster.node(1).config(), REFUSED, &["log/db", "may have lost writes", "data directory"]).await;
     // The server keeps refusing until an operator fixes the damage.
-    refuses(world.node(1).config(), REFUSED, &["log/db", "may have lost writes", "data directory"]).await;
+    refuses(cluster.node(1).config(), REFUSED, &["log/db", "may have lost writes", "data directory"]).await;
 }
 
 #[tokio::test]
 async fn a_snapshot_that_is_torn() {
     let builder =
         ringfence_cluster::Cluster::builder().nodes(1).setting("snapshot_entries", 100).setting("keep_entries", 0);
-    let world = TestCluster::of(builder).await;
-    let mut node = world.raw(1);
+    let cluster = TestCluster::of(builder).await;
+    let mut node = cluster.raw(1);
     let mut written = 0;
     until("a snapshot to stand for the log", async || {
         for _ in 0..50 {
@@ -169,9 +169,9 @@ async fn a_snapshot_that_is_torn() {
         if status.purged_index >= 200 { Ok(()) } else { Err((status.snapshot_index, status.purged_index)) }
     })
     .await;
-    world.node(1).kill().await.unwrap();
+    cluster.node(1).kill().await.unwrap();
     let mut snapshots: Vec<PathBuf> =
-        files(world.node(1).data()).into_iter().filter(|path| path.to_string_lossy().contains("snapshot")).collect();
+        files(cluster.node(1).data()).into_iter().filter(|path| path.to_string_lossy().contains("snapshot")).collect();
     snapshots.sort();
     let newest = snapshots.iter().max_by_key(|path| fs::metadata(path).unwrap().modified().unwrap()).unwrap();
     let whole = fs::read(newest).unwrap();
@@ -179,24 +179,28 @@ async fn a_snapshot_that_is_torn() {
 
     // Either an older snapshot and the log still have everything, or the server says what is torn.
     // It never starts with less.
-    let (ended, said) = attempt_or_run(&world, written).await;
+    let (ended, said) = attempt_or_run(&cluster, written).await;
     if ended {
         assert!(said.contains(newest.to_str().unwrap()), "{said}");
         fs::write(newest, &whole).unwrap();
-        world.revive(1).await;
-        assert_eq!(world.raw(1).list("k").await.unwrap().count, written, "and with the file mended it has everything");
+        cluster.revive(1).await;
+        assert_eq!(
+            cluster.raw(1).list("k").await.unwrap().count,
+            written,
+            "and with the file mended it has everything"
+        );
     }
 }
 
 /// Starts the node. Either it refuses to, and says why, or it has all keys.
-async fn attempt_or_run(world: &TestCluster, written: u64) -> (bool, String) {
-    match world.start_node(1).await {
+async fn attempt_or_run(cluster: &TestCluster, written: u64) -> (bool, String) {
+    match cluster.start_node(1).await {
         Ok(()) => {
-            assert_eq!(world.raw(1).list("k").await.unwrap().count, written);
+            assert_eq!(cluster.raw(1).list("k").await.unwrap().count, written);
             (false, String::new())
         }
         Err(_) => {
-            let (code, said) = binaries::run_server(&["--config", world.node(1).config().to_str().unwrap()]).await;
+            let (code, said) = binaries::run_server(&["--config", cluster.node(1).config().to_str().unwrap()]).await;
             assert_eq!(code, Some(REFUSED), "{said}");
             (true, said)
         }

@@ -27,8 +27,8 @@ async fn secured(nodes: usize) -> TestCluster {
 
 #[tokio::test]
 async fn everything_works_with_tls_on_both_ports() {
-    let world = secured(3).await;
-    let client = world.client().await;
+    let cluster = secured(3).await;
+    let client = cluster.client().await;
     let mut watcher = client.watch(WatchOptions::prefix("t/")).await.unwrap();
     let guard = client.lock("l").acquire().await.unwrap();
     client.kv().put("t/a", "1").await.unwrap();
@@ -37,7 +37,7 @@ async fn everything_works_with_tls_on_both_ports() {
         other => panic!("{other:?}"),
     }
 
-    let cli = Cli::of(&world);
+    let cli = Cli::of(&cluster);
     assert_eq!(cli.text(&["kv", "get", "t/a", "--raw"]).await, "1");
     let held = cli.fails(74, &["lock", "run", "l", "--wait", "0s", "--", "true"]).await;
     assert_eq!(held["exit_code"], 74);
@@ -48,14 +48,14 @@ async fn everything_works_with_tls_on_both_ports() {
     assert!(client.kv().get("t/b").await.unwrap().is_some());
 
     // The others find each other without the leader, and it finds them again.
-    let leader = world.leader().await;
-    world.node(leader).kill().await.unwrap();
+    let leader = cluster.leader().await;
+    cluster.node(leader).kill().await.unwrap();
     // A write in flight to the killed leader may be lost.
     until("a write without the leader", async || client.kv().put("t/c", "3").await).await;
-    world.revive(leader).await;
-    assert_eq!(world.raw(leader).get("t/c").await.unwrap().as_deref(), Some("3"));
+    cluster.revive(leader).await;
+    assert_eq!(cluster.raw(leader).get("t/c").await.unwrap().as_deref(), Some("3"));
     drop((watcher, client));
-    world.settle().await;
+    cluster.settle().await;
 }
 
 /// A client that gives up soon where nobody answers.
@@ -74,50 +74,50 @@ async fn untrusted(client: &Client) -> String {
 
 #[tokio::test]
 async fn clients_that_are_not_trusted_are_refused_and_told_why() {
-    let world = secured(3).await;
-    let authority = Authority::open(&world.certs()).unwrap();
+    let cluster = secured(3).await;
+    let authority = Authority::open(&cluster.certs()).unwrap();
     let foreign_place = tempfile::tempdir().unwrap();
     let foreign = Authority::open(foreign_place.path()).unwrap();
     foreign.sign_all(1, &LOCAL_NAMES, Validity::Days(1)).unwrap();
     let expired = authority.sign("expired", &[], Use::Client, Validity::Expired).unwrap();
     let stranger = foreign.certificate("client");
-    let ca = || TlsOptions::new().ca_file(world.certs().join("ca.pem"));
+    let ca = || TlsOptions::new().ca_file(cluster.certs().join("ca.pem"));
 
-    let told = untrusted(&impatient(world.endpoints(), ca())).await;
-    assert!(told.contains("requires a client certificate"), "{told}");
-    let client = impatient(world.endpoints(), ca().identity_files(&stranger.cert, &stranger.key));
-    let told = untrusted(&client).await;
-    assert!(told.contains("does not know the CA that signed this side's certificate"), "{told}");
-    let own_ca = certs::client_options(&world.certs()).ca_file(foreign.ca());
-    let told = untrusted(&impatient(world.endpoints(), own_ca)).await;
-    assert!(told.contains("the server's certificate is not signed by a CA in"), "{told}");
-    let other_name = certs::client_options(&world.certs()).server_name("node1.example.org");
-    let told = untrusted(&impatient(world.endpoints(), other_name)).await;
-    assert!(told.contains("is not for node1.example.org, but for localhost"), "{told}");
-    let watched = impatient(world.endpoints(), ca()).watch(WatchOptions::prefix("")).await;
+    let reported = untrusted(&impatient(cluster.endpoints(), ca())).await;
+    assert!(reported.contains("requires a client certificate"), "{reported}");
+    let client = impatient(cluster.endpoints(), ca().identity_files(&stranger.cert, &stranger.key));
+    let reported = untrusted(&client).await;
+    assert!(reported.contains("does not know the CA that signed this side's certificate"), "{reported}");
+    let own_ca = certs::client_options(&cluster.certs()).ca_file(foreign.ca());
+    let reported = untrusted(&impatient(cluster.endpoints(), own_ca)).await;
+    assert!(reported.contains("the server's certificate is not signed by a CA in"), "{reported}");
+    let other_name = certs::client_options(&cluster.certs()).server_name("node1.example.org");
+    let reported = untrusted(&impatient(cluster.endpoints(), other_name)).await;
+    assert!(reported.contains("is not for node1.example.org, but for localhost"), "{reported}");
+    let watched = impatient(cluster.endpoints(), ca()).watch(WatchOptions::prefix("")).await;
     assert!(matches!(watched, Err(Error::Untrusted { .. })), "{watched:?}");
 
     // Its own expired certificate is refused by the client itself; the server would do it, too.
-    let error = Client::builder(world.endpoints()).tls(ca().identity_files(&expired.cert, &expired.key)).build();
+    let error = Client::builder(cluster.endpoints()).tls(ca().identity_files(&expired.cert, &expired.key)).build();
     let error = error.unwrap_err().to_string();
     assert!(error.contains("expired.pem expired at") && error.contains("renew it"), "{error}");
 
     // Certificates given as bytes work like files.
     let read = |path: &Path| std::fs::read(path).unwrap();
-    let own = certs::of_name(&world.certs(), "client");
+    let own = certs::of_name(&cluster.certs(), "client");
     let given = TlsOptions::new().ca_pem(read(&authority.ca())).identity_pem(read(&own.cert), read(&own.key));
-    let client = impatient(world.endpoints(), given);
+    let client = impatient(cluster.endpoints(), given);
     assert!(client.kv().get("never").await.unwrap().is_none(), "nobody that was refused has done anything");
-    assert_eq!(world.raw(1).status().await.unwrap().revision, 1);
+    assert_eq!(cluster.raw(1).status().await.unwrap().revision, 1);
     // Each refusal is in the log of a node.
-    let logs: String = world.nodes().iter().map(|node| node.log_tail(1000)).collect();
+    let logs: String = cluster.nodes().iter().map(|node| node.log_tail(1000)).collect();
     assert!(logs.contains("a TLS handshake was refused"), "{logs}");
 }
 
 #[tokio::test]
 async fn the_command_line_says_what_to_mend() {
-    let world = secured(1).await;
-    let cli = Cli::of(&world);
+    let cluster = secured(1).await;
+    let cli = Cli::of(&cluster);
     let other = tempfile::tempdir().unwrap();
     let foreign = Authority::open(other.path()).unwrap();
     let ca = foreign.ca().display().to_string();
@@ -127,7 +127,7 @@ async fn the_command_line_says_what_to_mend() {
     assert!(message.contains("not signed by a CA in") && message.contains(&ca), "{message}");
     assert!(failure["next"].as_str().unwrap().contains("--cacert"), "{failure}");
 
-    let address = world.node(1).client_address().to_owned();
+    let address = cluster.node(1).client_address().to_owned();
     let plain = Cli::plain(&format!("http://{address}"));
     let failure = plain.fails(69, &["kv", "put", "k", "v"]).await;
     assert_eq!(failure["error"], "UNTRUSTED");
@@ -143,14 +143,14 @@ async fn the_command_line_says_what_to_mend() {
 
 #[tokio::test]
 async fn a_tls_client_reports_a_server_without_tls() {
-    let world = TestCluster::start(1).await;
+    let cluster = TestCluster::start(1).await;
     let place = tempfile::tempdir().unwrap();
     let authority = Authority::open(place.path()).unwrap();
-    let client = impatient(world.endpoints(), TlsOptions::new().ca_file(authority.ca()));
-    let told = untrusted(&client).await;
-    assert!(told.contains("the server does not speak TLS at this port"), "{told}");
+    let client = impatient(cluster.endpoints(), TlsOptions::new().ca_file(authority.ca()));
+    let reported = untrusted(&client).await;
+    assert!(reported.contains("the server does not speak TLS at this port"), "{reported}");
     // The server goes on.
-    world.raw(1).put("k", "v").await.unwrap();
+    cluster.raw(1).put("k", "v").await.unwrap();
 }
 
 #[tokio::test]
@@ -162,35 +162,35 @@ async fn a_server_may_have_tls_and_ask_for_no_certificate() {
         .nodes(1)
         .setting("client_tls_cert", own.cert.display().to_string())
         .setting("client_tls_key", own.key.display().to_string());
-    let world = TestCluster::prepare(builder);
-    world.node(1).spawn().unwrap();
-    let client = impatient(world.endpoints(), TlsOptions::new().ca_file(authority.ca()));
+    let cluster = TestCluster::prepare(builder);
+    cluster.node(1).spawn().unwrap();
+    let client = impatient(cluster.endpoints(), TlsOptions::new().ca_file(authority.ca()));
     until("a write", async || client.kv().put("k", "v").await).await;
 }
 
 /// Asks a member's peer port for its identity, as a member of this cluster or of another.
-async fn ask_peer(address: &str, group: Option<Group>, cluster: u64) -> Result<(), Status> {
+async fn ask_peer(address: &str, group: Option<Group>, cluster_id: u64) -> Result<(), Status> {
     let channel = match group {
         Some(group) => tls::channel(address, group),
         None => Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy(),
     };
-    let request = StatusRequest { sender: Some(Sender { cluster, node: 2, to: 1, ..Sender::default() }) };
+    let request = StatusRequest { sender: Some(Sender { cluster: cluster_id, node: 2, to: 1, ..Sender::default() }) };
     within("an answer of the peer port", PeerClient::new(channel).status(request)).await.map(drop)
 }
 
 #[tokio::test]
 async fn the_peer_port_answers_members_alone() {
-    let world = secured(1).await;
-    let address = world.node(1).peer_address().to_owned();
-    let cluster = world.status(1).await.unwrap().header.unwrap().cluster_id;
+    let cluster = secured(1).await;
+    let address = cluster.node(1).peer_address().to_owned();
+    let cluster_id = cluster.status(1).await.unwrap().header.unwrap().cluster_id;
     let node = |directory: &Path| {
         let own = certs::of_name(directory, "node1");
         Group { identity: Some((Source::File(own.cert), Source::File(own.key))), ..tls::group(directory) }
     };
-    let good = node(&world.certs());
-    ask_peer(&address, Some(good.clone()), cluster).await.unwrap();
+    let good = node(&cluster.certs());
+    ask_peer(&address, Some(good.clone()), cluster_id).await.unwrap();
     // A certificate of the cluster's is not enough: the cluster's id must be known, too.
-    let refused = ask_peer(&address, Some(good.clone()), cluster + 1).await.unwrap_err();
+    let refused = ask_peer(&address, Some(good.clone()), cluster_id + 1).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
     assert!(refused.message().contains("cluster"), "{refused:?}");
 
@@ -200,12 +200,12 @@ async fn the_peer_port_answers_members_alone() {
     let foreign = Group { ca: good.ca.clone(), ..node(other.path()) };
     let without = Group { identity: None, ..good.clone() };
     for stranger in [Some(foreign), Some(without), None] {
-        let refused = ask_peer(&address, stranger.clone(), cluster).await.unwrap_err();
+        let refused = ask_peer(&address, stranger.clone(), cluster_id).await.unwrap_err();
         assert_ne!(refused.code(), Code::FailedPrecondition, "{stranger:?} was heard: {refused:?}");
     }
-    ask_peer(&address, Some(good), cluster).await.unwrap();
+    ask_peer(&address, Some(good), cluster_id).await.unwrap();
     let log = until("the refusals in the log", async || {
-        let log = world.node(1).log_tail(1000);
+        let log = cluster.node(1).log_tail(1000);
         if log.contains("a TLS handshake was refused") { Ok(log) } else { Err(log) }
     })
     .await;

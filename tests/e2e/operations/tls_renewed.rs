@@ -30,24 +30,24 @@ fn replace(from: &Path, to: &Path, name: &str) {
 }
 
 /// A client on connections of its own to one node, with the certificates of a directory.
-fn client_of(world: &TestCluster, id: u64, directory: &Path) -> Client {
-    Client::builder([world.node(id).endpoint()]).tls(certs::client_options(directory)).build().unwrap()
+fn client_of(cluster: &TestCluster, id: u64, directory: &Path) -> Client {
+    Client::builder([cluster.node(id).endpoint()]).tls(certs::client_options(directory)).build().unwrap()
 }
 
 /// The node serves this client by now.
-async fn is_served(world: &TestCluster, id: u64, directory: &Path) {
-    until("the node to serve the client", async || client_of(world, id, directory).kv().put("k", "v").await).await;
+async fn is_served(cluster: &TestCluster, id: u64, directory: &Path) {
+    until("the node to serve the client", async || client_of(cluster, id, directory).kv().put("k", "v").await).await;
 }
 
 #[tokio::test]
 async fn a_whole_cluster_moves_to_another_ca_without_a_restart() {
-    let world = secured().await;
-    let own = world.certs();
+    let cluster = secured().await;
+    let own = cluster.certs();
     let (place, _) = another();
     let old = fs::read_to_string(own.join("ca.pem")).unwrap();
     let new = fs::read_to_string(place.path().join("ca.pem")).unwrap();
     // A client that lives through all of it. The old client's files are kept apart.
-    let client = world.client().await;
+    let client = cluster.client().await;
     let kept = tempfile::tempdir().unwrap();
     for name in ["ca.pem", "client.pem", "client.key"] {
         fs::copy(own.join(name), kept.path().join(name)).unwrap();
@@ -57,12 +57,12 @@ async fn a_whole_cluster_moves_to_another_ca_without_a_restart() {
     // First both CAs are trusted, then the certificates change, one member after the other.
     fs::write(own.join("ca.pem"), format!("{old}{new}")).unwrap();
     for id in 1..=3 {
-        is_served(&world, id, kept.path()).await;
+        is_served(&cluster, id, kept.path()).await;
     }
     for (id, name) in [(1, "node1"), (2, "node2"), (3, "node3")] {
         replace(place.path(), &own, name);
         // A client that knows only the new CA is served, so the node uses its new certificate.
-        is_served(&world, id, place.path()).await;
+        is_served(&cluster, id, place.path()).await;
     }
     replace(place.path(), &own, "client");
     // Then the old CA goes.
@@ -72,7 +72,7 @@ async fn a_whole_cluster_moves_to_another_ca_without_a_restart() {
             let trusting_both = kept.path().join("both.pem");
             fs::write(&trusting_both, format!("{old}{new}")).unwrap();
             let options = certs::client_options(kept.path()).ca_file(trusting_both);
-            let stranger = Client::builder([world.node(id).endpoint()]).tls(options).build().unwrap();
+            let stranger = Client::builder([cluster.node(id).endpoint()]).tls(options).build().unwrap();
             match stranger.kv().get("a").await {
                 Err(Error::Untrusted { message }) => Ok(message),
                 other => Err(format!("{other:?}")),
@@ -82,59 +82,59 @@ async fn a_whole_cluster_moves_to_another_ca_without_a_restart() {
     }
 
     // A restarted member knows only the new CA, and it and the others still reach each other.
-    let leader = world.leader().await;
-    world.node(leader).kill().await.unwrap();
+    let leader = cluster.leader().await;
+    cluster.node(leader).kill().await.unwrap();
     // A write in flight to the killed leader may be lost.
     until("a write without the leader", async || client.kv().put("b", "2").await).await;
-    world.revive(leader).await;
-    assert_eq!(world.raw(leader).get("b").await.unwrap().as_deref(), Some("2"));
+    cluster.revive(leader).await;
+    assert_eq!(cluster.raw(leader).get("b").await.unwrap().as_deref(), Some("2"));
     assert_eq!(client.kv().get("a").await.unwrap().unwrap().value, "1");
-    for node in world.nodes().iter().filter(|node| node.id() != leader) {
+    for node in cluster.nodes().iter().filter(|node| node.id() != leader) {
         assert!(node.log_tail(1000).contains("certificates were renewed"), "{}", node.log_tail(1000));
     }
 }
 
 #[tokio::test]
 async fn a_broken_renewal_keeps_the_old_certificate_until_it_is_mended() {
-    let world = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
-    let own = world.certs();
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
+    let own = cluster.certs();
     let (place, _) = another();
     let cert = certs::of_name(&own, "node1").cert;
     let both = [own.join("ca.pem"), place.path().join("ca.pem")].map(|path| fs::read_to_string(path).unwrap()).concat();
     fs::write(&cert, "-----BEGIN CERTIFICATE-----\nhalf of it").unwrap();
     let complaints = |count: usize| {
-        let world = &world;
+        let cluster = &cluster;
         async move || {
-            let log = world.node(1).log_tail(1000);
+            let log = cluster.node(1).log_tail(1000);
             if log.matches("those from before are kept").count() >= count { Ok(()) } else { Err(log) }
         }
     };
     until("the complaint", complaints(2)).await;
-    is_served(&world, 1, &own).await;
+    is_served(&cluster, 1, &own).await;
     // An expired certificate is rejected too.
     let authority = Authority::open(&own).unwrap();
     authority.sign("node1", &LOCAL_NAMES, Use::Node, Validity::Expired).unwrap();
     until("the other complaint", complaints(3)).await;
-    is_served(&world, 1, &own).await;
+    is_served(&cluster, 1, &own).await;
 
     fs::write(own.join("ca.pem"), &both).unwrap();
     replace(place.path(), &own, "node1");
-    is_served(&world, 1, place.path()).await;
+    is_served(&cluster, 1, place.path()).await;
 }
 
 #[tokio::test]
 async fn a_client_takes_its_new_certificate_for_its_next_connection() {
-    let world = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
-    let client = world.client().await;
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
+    let client = cluster.client().await;
     client.kv().put("a", "1").await.unwrap();
     let (place, _) = another();
-    let own = world.certs();
+    let own = cluster.certs();
     for name in ["client", "node1"] {
         replace(place.path(), &own, name);
     }
     fs::copy(place.path().join("ca.pem"), own.join("ca.pem")).unwrap();
     // The restarted server no longer trusts the old CA, so the client must load its new
     // certificates.
-    world.restart(1).await.unwrap();
+    cluster.restart(1).await.unwrap();
     until("the client to be served", async || client.kv().put("b", "2").await).await;
 }

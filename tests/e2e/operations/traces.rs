@@ -23,7 +23,7 @@ use tonic::{Request, Response, Status, transport::Server};
 
 /// A span, with the member that exported it.
 #[derive(Clone, Debug)]
-struct Told {
+struct ReceivedSpan {
     member: String,
     span: Span,
     fields: BTreeMap<String, String>,
@@ -31,7 +31,7 @@ struct Told {
 }
 
 #[derive(Clone, Default)]
-struct Collector(Arc<Mutex<Vec<Told>>>);
+struct Collector(Arc<Mutex<Vec<ReceivedSpan>>>);
 
 fn fields(attributes: &[KeyValue]) -> BTreeMap<String, String> {
     let text = |value: &Value| match value {
@@ -53,13 +53,13 @@ impl TraceService for Collector {
             let resource = fields(&group.resource.unwrap_or_default().attributes);
             let spans = group.scope_spans.into_iter().flat_map(|scope| scope.spans);
             let member = resource["service.instance.id"].clone();
-            let told = spans.map(|span| Told {
+            let reported = spans.map(|span| ReceivedSpan {
                 member: member.clone(),
                 fields: fields(&span.attributes),
                 resource: resource.clone(),
                 span,
             });
-            self.0.lock().unwrap().extend(told);
+            self.0.lock().unwrap().extend(reported);
         }
         Ok(Response::new(ExportTraceServiceResponse::default()))
     }
@@ -76,11 +76,11 @@ impl Collector {
     }
 
     /// The spans of a trace, once one of them has this name and those below it are there.
-    async fn trace(&self, trace: &str, complete: impl Fn(&[Told]) -> bool) -> Vec<Told> {
+    async fn trace(&self, trace: &str, complete: impl Fn(&[ReceivedSpan]) -> bool) -> Vec<ReceivedSpan> {
         until("the spans of a trace", async || {
             let all = self.0.lock().unwrap().clone();
-            let own = |told: &Told| told.span.trace_id == bytes(trace);
-            let spans: Vec<Told> = all.into_iter().filter(own).collect();
+            let own = |reported: &ReceivedSpan| reported.span.trace_id == bytes(trace);
+            let spans: Vec<ReceivedSpan> = all.into_iter().filter(own).collect();
             if complete(&spans) { Ok(spans) } else { Err(names(&spans)) }
         })
         .await
@@ -91,14 +91,15 @@ fn bytes(hex: &str) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()).collect()
 }
 
-fn names(spans: &[Told]) -> Vec<String> {
-    spans.iter().map(|told| format!("{} of {}", told.span.name, told.member)).collect()
+fn names(spans: &[ReceivedSpan]) -> Vec<String> {
+    spans.iter().map(|reported| format!("{} of {}", reported.span.name, reported.member)).collect()
 }
 
 /// The only span of this name below another one.
 #[track_caller]
-fn below<'a>(spans: &'a [Told], parent: &[u8], name: &str) -> &'a Told {
-    let mut found = spans.iter().filter(|told| told.span.parent_span_id == parent && told.span.name == name);
+fn below<'a>(spans: &'a [ReceivedSpan], parent: &[u8], name: &str) -> &'a ReceivedSpan {
+    let mut found =
+        spans.iter().filter(|reported| reported.span.parent_span_id == parent && reported.span.name == name);
     match (found.next(), found.next()) {
         (Some(only), None) => only,
         _ => panic!("one {name} is wanted there: {spans:#?}"),
@@ -112,7 +113,7 @@ fn header(trace: &str, sampled: bool) -> String {
     format!("00-{trace}-{CALLER}-0{}", u8::from(sampled))
 }
 
-async fn world(collector: &Collector) -> TestCluster {
+async fn cluster(collector: &Collector) -> TestCluster {
     let endpoint = collector.start().await;
     TestCluster::of(TestCluster::steady(3).http().environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint)).await
 }
@@ -132,14 +133,15 @@ async fn a_write_is_followed_from_its_caller_to_the_member_that_applies_it() {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     const UNSAMPLED: &str = "4bf92f3577b34da6a3ce929d0e0e4737";
     let collector = Collector::default();
-    let world = world(&collector).await;
-    let (leader, follower) = (world.leader().await.to_string(), world.follower().await);
-    let address = world.node(follower).client_address().to_owned();
+    let cluster = cluster(&collector).await;
+    let (leader, follower) = (cluster.leader().await.to_string(), cluster.follower().await);
+    let address = cluster.node(follower).client_address().to_owned();
     put(&address, &header(UNSAMPLED, false)).await;
     put(&address, &header(TRACE, true)).await;
 
-    let is_whole = |spans: &[Told]| {
-        spans.iter().any(|told| told.fields.contains_key("door")) && spans.iter().any(|told| told.span.name == "apply")
+    let is_whole = |spans: &[ReceivedSpan]| {
+        spans.iter().any(|reported| reported.fields.contains_key("door"))
+            && spans.iter().any(|reported| reported.span.name == "apply")
     };
     let spans = collector.trace(TRACE, is_whole).await;
     let request = below(&spans, &bytes(CALLER), "PUT /v1/kv/{key}");
@@ -150,19 +152,22 @@ async fn a_write_is_followed_from_its_caller_to_the_member_that_applies_it() {
     assert_eq!((&forward.member, &forward.fields["leader"]), (&follower.to_string(), &leader));
     let there = below(&spans, &forward.span.span_id, "write");
     let [queue, commit, apply] = ["queue", "commit", "apply"].map(|name| below(&spans, &there.span.span_id, name));
-    assert!([there, queue, commit, apply].iter().all(|told| told.member == leader), "{spans:#?}");
+    assert!([there, queue, commit, apply].iter().all(|reported| reported.member == leader), "{spans:#?}");
     assert_eq!(commit.fields["entry"], apply.fields["entry"]);
-    for told in &spans {
-        assert_eq!(told.resource["service.name"], "ringfence");
-        assert!(told.span.start_time_unix_nano <= told.span.end_time_unix_nano, "{told:#?}");
+    for reported in &spans {
+        assert_eq!(reported.resource["service.name"], "ringfence");
+        assert!(reported.span.start_time_unix_nano <= reported.span.end_time_unix_nano, "{reported:#?}");
     }
     // The unsampled request was sent earlier, so its spans would have arrived by now.
     let all = collector.0.lock().unwrap();
-    assert!(all.iter().all(|told| told.span.trace_id == bytes(TRACE)), "who isn't sampled leaves none: {all:#?}");
+    assert!(
+        all.iter().all(|reported| reported.span.trace_id == bytes(TRACE)),
+        "who isn't sampled leaves none: {all:#?}"
+    );
 }
 
-async fn client(world: &TestCluster, trace: &'static str) -> Client {
-    let builder = Client::builder([world.node(1).endpoint()]).traceparent(|| Some(header(trace, true)));
+async fn client(cluster: &TestCluster, trace: &'static str) -> Client {
+    let builder = Client::builder([cluster.node(1).endpoint()]).traceparent(|| Some(header(trace, true)));
     builder.build().unwrap()
 }
 
@@ -171,10 +176,10 @@ async fn a_wait_names_the_token_in_front_by_which_the_other_trace_is_found() {
     const HOLDS: &str = "0af7651916cd43dd8448eb211c80319c";
     const WAITS: &str = "0af7651916cd43dd8448eb211c80319d";
     let collector = Collector::default();
-    let world = world(&collector).await;
-    let held = client(&world, HOLDS).await.lock("jobs/nightly").acquire().await.unwrap();
-    let waiting = tokio::spawn(Lock::acquire(client(&world, WAITS).await.lock("jobs/nightly")));
-    let mut raw = world.raw(1);
+    let cluster = cluster(&collector).await;
+    let held = client(&cluster, HOLDS).await.lock("jobs/nightly").acquire().await.unwrap();
+    let waiting = tokio::spawn(Lock::acquire(client(&cluster, WAITS).await.lock("jobs/nightly")));
+    let mut raw = cluster.raw(1);
     until("the other to wait", async || {
         let queue = raw.queue("jobs/nightly").await.map_err(|status| status.to_string())?;
         if queue.waiters.is_empty() { Err("nobody waits".to_owned()) } else { Ok(()) }
@@ -185,9 +190,9 @@ async fn a_wait_names_the_token_in_front_by_which_the_other_trace_is_found() {
     let next = waiting.await.unwrap().unwrap();
 
     let lock = async |trace| {
-        let has_lock = |spans: &[Told]| spans.iter().any(|told| told.span.name == "lock");
+        let has_lock = |spans: &[ReceivedSpan]| spans.iter().any(|reported| reported.span.name == "lock");
         let spans = collector.trace(trace, has_lock).await;
-        spans.into_iter().find(|told| told.span.name == "lock").unwrap().fields
+        spans.into_iter().find(|reported| reported.span.name == "lock").unwrap().fields
     };
     let (first, second) = (lock(HOLDS).await, lock(WAITS).await);
     assert_eq!((&first["token"], first.get("behind")), (&token, None));
@@ -200,32 +205,33 @@ async fn a_collector_that_is_gone_holds_nothing_up() {
     let nobody = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = nobody.local_addr().unwrap().to_string();
     drop(nobody);
-    let world = TestCluster::of(Cluster::builder().nodes(1).http().setting("otlp_endpoint", endpoint)).await;
-    world.leader().await;
-    put(world.node(1).client_address(), &header("4bf92f3577b34da6a3ce929d0e0e4736", true)).await;
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).http().setting("otlp_endpoint", endpoint)).await;
+    cluster.leader().await;
+    put(cluster.node(1).client_address(), &header("4bf92f3577b34da6a3ce929d0e0e4736", true)).await;
     until("the spans to be given up", async || {
-        let figures = http::ask(world.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
+        let figures = http::ask(cluster.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
         let dropped = figures.lines().find_map(|line| line.strip_prefix("ringfence_spans_total{outcome=\"dropped\"} "));
         if dropped.is_some_and(|count| count != "0") { Ok(()) } else { Err(figures) }
     })
     .await;
-    assert!(std::fs::read_to_string(world.node(1).log()).unwrap().contains("the collector takes no traces"));
+    assert!(std::fs::read_to_string(cluster.node(1).log()).unwrap().contains("the collector takes no traces"));
 }
 
 #[tokio::test]
 async fn the_state_of_a_trace_is_on_all_its_spans_on_every_member() {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     let collector = Collector::default();
-    let world = world(&collector).await;
-    world.leader().await;
-    let address = world.node(world.follower().await).client_address().to_owned();
+    let cluster = cluster(&collector).await;
+    cluster.leader().await;
+    let address = cluster.node(cluster.follower().await).client_address().to_owned();
     let states = "tracestate: vendor=a-b \r\ntracestate: other=1";
     put_with(&address, &format!("traceparent: {}\r\n{states}", header(TRACE, true))).await;
-    let is_whole = |spans: &[Told]| {
-        spans.iter().any(|told| told.fields.contains_key("door")) && spans.iter().any(|told| told.span.name == "apply")
+    let is_whole = |spans: &[ReceivedSpan]| {
+        spans.iter().any(|reported| reported.fields.contains_key("door"))
+            && spans.iter().any(|reported| reported.span.name == "apply")
     };
-    for told in collector.trace(TRACE, is_whole).await {
-        assert_eq!(told.span.trace_state, "vendor=a-b,other=1", "{told:#?}");
+    for reported in collector.trace(TRACE, is_whole).await {
+        assert_eq!(reported.span.trace_state, "vendor=a-b,other=1", "{reported:#?}");
     }
 }
 
@@ -235,8 +241,8 @@ async fn the_environment_names_the_service_and_its_attributes() {
     let collector = Collector::default();
     let builder = Cluster::builder().nodes(1).environment("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.start().await);
     let builder = builder.environment("OTEL_RESOURCE_ATTRIBUTES", "service.name=locks%20of%20a,team=b");
-    let world = TestCluster::of(builder).await;
-    put(world.node(1).client_address(), &header(TRACE, true)).await;
+    let cluster = TestCluster::of(builder).await;
+    put(cluster.node(1).client_address(), &header(TRACE, true)).await;
     let spans = collector.trace(TRACE, |spans| !spans.is_empty()).await;
     let resource = &spans[0].resource;
     assert_eq!((&*resource["service.name"], &*resource["team"]), ("locks of a", "b"), "{resource:?}");
@@ -253,15 +259,15 @@ async fn traces_are_switched_off_and_an_unsupported_protocol_is_reported() {
         ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf", Some("no traces are sent: OTEL_EXPORTER_OTLP_PROTOCOL is")),
     ] {
         let builder = Cluster::builder().nodes(1).http().environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint);
-        let world = TestCluster::of(builder.environment(name, value)).await;
-        put(world.node(1).client_address(), &header(TRACE, true)).await;
+        let cluster = TestCluster::of(builder.environment(name, value)).await;
+        put(cluster.node(1).client_address(), &header(TRACE, true)).await;
         // A span that neither counter includes was never created, so it can't arrive later.
-        let figures = http::ask(world.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
+        let figures = http::ask(cluster.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
         for outcome in ["sent", "dropped"] {
             let line = format!("ringfence_spans_total{{outcome=\"{outcome}\"}} 0\n");
             assert!(figures.contains(&line), "{name}: {figures}");
         }
-        let log = std::fs::read_to_string(world.node(1).log()).unwrap();
+        let log = std::fs::read_to_string(cluster.node(1).log()).unwrap();
         assert_eq!(log.contains("no traces are sent"), said.is_some(), "{log}");
         assert!(said.is_none_or(|said| log.contains(said)), "{log}");
     }

@@ -11,10 +11,10 @@ async fn status_and_metrics_name_the_build_of_the_program() {
     let (version, commit) = (words.next().unwrap(), words.next());
     assert_eq!(version, env!("CARGO_PKG_VERSION"));
 
-    let world = TestCluster::of(Cluster::builder().nodes(1).http()).await;
-    let status = world.client().await.cluster().status(false).await.unwrap();
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).http()).await;
+    let status = cluster.client().await.cluster().status(false).await.unwrap();
     assert_eq!((status.members[0].version.as_str(), status.members[0].commit.as_deref()), (version, commit));
-    let figures = http::ask(world.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
+    let figures = http::ask(cluster.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
     let series = format!("ringfence_build_info{{version={version:?},commit={:?}}} 1", commit.unwrap_or_default());
     assert!(figures.contains(&series), "{figures}");
 }

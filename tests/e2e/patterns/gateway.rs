@@ -94,11 +94,11 @@ impl Gateway {
     }
 
     pub async fn until(&self, line: &str, code: u16, text: &str) {
-        let look = async || {
+        let check = async || {
             let answer = self.ask(line, &[]).await;
             if answer.code == code && answer.body.contains(text) { Ok(()) } else { Err(answer) }
         };
-        until(&format!("{code} {text} for {line}"), look).await;
+        until(&format!("{code} {text} for {line}"), check).await;
     }
 
     pub async fn admin(&self, path: &str) -> Value {
@@ -130,8 +130,8 @@ impl Gateway {
 
 #[tokio::test]
 async fn a_registered_program_gets_requests_until_it_drains() {
-    let world = TestCluster::start(1).await;
-    let (cli, address) = (Cli::of(&world), echo().await);
+    let cluster = TestCluster::start(1).await;
+    let (cli, address) = (Cli::of(&cluster), echo().await);
     let gateway = Gateway::start(&cli, &[]).await;
     gateway.until("GET /bank", 404, "NO_ROUTE").await;
     route(&cli, "bank --path /bank --to shop/bank --strip").await;
@@ -163,8 +163,8 @@ async fn a_registered_program_gets_requests_until_it_drains() {
 
 #[tokio::test]
 async fn headers_are_rewritten_dead_instances_skipped_and_routes_kept_in_an_outage() {
-    let world = TestCluster::start(1).await;
-    let (cli, address, dead) = (Cli::of(&world), echo().await, ringfence_cluster::ports::reserve_one().unwrap());
+    let cluster = TestCluster::start(1).await;
+    let (cli, address, dead) = (Cli::of(&cluster), echo().await, ringfence_cluster::ports::reserve_one().unwrap());
     let at = format!("--at 127.0.0.1:{},{address}", dead.number());
     route(&cli, &format!("shop --path / --host shop.example --to shop/web {at} --breaker 50%")).await;
     route(&cli, "others --path / --to shop/nobody").await;
@@ -188,15 +188,15 @@ async fn headers_are_rewritten_dead_instances_skipped_and_routes_kept_in_an_outa
     route(&cli, &format!("loop --path /loop --to shop/loop --at {}", edge.address)).await;
     edge.until("GET /loop", 508, "LOOP").await;
 
-    world.node(1).kill().await.unwrap();
+    cluster.node(1).kill().await.unwrap();
     edge.reports("the last known routes stay in use").await;
     assert_eq!(edge.ask("GET /", &[]).await.code, 200);
 }
 
 #[tokio::test]
 async fn tokens_and_origins_are_checked_and_mistakes_open_nothing() {
-    let world = TestCluster::start(1).await;
-    let (cli, address, keys) = (Cli::of(&world), echo().await, tempfile::NamedTempFile::new().unwrap());
+    let cluster = TestCluster::start(1).await;
+    let (cli, address, keys) = (Cli::of(&cluster), echo().await, tempfile::NamedTempFile::new().unwrap());
     let key = |seed| Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap();
     let jwks = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": URL_SAFE_NO_PAD.encode(key(1).public_key())}]});
     std::fs::write(&keys, format!("\u{feff}{jwks}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
@@ -246,8 +246,8 @@ async fn tokens_and_origins_are_checked_and_mistakes_open_nothing() {
 async fn bodies_stream_both_ways_and_hold_a_slot_of_all_gateways() {
     const CHUNKED: &str = "HTTP/1.1 200 OK\r\nconnection: close\r\ntransfer-encoding: chunked\r\n\r\n4\r\npong\r\n";
     const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
-    let world = TestCluster::start(1).await;
-    let (cli, (listener, address), (_silent, silent)) = (Cli::of(&world), listen().await, listen().await);
+    let cluster = TestCluster::start(1).await;
+    let (cli, (listener, address), (_silent, silent)) = (Cli::of(&cluster), listen().await, listen().await);
     route(&cli, &format!("all --path / --to shop/web --at {address} --at-once 1")).await;
     route(&cli, &format!("more --path /more --to shop/web --at {address}")).await;
     route(&cli, &format!("slow --path /slow --to shop/slow --at {silent} --within 50ms")).await;

@@ -17,8 +17,8 @@ fn upload(path: &str, bytes: usize) -> Vec<u8> {
 
 #[tokio::test]
 async fn refused_connections_are_always_retried_and_early_answers_arrive() {
-    let world = TestCluster::start(1).await;
-    let (cli, (listener, refusing)) = (Cli::of(&world), listen().await);
+    let cluster = TestCluster::start(1).await;
+    let (cli, (listener, refusing)) = (Cli::of(&cluster), listen().await);
     let dead = [(); 4].map(|()| ringfence_cluster::ports::reserve_one().unwrap());
     let dead_list = dead.each_ref().map(|port| format!("127.0.0.1:{}", port.number())).join(",");
     route(&cli, &format!("all --path / --to shop/web --breaker 10% --at {dead_list},{}", echo().await)).await;
@@ -50,8 +50,8 @@ async fn refused_connections_are_always_retried_and_early_answers_arrive() {
 #[tokio::test]
 async fn trailers_foreign_websockets_and_inner_addresses_do_not_pass() {
     const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
-    let world = TestCluster::start(1).await;
-    let (cli, (listener, address)) = (Cli::of(&world), listen().await);
+    let cluster = TestCluster::start(1).await;
+    let (cli, (listener, address)) = (Cli::of(&cluster), listen().await);
     route(&cli, &format!("app --path /app --strip --to shop/web --at {address} --cors https://a.example")).await;
     route(&cli, &format!("chat --path /chat --to shop/web --at {address} --idle 100ms")).await;
     let gateway = Gateway::start(&cli, &[]).await;
@@ -79,13 +79,13 @@ async fn trailers_foreign_websockets_and_inner_addresses_do_not_pass() {
 
 #[tokio::test]
 async fn health_shows_a_lost_majority_and_fails_before_the_port_closes() {
-    let world = TestCluster::start(3).await;
-    let cli = Cli::of(&world);
+    let cluster = TestCluster::start(3).await;
+    let cli = Cli::of(&cluster);
     route(&cli, &format!("all --path / --to shop/web --at {} --consumer-per-minute 9", echo().await)).await;
     let gateway = Gateway::start(&cli, &["--drain", "10m"]).await;
     assert_eq!(gateway.ask("GET /", &[]).await.code, 200);
     for node in [2, 3] {
-        world.node(node).kill().await.unwrap();
+        cluster.node(node).kill().await.unwrap();
     }
     let ((), answer) = tokio::join!(gateway.reports("has no majority"), gateway.ask("GET /", &[]));
     assert_eq!(answer.code, 200);

@@ -47,8 +47,8 @@ async fn with_keys(cli: &Cli, address: &str) -> Gateway {
 
 #[tokio::test]
 async fn one_record_limits_each_consumer_across_three_gateways() {
-    let (world, file) = (TestCluster::start(1).await, tempfile::NamedTempFile::new().unwrap());
-    let (cli, address, (keys, _)) = (Cli::of(&world), echo().await, document(&jwks(1)).await);
+    let (cluster, file) = (TestCluster::start(1).await, tempfile::NamedTempFile::new().unwrap());
+    let (cli, address, (keys, _)) = (Cli::of(&cluster), echo().await, document(&jwks(1)).await);
     let put = ["gateway", "route", "put", "shop/front", "users", "--file", file.path().to_str().unwrap()];
     let mut record = json!({
         "path": "/api/users", "methods": ["GET", "POST"], "to": "shop/users", "at": [address],
@@ -82,8 +82,8 @@ async fn one_record_limits_each_consumer_across_three_gateways() {
 
 #[tokio::test]
 async fn keys_rotate_and_outlast_a_broken_url() {
-    let world = TestCluster::start(1).await;
-    let (cli, (keys, served)) = (Cli::of(&world), document(&jwks(1)).await);
+    let cluster = TestCluster::start(1).await;
+    let (cli, (keys, served)) = (Cli::of(&cluster), document(&jwks(1)).await);
     route(&cli, &format!("all --path / --to shop/web --at {} --jwt --scope read --claim paid=true", echo().await))
         .await;
     let gateway = with_keys(&cli, &keys).await;
@@ -104,8 +104,8 @@ async fn keys_rotate_and_outlast_a_broken_url() {
 
 #[tokio::test]
 async fn headers_are_edited_responses_cached_and_requests_logged() {
-    let (world, log) = (TestCluster::start(1).await, tempfile::NamedTempFile::new().unwrap());
-    let (cli, (pages, page)) = (Cli::of(&world), document("one").await);
+    let (cluster, log) = (TestCluster::start(1).await, tempfile::NamedTempFile::new().unwrap());
+    let (cli, (pages, page)) = (Cli::of(&cluster), document("one").await);
     let edits = "--keep-host --set-request-header X-Tenant:shop --remove-request-header cookie \
                  --set-response-header X-Frame-Options:DENY --remove-response-header Access-Control-Allow-Origin";
     route(&cli, &format!("api --path /api --to shop/api --at {} {edits}", echo().await)).await;

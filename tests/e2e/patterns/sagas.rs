@@ -54,7 +54,7 @@ async fn a_run_continues_in_one_trace_after_its_worker_and_the_leader_died() {
     let scene = Scene::of(TestCluster::start(3).await).await;
     let (shop, mortal) = (scene.shop.clone(), saga(1, &STEPS));
     let first =
-        Apart::start(scene.world.client_builder(), async move |client| mortal.work(&client, shop).await.unwrap());
+        Apart::start(scene.cluster.client_builder(), async move |client| mortal.work(&client, shop).await.unwrap());
     let trace = "4bf92f3577b34da6a3ce929d0e0e4736";
     scene.fault("1", "charge", Fault::Hang);
     scene.put("new/1", format!(r#"{{"notes":[],"traceparent":"00-{trace}-00f067aa0ba902b7-01"}}"#)).await;
@@ -63,8 +63,8 @@ async fn a_run_continues_in_one_trace_after_its_worker_and_the_leader_died() {
     let dead = scene.client.locks().describe("shop/order~saga/v1~shards/members", 1).await.unwrap().owners[0].session;
     scene.mend();
     let _second = scene.work(saga(1, &STEPS)).await;
-    scene.world.node(scene.world.leader().await).kill().await.unwrap();
-    scene.world.leader().await;
+    scene.cluster.node(scene.cluster.leader().await).kill().await.unwrap();
+    scene.cluster.leader().await;
     // This saves the wait for its TTL. The tests of shards let sessions expire.
     let _ = scene.client.sessions().close(dead).await;
 

@@ -59,11 +59,11 @@ const WORKER: &str = "--read shop/* --write shop/* --lock shop/*";
 
 /// Switches roles on, and returns a client for each set of rights.
 async fn users<const N: usize>(scene: &Scene, rights: [&str; N]) -> [Client; N] {
-    let (cli, access, mut clients) = (Cli::of(&scene.world), scene.client.access(), Vec::new());
+    let (cli, access, mut clients) = (Cli::of(&scene.cluster), scene.client.access(), Vec::new());
     let user = async |name: String| {
         access.add_user(&name, Some("password"), std::slice::from_ref(&name)).await.unwrap();
         let token = access.login(&name, "password", Duration::from_secs(600)).await.unwrap();
-        scene.world.client_builder().credentials(Credentials::token(token)).build().unwrap()
+        scene.cluster.client_builder().credentials(Credentials::token(token)).build().unwrap()
     };
     for (number, rights) in rights.iter().enumerate() {
         let name = format!("user{number}");
@@ -78,8 +78,8 @@ async fn users<const N: usize>(scene: &Scene, rights: [&str; N]) -> [Client; N] 
 
 #[tokio::test]
 async fn the_documented_rights_and_quotas_suffice_and_a_missing_right_is_named() {
-    let cluster = Cluster::builder().nodes(1).setting("watches_each", 3).setting("requests_per_second_each", 50);
-    let scene = Scene::of(TestCluster::of(cluster).await).await;
+    let builder = Cluster::builder().nodes(1).setting("watches_each", 3).setting("requests_per_second_each", 50);
+    let scene = Scene::of(TestCluster::of(builder).await).await;
     let starter = "--read shop/order~saga/* --write shop/order~saga/new/*";
     let no_records = "--read shop/* --lock shop/* --write shop/order~saga/v*";
     let [worker, starter, no_records] = users(&scene, [WORKER, starter, no_records]).await;
@@ -107,18 +107,18 @@ async fn runs_continue_after_an_outage_and_after_a_restore() {
     let scene = Scene::new().await;
     let worker = scene.work(saga(1, &STEPS).ttl(Duration::from_secs(5))).await;
     scene.start_into("1", "charge", Fault::Hang).await;
-    let file = scene.world.directory().join("backup");
-    Cli::of(&scene.world).text(&["backup", file.to_str().unwrap()]).await;
+    let file = scene.cluster.directory().join("backup");
+    Cli::of(&scene.cluster).text(&["backup", file.to_str().unwrap()]).await;
     let restored = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
     let mut restore = tokio::process::Command::new(binaries::server());
     restore.env_clear().arg("restore").arg(&file).arg("--config").arg(restored.node(1).config());
     assert!(restore.output().await.unwrap().status.success());
     restored.revive(1).await;
 
-    scene.world.node(1).pause().await.unwrap();
+    scene.cluster.node(1).pause().await.unwrap();
     until("the lease to end", async || worker.shares().is_empty().then_some(()).ok_or("it has shares")).await;
     scene.mend();
-    scene.world.node(1).resume().await.unwrap();
+    scene.cluster.node(1).resume().await.unwrap();
     assert_eq!((scene.outcome("1").await, scene.path("1")), (done(&STEPS), STEPS.join(" ")));
 
     let again = Scene::of(restored).await;

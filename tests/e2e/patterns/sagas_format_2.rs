@@ -45,7 +45,7 @@ fn events(run: &Value) -> String {
 
 async fn post(shop: &Shop, path: &str, body: &str) -> (u16, Value) {
     let request = format!("POST /v1/signals/{NAME}/{path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-    let answer = http::exchange(shop.world.node(1).client_address(), request.as_bytes()).await.unwrap();
+    let answer = http::exchange(shop.cluster.node(1).client_address(), request.as_bytes()).await.unwrap();
     (answer.code, serde_json::from_str(&answer.body).unwrap())
 }
 
@@ -151,7 +151,7 @@ async fn a_signal_arrives_early_or_late_and_each_refusal_says_why() {
     let _worker = work(&shop, &service);
     shop.ends("late", "done").await;
     assert_eq!(service.calls("late")[0].body, r#"[null,"bob"]"#);
-    let kv = shop.world.client().await.kv();
+    let kv = shop.cluster.client().await.kv();
     kv.put("shop/order~saga/signal/nobody/paid", "1").await.unwrap();
     let signals = ringfence_client::GetOptions::prefix("shop/order~saga/signal/");
     until("all signals to go", async || kv.get_with(signals.clone()).await.unwrap().kvs.pop().map_or(Ok(()), Err))
@@ -183,7 +183,7 @@ async fn a_worker_that_stops_finishes_its_call() {
     shop.saga("start", "1").await;
     until("the call", async || service.calls("1").pop().ok_or(())).await;
     terminate(&worker);
-    let runs = ringfence_patterns::Runs::of(&shop.world.client().await, NAME).unwrap();
+    let runs = ringfence_patterns::Runs::of(&shop.cluster.client().await, NAME).unwrap();
     until("the worker to leave", async || runs.workers().await.unwrap().pop_first().map_or(Ok(()), Err)).await;
     // The call takes longer than the library's default grace.
     tokio::time::sleep(Duration::from_secs(6)).await;
@@ -251,13 +251,13 @@ async fn stuck_runs_are_visible_everywhere_and_obey_together() {
     };
 
     service.answer("/charge", "500 Broken", "");
-    shop.world.client().await.kv().put("shop/order~saga/new/typo", "{tea").await.unwrap();
+    shop.cluster.client().await.kv().put("shop/order~saga/new/typo", "{tea").await.unwrap();
     for id in ["a", "b", "c"] {
         shop.saga("start", id).await;
     }
     serves(&admin, "/metrics", r#"ringfence_saga_runs_stuck{saga="shop/order",cause="failing"} 3"#).await;
     serves(&admin, "/metrics", r#"ringfence_saga_runs_stuck{saga="shop/order",cause="input"} 1"#).await;
-    serves(shop.world.node(1).client_address(), "/v1/overview", "4 runs of shop/order are stuck").await;
+    serves(shop.cluster.node(1).client_address(), "/v1/overview", "4 runs of shop/order are stuck").await;
 
     assert_eq!(shop.cli.objects(&["saga", "undo", NAME, "--stuck", "--dry-run"]).await.len(), 4);
     shop.cli.text(&["saga", "skip", NAME, "a", "--reason=by hand"]).await;

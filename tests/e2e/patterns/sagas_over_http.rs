@@ -29,7 +29,7 @@ step = [
 "#;
 
 pub struct Shop {
-    pub world: TestCluster,
+    pub cluster: TestCluster,
     pub cli: Cli,
     place: TempDir,
 }
@@ -40,9 +40,9 @@ impl Shop {
     }
 
     pub async fn with(file: &str) -> Self {
-        let (world, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
-        world.level().await;
-        let shop = Self { cli: Cli::of(&world), world, place };
+        let (cluster, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
+        cluster.level().await;
+        let shop = Self { cli: Cli::of(&cluster), cluster, place };
         shop.save(file);
         shop
     }
@@ -82,14 +82,14 @@ impl Shop {
 async fn one_request_starts_a_run_and_a_refusal_undoes_it_in_reverse() {
     const CHARGED: &str = r#"{"receipt":123456789012345678901234567890,"item":"tea"}"#;
     let (shop, service) = (Shop::open().await, StepService::start(None).await);
-    let registration = Service::new(&shop.world.client().await, "shop/all", &service.address).register();
+    let registration = Service::new(&shop.cluster.client().await, "shop/all", &service.address).register();
     registration.set(Health::Ready);
     service.answer("/charge", "200 OK", CHARGED);
     let _worker = shop.worker("shop/all:", "1m").spawn().unwrap();
 
     let put =
         "PUT /v1/kv/shop/order~saga/new/1 HTTP/1.0\r\nIf-None-Match: *\r\nContent-Length: 14\r\n\r\n{\"item\":\"tea\"}";
-    let member = shop.world.node(1).client_address().to_string();
+    let member = shop.cluster.node(1).client_address().to_string();
     assert_eq!(http::exchange(&member, put.as_bytes()).await.unwrap().code, 200);
     shop.ends("1", "done").await;
     assert_eq!(shop.saga("start", "1").await["new"], false);

@@ -49,12 +49,12 @@ async fn even(client: &Client, members: usize) -> ShardsInfo {
 
 #[tokio::test]
 async fn shares_are_even_as_owners_come_leave_and_die() {
-    let world = TestCluster::start(1).await;
-    let (client, desks) = (world.client().await, Arc::new(Desks::default()));
+    let cluster = TestCluster::start(1).await;
+    let (client, desks) = (cluster.client().await, Arc::new(Desks::default()));
     let first = worker(&client, &desks, 60);
     even(&client, 1).await;
     let (second, shared) = (worker(&client, &desks, 60), desks.clone());
-    let third = Apart::start(world.client_builder(), async move |client| worker(&client, &shared, 2));
+    let third = Apart::start(cluster.client_builder(), async move |client| worker(&client, &shared, 2));
     even(&client, 3).await;
     drop(third);
     within("the first to leave", first.stop()).await;
@@ -64,8 +64,8 @@ async fn shares_are_even_as_owners_come_leave_and_die() {
 
 #[tokio::test]
 async fn work_is_dropped_with_its_lock_or_lease_and_restarts_after_a_panic() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let ((begins, mut begun), calls) = (mpsc::unbounded_channel(), AtomicU32::new(0));
     let _worker = Shards::of(&client, "reports", 1).ttl(Duration::from_secs(3)).run(move |share| {
         assert!(calls.fetch_add(1, SeqCst) > 0, "the first call panics on purpose");
@@ -81,9 +81,9 @@ async fn work_is_dropped_with_its_lock_or_lease_and_restarts_after_a_panic() {
     within("the work to be dropped", dropped).await.unwrap_err();
 
     let (second, dropped) = within("the next owner", begun.recv()).await.unwrap();
-    world.node(1).pause().await.unwrap();
+    cluster.node(1).pause().await.unwrap();
     within("the lease to end", dropped).await.unwrap_err();
-    world.node(1).resume().await.unwrap();
+    cluster.node(1).resume().await.unwrap();
     let (third, _) = within("work after the outage", begun.recv()).await.unwrap();
     assert!(first.is_leaving() && second.is_leaving());
     assert!(first.token() < second.token() && second.token() < third.token());
@@ -91,8 +91,8 @@ async fn work_is_dropped_with_its_lock_or_lease_and_restarts_after_a_panic() {
 
 #[tokio::test]
 async fn bad_names_and_numbers_are_refused_and_stubborn_work_is_dropped() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let run = |name, count| Shards::of(&client, name, count).grace(Duration::from_millis(50)).run(|_| pending());
     let stubborn = run("reports", 4);
     even(&client, 1).await;

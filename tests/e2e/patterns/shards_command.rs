@@ -46,8 +46,8 @@ async fn runs_commands(place: &Path, machine: &Child, wanted: usize) {
 
 #[tokio::test]
 async fn commands_spread_and_each_ends_before_its_successor_starts() {
-    let (world, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
-    let (cli, place) = (Cli::of(&world), place.path());
+    let (cluster, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
+    let (cli, place) = (Cli::of(&cluster), place.path());
     let options = ["--shares=4", "--ttl=5m", "--grace=1m"];
     let mut first = machine(&cli, place, &options, JOB);
     runs_commands(place, &first, 4).await;
@@ -78,8 +78,8 @@ async fn commands_spread_and_each_ends_before_its_successor_starts() {
 
 #[tokio::test]
 async fn a_command_restarts_after_a_crash_and_is_killed_when_its_share_is_lost() {
-    let (world, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
-    let (cli, place) = (Cli::of(&world), place.path());
+    let (cluster, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
+    let (cli, place) = (Cli::of(&cluster), place.path());
     let stubborn = "trap '' TERM; echo start $RINGFENCE_TOKEN $$ $PPID 1 >>0; exec sleep 600";
     let _machine = machine(&cli, place, &["--shares=1", "--ttl=5m", "--grace=500ms"], stubborn);
     let after = async |old| until("a command", async || running(place, 0).filter(|job| job[1] != old).ok_or(())).await;
@@ -95,8 +95,8 @@ async fn a_command_restarts_after_a_crash_and_is_killed_when_its_share_is_lost()
 
 #[tokio::test]
 async fn a_machine_whose_commands_keep_failing_rests_while_another_one_works() {
-    let (world, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
-    let (cli, place) = (Cli::of(&world), place.path());
+    let (cluster, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
+    let (cli, place) = (Cli::of(&cluster), place.path());
     let options = ["--shares=4", "--ttl=5m"];
     let broken = machine(&cli, place, &options, "touch failed; exit 7");
     until("a failure", async || fs::metadata(place.join("failed"))).await;

@@ -85,7 +85,7 @@ pub fn undone(step: &str, why: &str) -> Outcome<Order> {
 
 /// A cluster and a shop.
 pub struct Scene {
-    pub world: TestCluster,
+    pub cluster: TestCluster,
     pub client: Client,
     pub runs: Runs,
     pub shop: Arc<Shop>,
@@ -96,9 +96,9 @@ impl Scene {
         Self::of(TestCluster::start(1).await).await
     }
 
-    pub async fn of(world: TestCluster) -> Self {
-        let client = world.client().await;
-        Self { runs: Runs::of(&client, "shop/order").unwrap(), world, client, shop: Arc::default() }
+    pub async fn of(cluster: TestCluster) -> Self {
+        let client = cluster.client().await;
+        Self { runs: Runs::of(&client, "shop/order").unwrap(), cluster, client, shop: Arc::default() }
     }
 
     pub async fn work(&self, saga: Saga<Shop, Order>) -> Worker {

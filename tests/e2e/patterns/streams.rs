@@ -16,8 +16,8 @@ use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, wait::until};
 use ringfence_patterns::{Consumer, Error, Event, Expected, RecordedEvent, Streams};
 
-async fn store(world: &TestCluster) -> Streams {
-    Streams::at(&world.client().await.with_deadline(Duration::from_secs(60)), "shop/stock")
+async fn store(cluster: &TestCluster) -> Streams {
+    Streams::at(&cluster.client().await.with_deadline(Duration::from_secs(60)), "shop/stock")
 }
 
 fn added(amounts: impl IntoIterator<Item = u64>) -> Vec<Event> {
@@ -60,8 +60,8 @@ fn fails<T: std::fmt::Debug>(result: Result<T, Error>, cause: &str) {
 
 #[tokio::test]
 async fn one_writer_wins_each_version_and_folds_reach_the_past() {
-    let world = TestCluster::start(1).await;
-    let stores = [store(&world).await, store(&world).await, store(&world).await];
+    let cluster = TestCluster::start(1).await;
+    let stores = [store(&cluster).await, store(&cluster).await, store(&cluster).await];
     for expected in [Expected::New, Expected::Version(2)] {
         let results = join_all(stores.iter().map(|stock| stock.append("tea", expected, added([1, 2])))).await;
         assert_eq!(results.iter().filter(|result| matches!(result, Err(Error::Conflict { .. }))).count(), 2);
@@ -82,8 +82,8 @@ async fn one_writer_wins_each_version_and_folds_reach_the_past() {
 
 #[tokio::test]
 async fn bad_input_is_refused_with_its_cause() {
-    let world = TestCluster::start(1).await;
-    let (client, stock) = (world.client().await, store(&world).await);
+    let cluster = TestCluster::start(1).await;
+    let (client, stock) = (cluster.client().await, store(&cluster).await);
     for (name, cause) in [("", "empty"), ("a/", "slash"), ("a b", "blank"), ("a~b", "~")] {
         fails(stock.append(name, Expected::Any, added([1])).await, cause);
         fails(Streams::at(&client, name).version("tea").await, cause);
@@ -105,16 +105,16 @@ async fn bad_input_is_refused_with_its_cause() {
 
 #[tokio::test]
 async fn reactions_exist_once_while_consumers_and_the_leader_change() {
-    let world = TestCluster::start(3).await;
-    let stock = store(&world).await;
+    let cluster = TestCluster::start(3).await;
+    let stock = store(&cluster).await;
     let mut consumer = packing(&stock);
     for round in 0..4 {
-        let standby = packing(&store(&world).await);
+        let standby = packing(&store(&cluster).await);
         stock.append("tea", Expected::Any, added(round * 10..round * 10 + 10)).await.unwrap();
         until("a reaction", async || (stock.version("parcels").await.unwrap() > round * 10).then_some(()).ok_or(()))
             .await;
         if round == 3 {
-            world.node(world.leader().await).kill().await.unwrap();
+            cluster.node(cluster.leader().await).kill().await.unwrap();
         }
         std::mem::replace(&mut consumer, standby).stop().await;
     }
@@ -123,8 +123,8 @@ async fn reactions_exist_once_while_consumers_and_the_leader_change() {
 
 #[tokio::test]
 async fn a_consumer_behind_compacted_history_reads_pages_and_then_watches() {
-    let world = TestCluster::start(1).await;
-    let (kv, stock) = (world.client().await.kv(), store(&world).await);
+    let cluster = TestCluster::start(1).await;
+    let (kv, stock) = (cluster.client().await.kv(), store(&cluster).await);
     // More than a page of 3 MiB, which ends within an append. The keys sort against the revisions.
     for stream in ["d", "c", "b", "a"] {
         stock.append(stream, Expected::New, repeat_n(Event::new("Large", "1".repeat(65_000)), 15)).await.unwrap();
@@ -147,10 +147,10 @@ async fn a_consumer_behind_compacted_history_reads_pages_and_then_watches() {
 
 #[tokio::test]
 async fn failing_events_are_parked_and_later_ones_continue() {
-    let world = TestCluster::start(1).await;
-    let stock = store(&world).await.within(Duration::from_millis(50));
+    let cluster = TestCluster::start(1).await;
+    let stock = store(&cluster).await.within(Duration::from_millis(50));
     stock.append("tea", Expected::New, added([1])).await.unwrap();
-    world.client().await.kv().put("shop/stock~stream/of/tea/000000000002", [0xff, 0xfe]).await.unwrap();
+    cluster.client().await.kv().put("shop/stock~stream/of/tea/000000000002", [0xff, 0xfe]).await.unwrap();
     stock.append("tea", Expected::Any, added([3])).await.unwrap();
     fails(stock.fold("tea", 0, sum).await, "tea/000000000002");
     let check = async |cause: &'static str| {
@@ -181,7 +181,7 @@ async fn failing_events_are_parked_and_later_ones_continue() {
         assert_eq!(stock.parked(cause).await.unwrap(), parked[1..]);
     };
     let kills_its_consumers = async {
-        let other = Streams::at(&world.client().await, "shop/other");
+        let other = Streams::at(&cluster.client().await, "shop/other");
         other.append("tea", Expected::New, added([1, 2, 3])).await.unwrap();
         for _ in 0..10 {
             let (sender, mut reached) = tokio::sync::mpsc::unbounded_channel();
@@ -202,8 +202,8 @@ async fn failing_events_are_parked_and_later_ones_continue() {
 
 #[tokio::test]
 async fn a_handler_decides_again_if_its_stream_has_moved() {
-    let world = TestCluster::start(1).await;
-    let stock = store(&world).await;
+    let cluster = TestCluster::start(1).await;
+    let stock = store(&cluster).await;
     let inner = stock.clone();
     stock.react("counting", move |event, mut then| {
         let stock = inner.clone();
@@ -225,8 +225,8 @@ async fn a_handler_decides_again_if_its_stream_has_moved() {
 
 #[tokio::test]
 async fn retention_keeps_unhandled_events_and_the_last_one() {
-    let world = TestCluster::start(1).await;
-    let stock = store(&world).await;
+    let cluster = TestCluster::start(1).await;
+    let stock = store(&cluster).await;
     let consumer = packing(&stock);
     stock.append("tea", Expected::New, added([1, 2])).await.unwrap();
     data_through(&stock, "parcels", 2).await;
@@ -241,13 +241,13 @@ async fn retention_keeps_unhandled_events_and_the_last_one() {
     assert_eq!(stock.retain(0).await, Ok(3));
     assert_eq!(stock.list().await.unwrap()["tea"], 5..=5);
     fails(stock.append("tea", Expected::New, added([6])).await, "at version 5");
-    assert_eq!(store(&world).await.append("tea", Expected::Any, added([6])).await, Ok(6));
+    assert_eq!(store(&cluster).await.append("tea", Expected::Any, added([6])).await, Ok(6));
 }
 
 #[tokio::test]
 async fn a_full_store_names_the_lagging_consumer_which_can_still_advance() {
-    let world = TestCluster::of(Cluster::builder().nodes(1).setting("state_bytes_max", 4 << 20)).await;
-    let stock = store(&world).await;
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("state_bytes_max", 4 << 20)).await;
+    let stock = store(&cluster).await;
     let consumer = packing(&stock);
     consumer.ready().await.unwrap();
     consumer.stop().await;
@@ -266,8 +266,8 @@ async fn a_full_store_names_the_lagging_consumer_which_can_still_advance() {
 
 #[tokio::test]
 async fn a_consumer_waits_for_a_missing_right_and_through_an_outage() {
-    let world = TestCluster::start(1).await;
-    let access = world.client().await.access();
+    let cluster = TestCluster::start(1).await;
+    let access = cluster.client().await.access();
     let role = |name: &str, prefix: &'static str, rights| Role {
         name: name.to_owned(),
         rules: vec![Rule { keys: Keys::Prefix(prefix.into()), rights }],
@@ -277,7 +277,7 @@ async fn a_consumer_waits_for_a_missing_right_and_through_an_outage() {
         access.put_role(role).await.unwrap();
         access.add_user(&name, Some("secret"), std::slice::from_ref(&name)).await.unwrap();
         let token = access.login(&name, "secret", Duration::ZERO).await.unwrap();
-        Client::builder(world.endpoints()).credentials(Credentials::token(&token)).build().unwrap()
+        Client::builder(cluster.endpoints()).credentials(Credentials::token(&token)).build().unwrap()
     };
     let rights = Rights { read: true, write: true, ..Rights::default() };
     let (admin, app) = (login(role("all", "", Rights::ALL)).await, login(role("app", "shop/", rights)).await);
@@ -288,9 +288,9 @@ async fn a_consumer_waits_for_a_missing_right_and_through_an_outage() {
     troubled_by(&consumer, "FORBIDDEN").await;
     admin.access().put_role(role("app", "shop/", Rights { lock: true, ..rights })).await.unwrap();
     data_through(&stock, "parcels", 1).await;
-    world.node(1).kill().await.unwrap();
+    cluster.node(1).kill().await.unwrap();
     until("the outage to show", async || consumer.trouble().ok_or("not yet")).await;
-    world.revive(1).await;
+    cluster.revive(1).await;
     Streams::at(&app, "shop/stock").append("tea", Expected::Any, added([2])).await.unwrap();
     assert_eq!(data_through(&stock, "parcels", 2).await, [1, 2]);
 }

@@ -13,8 +13,8 @@ use super::gateway::{terminate, words};
 
 #[tokio::test]
 async fn the_example_builds_a_state_and_a_read_model() {
-    let (world, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
-    let cli = Cli::of(&world);
+    let (cluster, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
+    let cli = Cli::of(&cluster);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/patterns/stock.sh");
     // `lock run` tells the script where the cluster is.
     let mut command = cli.command(&["lock", "run", "example", "--", "sh", script]);
@@ -27,8 +27,8 @@ async fn the_example_builds_a_state_and_a_read_model() {
 
 #[tokio::test]
 async fn appends_are_whole_and_reads_name_what_is_missing() {
-    let (world, file) = (TestCluster::start(1).await, tempfile::NamedTempFile::new().unwrap());
-    let cli = Cli::of(&world);
+    let (cluster, file) = (TestCluster::start(1).await, tempfile::NamedTempFile::new().unwrap());
+    let cli = Cli::of(&cluster);
     let append = ["stream", "append", "shop", "tea", "--expect=0", "--file", file.path().to_str().unwrap()];
     fs::write(&file, "{\"kind\":\"A\"}\n{\"kind\":\"B\",\"dta\":1}\n").unwrap();
     assert!(cli.fails(2, &append).await["message"].to_string().contains("line 2"));
@@ -40,7 +40,7 @@ async fn appends_are_whole_and_reads_name_what_is_missing() {
     let first = cli.object(&words("stream follow shop --count 1")).await["position"].as_str().unwrap().to_owned();
     assert_eq!(cli.object(&words(&format!("stream follow shop --count 1 --after {first}"))).await["kind"], "B");
     assert_eq!(cli.object(&words("stream read shop tea --to 1")).await["kind"], "A");
-    Streams::at(&world.client().await, "shop").retain(1).await.unwrap();
+    Streams::at(&cluster.client().await, "shop").retain(1).await.unwrap();
     assert!(cli.fails(3, &words("stream read shop tea")).await["next"].to_string().contains("--from 2"));
     assert!(cli.text(&words("stream read shop tea --from 2")).await.contains("123456789012345678901234]"));
 }
@@ -53,14 +53,14 @@ async fn a_consumer_waits_out_an_outage_and_gets_a_parked_event_again() {
         *) exit ;;
     esac
     echo "$RINGFENCE_EVENT" >>handled"#;
-    let (world, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
-    let (cli, place) = (Cli::of(&world), place.path());
+    let (cluster, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
+    let (cli, place) = (Cli::of(&cluster), place.path());
     for kind in ["Poison", "Down", "Last"] {
         cli.text(&["stream", "append", "shop", "tea", kind]).await;
     }
     cli.fails(3, &words("stream parked shop mail")).await;
     // One attempt is left for the first event, and an outage that counted would park the second.
-    let streams = Streams::at(&world.client().await, "shop");
+    let streams = Streams::at(&cluster.client().await, "shop");
     let revisions: Vec<_> = streams.read("tea", 1).await.unwrap().iter().map(|event| event.revision()).collect();
     let begin_at = async |revision| {
         let position = format!(r#"{{"revision":{revision},"index":0,"attempts":9}}"#);

@@ -21,13 +21,13 @@ const NAME: &str = "shop/bank";
 
 async fn eventually<T: PartialEq<U> + std::fmt::Debug, U: std::fmt::Debug>(
     wanted: U,
-    mut look: impl AsyncFnMut() -> T,
+    mut check: impl AsyncFnMut() -> T,
 ) {
-    let look = async || {
-        let found = look().await;
+    let check = async || {
+        let found = check().await;
         if found == wanted { Ok(()) } else { Err(found) }
     };
-    until(&format!("{wanted:?}"), look).await;
+    until(&format!("{wanted:?}"), check).await;
 }
 
 async fn ready(service: Service) -> Registration {
@@ -57,8 +57,8 @@ async fn calls(upstream: &Upstream, count: usize, succeed: bool) -> BTreeMap<Str
 
 #[tokio::test]
 async fn calls_go_evenly_to_ready_instances_and_prefer_their_zone() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let (bank, near) = (Upstream::to(&client, NAME).start(), Upstream::to(&client, NAME).zone("west").start());
     let starting = Service::new(&client, NAME, "c:1").register();
     starting.published().await.unwrap();
@@ -84,8 +84,8 @@ async fn calls_go_evenly_to_ready_instances_and_prefer_their_zone() {
 
 #[tokio::test]
 async fn an_instance_repairs_its_claim_and_a_vanished_one_is_a_last_resort() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let (bank, lock) = (Upstream::to(&client, NAME).start(), format!("{NAME}~service"));
     bank.ready().await.unwrap();
     for record in [
@@ -114,9 +114,9 @@ async fn an_instance_repairs_its_claim_and_a_vanished_one_is_a_last_resort() {
 
 #[tokio::test]
 async fn a_majority_opens_the_fleets_breaker_and_a_probe_closes_it_in_a_full_state() {
-    let world = TestCluster::of(Cluster::builder().nodes(1).setting("state_bytes_max", 4 << 20)).await;
-    world.level().await;
-    let client = world.client().await;
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("state_bytes_max", 4 << 20)).await;
+    cluster.level().await;
+    let client = cluster.client().await;
     let fleet = [(); 3].map(|()| fixed(&client).breaker(0.5).open_for(Duration::from_millis(200)).start());
     let status = async || Upstream::status(&client, NAME).await.unwrap();
     let round = async |succeed: [bool; 3]| {
@@ -151,9 +151,9 @@ async fn a_majority_opens_the_fleets_breaker_and_a_probe_closes_it_in_a_full_sta
 
 #[tokio::test]
 async fn slots_are_shared_and_the_newest_number_counts() {
-    let world = TestCluster::start(1).await;
-    world.level().await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    cluster.level().await;
+    let client = cluster.client().await;
     let old = fixed(&client).at_once(1).wait(Duration::ZERO).start();
     let first = old.admit(&[]).await.unwrap();
     assert_eq!(call(&old, true).await, "Full");
@@ -167,8 +167,8 @@ async fn slots_are_shared_and_the_newest_number_counts() {
 
 #[tokio::test]
 async fn a_rate_is_shared_and_starves_nobody_even_with_more_processes_than_parts() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let share = async |rate: u32, each: u32| {
         let (began, passed) = (Instant::now(), RefCell::new([0; 3]));
         let process = async |number: usize| {
@@ -191,8 +191,8 @@ async fn a_rate_is_shared_and_starves_nobody_even_with_more_processes_than_parts
 
 #[tokio::test]
 async fn retries_go_to_other_instances_within_a_budget() {
-    let world = TestCluster::start(1).await;
-    let bank = fixed(&world.client().await).at(["a:1", "b:1", "c:1", "d:1"]).start();
+    let cluster = TestCluster::start(1).await;
+    let bank = fixed(&cluster.client().await).at(["a:1", "b:1", "c:1", "d:1"]).start();
     let mut tried = Vec::new();
     let failed = bank.repeat(|at| {
         tried.push(at.to_string());
@@ -213,8 +213,8 @@ async fn retries_go_to_other_instances_within_a_budget() {
 
 #[tokio::test]
 async fn an_outage_keeps_the_list_and_stops_limited_calls_until_the_cluster_is_back() {
-    let world = TestCluster::start(1).await;
-    let (client, ttl) = (world.client().await, Duration::from_secs(3));
+    let cluster = TestCluster::start(1).await;
+    let (client, ttl) = (cluster.client().await, Duration::from_secs(3));
     let instance = ready(Service::new(&client, NAME, "a:1").ttl(ttl)).await;
     let to = || Upstream::to(&client, NAME).ttl(ttl);
     let [plain, rated, local, slotted] =
@@ -228,10 +228,10 @@ async fn an_outage_keeps_the_list_and_stops_limited_calls_until_the_cluster_is_b
     all_pass().await;
     eventually(true, async || {
         let endless = slotted.call(|_| async {
-            world.node(1).kill().await.unwrap();
+            cluster.node(1).kill().await.unwrap();
             std::future::pending::<Result<(), ()>>().await
         });
-        matches!(endless.await, Err(CallError::Lost)) && world.node(1).condition() == Condition::Gone
+        matches!(endless.await, Err(CallError::Lost)) && cluster.node(1).condition() == Condition::Gone
     })
     .await;
     eventually(true, async || plain.behind() > Some(ttl)).await;
@@ -239,7 +239,7 @@ async fn an_outage_keeps_the_list_and_stops_limited_calls_until_the_cluster_is_b
     eventually("Full", async || call(&rated, true).await).await;
     eventually("a:1", async || call(&local, true).await).await;
 
-    world.revive(1).await;
+    cluster.revive(1).await;
     all_pass().await;
     within("the registration", instance.published()).await.unwrap();
     eventually(None, async || plain.behind()).await;
@@ -247,9 +247,9 @@ async fn an_outage_keeps_the_list_and_stops_limited_calls_until_the_cluster_is_b
 
 #[tokio::test]
 async fn bad_settings_and_missing_rights_are_named() {
-    let world = TestCluster::start(1).await;
-    world.level().await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    cluster.level().await;
+    let client = cluster.client().await;
     for (builder, cause) in [
         (Upstream::to(&client, "a~b"), "~"),
         (Upstream::to(&client, ""), "empty"),
@@ -262,12 +262,12 @@ async fn bad_settings_and_missing_rights_are_named() {
         let answer = call(&builder.start(), true).await;
         assert!(answer.starts_with("Unusable") && answer.contains(cause), "{answer}");
     }
-    Cli::of(&world).text(&["role", "put", "reader", "--read", "shop/*"]).await;
-    Cli::of(&world).text(&["role", "put", "admin", "--admin"]).await;
+    Cli::of(&cluster).text(&["role", "put", "reader", "--read", "shop/*"]).await;
+    Cli::of(&cluster).text(&["role", "put", "admin", "--admin"]).await;
     let user = async |role: &str| {
         client.access().add_user(role, Some("secret"), &[role.to_owned()]).await.unwrap();
         let token = client.access().login(role, "secret", Duration::ZERO).await.unwrap();
-        world.client_builder().credentials(Credentials::token(&token)).build().unwrap()
+        cluster.client_builder().credentials(Credentials::token(&token)).build().unwrap()
     };
     let reader = user("reader").await;
     user("admin").await.access().enforce(true).await.unwrap();

@@ -13,8 +13,8 @@ async fn prices(client: &Client) -> View<u64> {
 
 #[tokio::test]
 async fn it_sees_own_writes_and_lists_unreadable_values() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     let kv = client.kv();
     kv.put("prices/tea", "3").await.unwrap();
     let early = prices(&client).await;
@@ -37,16 +37,16 @@ async fn it_sees_own_writes_and_lists_unreadable_values() {
 
 #[tokio::test]
 async fn it_keeps_its_contents_in_an_outage_and_catches_up() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     client.kv().put("prices/tea", "3").await.unwrap();
     let view = prices(&client).await;
-    world.kill_all().await.unwrap();
+    cluster.kill_all().await.unwrap();
     until("the view to notice", async || view.behind().ok_or("not yet")).await;
     assert_eq!(view.get("tea").as_deref(), Some(&3));
 
-    world.revive(1).await;
-    let kv = world.client().await.kv();
+    cluster.revive(1).await;
+    let kv = cluster.client().await.kv();
     let revision = kv.advance(kv.delete("prices/tea").await.unwrap().revision + 100).await.unwrap();
     within("the view to catch up", view.wait_for(revision)).await;
     assert!(view.is_empty());
@@ -54,8 +54,8 @@ async fn it_keeps_its_contents_in_an_outage_and_catches_up() {
 
 #[tokio::test]
 async fn a_watcher_gets_progress_when_it_asks() {
-    let world = TestCluster::start(1).await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client().await;
     // The first watches have links, and later ones use gRPC.
     let mut watchers = Vec::new();
     for _ in 0..40 {

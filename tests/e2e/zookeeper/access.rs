@@ -37,8 +37,8 @@ fn unreadable() -> Vec<Acl> {
 }
 
 /// Switches roles on, and returns the admin's command line.
-pub async fn roles_on(world: &TestCluster) -> Cli {
-    let (admin, password) = (Cli::of(world).at_home(world.directory()), world.directory().join("password"));
+pub async fn roles_on(cluster: &TestCluster) -> Cli {
+    let (admin, password) = (Cli::of(cluster).at_home(cluster.directory()), cluster.directory().join("password"));
     std::fs::write(&password, "wonderland").unwrap();
     admin.text(&["access", "on", "--admin", "alice", "--password-file", password.to_str().unwrap()]).await;
     admin
@@ -51,8 +51,8 @@ async fn grant_anonymous(admin: &Cli, keys: &str) {
 
 #[tokio::test]
 async fn the_acl_at_the_moment_of_a_change_decides_who_hears_of_it() {
-    let world = TestCluster::of(cluster(1)).await;
-    let (mut zk, mut watcher) = (Zk::open(&world, 1).await, Zk::open(&world, 1).await);
+    let cluster = TestCluster::of(cluster(1)).await;
+    let (mut zk, mut watcher) = (Zk::open(&cluster, 1).await, Zk::open(&cluster, 1).await);
     let hidden = |path, flags| create_with(path, unreadable(), flags);
     watcher.all([watch_all(), Request::AddWatch { path: "/p".into(), mode: watch_mode::PERSISTENT }]).await;
     // These share a log entry, so no state between them exists when the events are sent.
@@ -66,7 +66,7 @@ async fn the_acl_at_the_moment_of_a_change_decides_who_hears_of_it() {
 
     zk.all([hidden("/h/kept", PERSISTENT), hidden("/secret", EPHEMERAL), create("/lock", "", EPHEMERAL)]).await;
     zk.all([Request::CloseSession]).await;
-    world.client().await.kv().delete_with(DeleteOptions::prefix("zk/h")).await.unwrap();
+    cluster.client().await.kv().delete_with(DeleteOptions::prefix("zk/h")).await.unwrap();
     assert_eq!(watcher.take_events().await, ["1 /lock", "2 /lock", "2 /h"]);
 }
 
@@ -115,39 +115,39 @@ async fn every_operation_passes_the_roles() {
     let listed = guarded().iter().map(Request::op).chain(ONLY_ABOUT_THE_CONNECTION).collect::<BTreeSet<_>>();
     assert_eq!((-1000..1000).filter(is_known).collect::<BTreeSet<_>>(), listed, "an operation has no rule here");
 
-    let world = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let cluster = TestCluster::of(cluster(1)).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     zk.all([create("/a", "", PERSISTENT), create("/own", "", PERSISTENT)]).await;
-    let (before, admin) = (zk.zxid, roles_on(&world).await);
+    let (before, admin) = (zk.zxid, roles_on(&cluster).await);
     for request in guarded() {
         assert_eq!(zk.call(request.clone()).await, Err(code::NO_AUTH), "{request:?}");
     }
     assert_eq!((zk.zxid, zk.events.len()), (before, 0));
-    watches_are(&world, 0).await;
+    watches_are(&cluster, 0).await;
 
     // A client that reconnects keeps the watches that its roles allow.
     grant_anonymous(&admin, "zk/own*").await;
     let both = SetWatches { zxid: before, data: vec!["/a".into(), "/own".into()], ..SetWatches::default() };
     assert_eq!(zk.codes([Request::SetWatches(Box::new(both))]).await, [code::NO_AUTH]);
-    watches_are(&world, 1).await;
+    watches_are(&cluster, 1).await;
     zk.all([set("/own", "")]).await;
     assert_eq!(zk.events, ["3 /own"]);
 }
 
 #[tokio::test]
 async fn acls_and_pipelined_writes_count_in_a_users_quota() {
-    let world = TestCluster::of(cluster(1).setting("bytes_each", 30_000)).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let cluster = TestCluster::of(cluster(1).setting("bytes_each", 30_000)).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     let entries = (0..10).flat_map(|user| acl(perms::READ, "sasl", &format!("{user}{}", "x".repeat(900))));
     let large: Vec<_> = entries.chain(Acl::open()).collect();
     zk.all([create_with("/before", large.clone(), PERSISTENT)]).await;
-    grant_anonymous(&roles_on(&world).await, "zk/*").await;
+    grant_anonymous(&roles_on(&cluster).await, "zk/*").await;
     until("the first count", async || {
         let codes = zk.codes([create("/probe", &"x".repeat(40_000), PERSISTENT), delete("/probe")]).await;
         if codes[0] == code::SYSTEM { Ok(()) } else { Err(format!("{codes:?}")) }
     })
     .await;
-    logged(&world, "bytes_each").await;
+    logged(&cluster, "bytes_each").await;
 
     let codes = zk.codes(["/1", "/2", "/3", "/4"].map(|path| create_with(path, large.clone(), PERSISTENT))).await;
     assert_eq!(codes, [0, 0, code::SYSTEM, code::SYSTEM]);
@@ -158,11 +158,11 @@ async fn acls_and_pipelined_writes_count_in_a_users_quota() {
 
 #[tokio::test]
 async fn a_shared_acl_counts_for_each_node_in_the_bound_of_the_state() {
-    let world = TestCluster::of(cluster(1).setting("state_bytes_max", 1 << 20)).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let cluster = TestCluster::of(cluster(1).setting("state_bytes_max", 1 << 20)).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     let large: Vec<_> = (0..200).flat_map(|user| acl(1, "sasl", &format!("{user}{}", "x".repeat(900)))).collect();
     let codes = zk.codes((0..8).map(|nth| create_with(&format!("/{nth}"), large.clone(), PERSISTENT))).await;
     assert_eq!(codes[..5], [0; 5]);
     assert_eq!(codes[5..], [code::SYSTEM; 3]);
-    logged(&world, "state_bytes_max").await;
+    logged(&cluster, "state_bytes_max").await;
 }

@@ -26,8 +26,8 @@ async fn multi(zk: &mut Zk, parts: impl IntoIterator<Item = Request>) -> Vec<i32
 
 #[tokio::test]
 async fn a_large_session_is_gone_when_its_close_is_answered() {
-    let world = TestCluster::of(cluster(1)).await;
-    let (mut zk, mut other) = (Zk::open(&world, 1).await, Zk::open(&world, 1).await);
+    let cluster = TestCluster::of(cluster(1)).await;
+    let (mut zk, mut other) = (Zk::open(&cluster, 1).await, Zk::open(&cluster, 1).await);
     zk.all([create("/p", "", PERSISTENT)]).await;
     let codes = multi(&mut zk, (0..12_000).map(|nth| create(&format!("/p/{nth}"), "", EPHEMERAL))).await;
     assert!(codes.len() == 12_000 && codes.iter().all(|code| *code == 0));
@@ -37,31 +37,31 @@ async fn a_large_session_is_gone_when_its_close_is_answered() {
 
 #[tokio::test]
 async fn other_protocols_read_and_delete_long_paths_and_large_nodes() {
-    let world = TestCluster::of(cluster(1).setting("zookeeper_request_bytes_max", 4 << 20)).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let cluster = TestCluster::of(cluster(1).setting("zookeeper_request_bytes_max", 4 << 20)).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     let (long, data) = (format!("/d/{}", "n".repeat(65_529)), "x".repeat(2_090_000));
     zk.all([create("/d", "", PERSISTENT)]).await;
     let paths = [&long[..5000], &long, &format!("{long}n")];
     assert_eq!(multi(&mut zk, [create(paths[0], &data, PERSISTENT), create("/d/z", &data, PERSISTENT)]).await, [0; 2]);
     zk.all([create(paths[1], &data, PERSISTENT), create(paths[2], &data, PERSISTENT)]).await;
     assert_eq!(zk.codes([create(&format!("{long}nn"), "", PERSISTENT)]).await, [code::BAD_ARGUMENTS]);
-    logged(&world, "limit of 65533 bytes in a path").await;
+    logged(&cluster, "limit of 65533 bytes in a path").await;
 
-    world.node(1).kill().await.unwrap();
-    world.revive(1).await;
-    assert!(Zk::open(&world, 1).await.node(paths[2]).await.0 == data);
-    let (kv, key) = (world.client().await.kv(), format!("zk{}", paths[2]));
+    cluster.node(1).kill().await.unwrap();
+    cluster.revive(1).await;
+    assert!(Zk::open(&cluster, 1).await.node(paths[2]).await.0 == data);
+    let (kv, key) = (cluster.client().await.kv(), format!("zk{}", paths[2]));
     assert_eq!(kv.get(&key).await.unwrap().unwrap().value.len(), data.len());
     // Each node fills a page.
-    assert_eq!(Cli::of(&world).text(&["kv", "list", "zk/d/"]).await.matches("zk/d/").count(), 4);
+    assert_eq!(Cli::of(&cluster).text(&["kv", "list", "zk/d/"]).await.matches("zk/d/").count(), 4);
     kv.delete(&key).await.unwrap();
     assert_eq!(kv.get(&key).await.unwrap(), None);
 }
 
 #[tokio::test]
 async fn the_log_names_each_limit_and_its_setting() {
-    let world = TestCluster::of(cluster(1).setting("watches_each", 1)).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let cluster = TestCluster::of(cluster(1).setting("watches_each", 1)).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     let many = (0..257).flat_map(|user| acl(perms::READ, "sasl", &user.to_string())).collect();
     let requests = [
         create_with("/a", many, PERSISTENT),
@@ -74,7 +74,7 @@ async fn the_log_names_each_limit_and_its_setting() {
     assert_eq!(zk.frame().await, None);
     for words in ["256 entries in an ACL", "1024 bytes in an ACL's id", "raise watches_each", "raise zookeeper_request"]
     {
-        logged(&world, words).await;
+        logged(&cluster, words).await;
     }
 }
 
@@ -86,14 +86,14 @@ fn quota(path: &str, limits: &str) -> [Request; 3] {
 #[tokio::test]
 async fn a_hard_quota_refuses_writes_however_they_are_sent() {
     const OVER: i32 = code::QUOTA_EXCEEDED;
-    let world = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let cluster = TestCluster::of(cluster(1)).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     let new = |path| create(path, "", PERSISTENT);
     zk.all([create("/a", "12345", PERSISTENT), new("/a-"), new("/a/1")]).await;
     let limits = quota("/a", "count=-1,bytes=-1=;byteHardLimit=8;countHardLimit=3");
     let codes = zk.codes(limits.into_iter().chain([new("/a/2"), new("/a/3"), new("/a/2"), new("/a-/1")])).await;
     assert_eq!(codes, [0, 0, 0, 0, OVER, code::NODE_EXISTS, 0]);
-    logged(&world, "hard quota of 3 nodes").await;
+    logged(&cluster, "hard quota of 3 nodes").await;
 
     let codes = zk.codes([delete("/a/none"), new("/a/3"), delete("/a/2"), new("/a/3")]).await;
     assert_eq!(codes, [code::NO_NODE, OVER, 0, 0]);
@@ -101,30 +101,30 @@ async fn a_hard_quota_refuses_writes_however_they_are_sent() {
     assert_eq!(multi(&mut zk, [delete("/a/1"), new("/a/4"), new("/a/5"), new("/b")]).await, [0, 0, OVER, -2]);
     assert_eq!(multi(&mut zk, [delete("/a/1"), create("/a/4", "12", PERSISTENT)]).await, [0, 0]);
 
-    world.node(1).kill().await.unwrap();
-    world.revive(1).await;
-    let mut zk = Zk::open(&world, 1).await;
+    cluster.node(1).kill().await.unwrap();
+    cluster.revive(1).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     assert_eq!(zk.codes([new("/a/5"), delete("/zookeeper/quota/a/zookeeper_limits"), new("/a/5")]).await, [OVER, 0, 0]);
 }
 
 #[tokio::test]
 async fn settings_soften_quotas_and_shorten_the_life_of_containers() {
-    let world =
+    let cluster =
         TestCluster::of(cluster(1).setting("zookeeper_hard_quotas", false).setting("zookeeper_container_ms", 1)).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     zk.all(quota("/c", "countHardLimit=1")).await;
     zk.all([create("/c", "", CONTAINER), create("/c/1", "", PERSISTENT), delete("/c/1")]).await;
-    logged(&world, "ZooKeeper quota exceeded").await;
+    logged(&cluster, "ZooKeeper quota exceeded").await;
     until("the container to end", async || zk.call(get("/c", false)).await.err().ok_or("it exists")).await;
 }
 
 #[tokio::test]
 async fn probes_have_zookeepers_fields() {
-    let world = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let cluster = TestCluster::of(cluster(1)).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     zk.all([create("/a", "", EPHEMERAL)]).await;
     let says = async |probe, words: &str| {
-        until(words, async || Some(word(&world, 1, probe).await).filter(|it| it.contains(words)).ok_or("no")).await
+        until(words, async || Some(word(&cluster, 1, probe).await).filter(|it| it.contains(words)).ok_or("no")).await
     };
     let line = says("cons", "lop=CREA").await;
     let names: Vec<_> = line.split(['(', ',']).filter_map(|field| Some(field.split_once('=')?.0)).collect();

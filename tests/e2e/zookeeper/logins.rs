@@ -21,8 +21,8 @@ fn add_auth(scheme: &str, credentials: &str) -> Request {
     Request::Auth { scheme: scheme.into(), credentials: bytes(credentials) }
 }
 
-async fn sasl(world: &TestCluster, user: &str, password: &str) -> Result<Zk, i32> {
-    let mut zk = Zk::open(world, 1).await;
+async fn sasl(cluster: &TestCluster, user: &str, password: &str) -> Result<Zk, i32> {
+    let mut zk = Zk::open(cluster, 1).await;
     let Response::Token(challenge) = zk.call(Request::Sasl { token: bytes("") }).await? else { panic!("no token") };
     let challenge = text(&challenge);
     let nonce = challenge.split("nonce=\"").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
@@ -46,60 +46,60 @@ async fn sasl_users_and_superusers_pass_acls() {
     let settings = cluster(1).setting("zookeeper_sasl_jaas", jaas.to_str().unwrap());
     let settings =
         settings.setting("zookeeper_sasl_superusers", "root").setting("zookeeper_super_digest", SUPER_DIGEST);
-    let world = TestCluster::of(settings).await;
+    let cluster = TestCluster::of(settings).await;
 
-    let mut kafka = sasl(&world, "kafka", "hunter1").await.unwrap();
+    let mut kafka = sasl(&cluster, "kafka", "hunter1").await.unwrap();
     kafka.all([create_with("/own", acl(perms::ALL, "auth", ""), PERSISTENT)]).await;
     let shown = kafka.call(Request::GetAcl { path: "/own".into() }).await;
     assert!(matches!(&shown, Ok(Response::Acl(shown, _)) if *shown == acl(perms::ALL, "sasl", "kafka")), "{shown:?}");
     kafka.all([create_with("/other", acl(perms::ALL, "sasl", "other"), PERSISTENT)]).await;
     assert_eq!(kafka.call(get("/other", false)).await, Err(code::NO_AUTH));
-    assert_eq!(sasl(&world, "kafka", "hunter2").await.err(), Some(code::AUTH_FAILED));
-    logged(&world, "password of the SASL user").await;
+    assert_eq!(sasl(&cluster, "kafka", "hunter2").await.err(), Some(code::AUTH_FAILED));
+    logged(&cluster, "password of the SASL user").await;
 
-    sasl(&world, "root", "hunter2").await.unwrap().all([get("/own", false), set_acl("/other", Acl::open())]).await;
-    let mut zk = Zk::open(&world, 1).await;
+    sasl(&cluster, "root", "hunter2").await.unwrap().all([get("/own", false), set_acl("/other", Acl::open())]).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     let child = create("/own/child", "", PERSISTENT);
     assert_eq!(zk.codes([add_auth("digest", "super:guess"), child.clone()]).await, [0, code::NO_AUTH]);
     zk.all([add_auth("digest", "super:secret"), child, delete("/own/child")]).await;
 
     assert_eq!(zk.call(Request::Sasl { token: bytes("`Kerberos") }).await, Err(code::AUTH_FAILED));
     assert_eq!(zk.frame().await, None);
-    logged(&world, "use DIGEST-MD5").await;
-    let log = world.node(1).log_tail(1000);
+    logged(&cluster, "use DIGEST-MD5").await;
+    let log = cluster.node(1).log_tail(1000);
     assert!(!log.contains("hunter") && !log.contains(SUPER_DIGEST), "{log}");
 }
 
 #[tokio::test]
 async fn other_logins_and_unknown_operations_get_zookeepers_answers() {
-    let world = TestCluster::of(cluster(1).setting("zookeeper_ensemble_names", "blue, green")).await;
-    assert_eq!(sasl(&world, "kafka", "any").await.err(), Some(code::AUTH_FAILED));
-    logged(&world, "zookeeper_sasl_jaas").await;
+    let cluster = TestCluster::of(cluster(1).setting("zookeeper_ensemble_names", "blue, green")).await;
+    assert_eq!(sasl(&cluster, "kafka", "any").await.err(), Some(code::AUTH_FAILED));
+    logged(&cluster, "zookeeper_sasl_jaas").await;
 
-    let mut zk = Zk::open(&world, 1).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     zk.all([add_auth("ensemble", "green"), get("/", false)]).await;
     zk.send([add_auth("ensemble", "red")]).await;
     assert_eq!(zk.frame().await, None);
 
-    let mut zk = Zk::open(&world, 1).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     assert_eq!(zk.call(Request::Unknown { op: 999 }).await, Err(code::UNIMPLEMENTED));
     assert_eq!(zk.frame().await, None);
 }
 
 #[tokio::test]
 async fn only_an_admin_sets_an_acl_from_outside() {
-    let world = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let cluster = TestCluster::of(cluster(1)).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     let lost = |path| create_with(path, acl(perms::CREATE, "world", "anyone"), PERSISTENT);
     zk.all([lost("/a"), lost("/a/b"), lost("/a/b/c"), lost("/a-")]).await;
-    let admin = roles_on(&world).await;
+    let admin = roles_on(&cluster).await;
     admin.text(&["role", "put", "zookeeper", "--read", "zk/*", "--write", "zk/*"]).await;
     admin.text(&["user", "add", "", "--role", "zookeeper", "--no-password"]).await;
     let repair = |path, flags: &[&'static str]| [&["zookeeper", "set-acl", path, "world:anyone:r"], flags].concat();
     let reads = || ["/a", "/a/b", "/a/b/c", "/a-"].map(|path| get(path, false));
 
     let open = vec![ringfence_client::NodeAclEntry { permissions: 31, scheme: "world".into(), id: "anyone".into() }];
-    assert_eq!(world.client().await.set_node_acl("/a", open, false).await.unwrap_err().kind(), "FORBIDDEN");
+    assert_eq!(cluster.client().await.set_node_acl("/a", open, false).await.unwrap_err().kind(), "FORBIDDEN");
     assert_eq!(admin.object(&repair("/a", &[])).await["nodes"], 1);
     assert_eq!(zk.codes(reads()).await, [0, code::NO_AUTH, code::NO_AUTH, code::NO_AUTH]);
     assert_eq!(admin.object(&repair("/a/", &["--recursive"])).await["nodes"], 3);

@@ -11,9 +11,9 @@ fn node(path: impl Into<String>) -> ImportedNode {
 
 #[tokio::test]
 async fn an_import_writes_differences_while_its_session_lives() {
-    let world = TestCluster::start(1).await;
-    world.level().await;
-    let client = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    cluster.level().await;
+    let client = cluster.client().await;
     let session = client.open_session(SessionOptions::new().ttl(PATIENCE)).await.unwrap();
     assert_eq!(session.import_nodes(vec![node("/a"), node("/a/b")]).await.unwrap(), 2);
     assert_eq!(session.import_nodes(vec![ImportedNode { creates: 7, ..node("/a") }, node("/a/b")]).await.unwrap(), 1);
@@ -27,16 +27,16 @@ async fn an_import_writes_differences_while_its_session_lives() {
 
 #[tokio::test]
 async fn the_command_line_deletes_more_nodes_than_one_deletion_takes() {
-    let world = TestCluster::start(1).await;
-    world.level().await;
-    let client = world.client().await.with_deadline(PATIENCE);
+    let cluster = TestCluster::start(1).await;
+    cluster.level().await;
+    let client = cluster.client().await.with_deadline(PATIENCE);
     let session = client.open_session(SessionOptions::new().ttl(PATIENCE)).await.unwrap();
     session.import_nodes(vec![node("/big"), node("/big0")]).await.unwrap();
     for parent in 0..7 {
         let children = (1..1500).map(|child| node(format!("/big/{parent}/{child}")));
         session.import_nodes([node(format!("/big/{parent}"))].into_iter().chain(children).collect()).await.unwrap();
     }
-    let cli = Cli::of(&world);
+    let cli = Cli::of(&cluster);
     assert_eq!(cli.fails(1, &["kv", "delete", "zk/big"]).await["error"], "INVALID_RANGE");
     assert_eq!(cli.object(&["--timeout", "60s", "kv", "delete", "zk/big/", "--prefix"]).await["deleted"], 10_500);
     assert_eq!(cli.object(&["kv", "list", "zk/big", "--count"]).await["count"], 2);

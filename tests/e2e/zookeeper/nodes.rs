@@ -22,13 +22,13 @@ pub fn watch_all() -> Request {
     Request::AddWatch { path: "/".into(), mode: watch_mode::RECURSIVE }
 }
 
-pub async fn logged(world: &TestCluster, words: &str) {
-    until(words, async || world.node(1).log_tail(100).contains(words).then_some(()).ok_or("not logged")).await;
+pub async fn logged(cluster: &TestCluster, words: &str) {
+    until(words, async || cluster.node(1).log_tail(100).contains(words).then_some(()).ok_or("not logged")).await;
 }
 
-pub async fn watches_are(world: &TestCluster, count: usize) {
+pub async fn watches_are(cluster: &TestCluster, count: usize) {
     until("the number of watches", async || {
-        let answer = word(world, 1, "wchs").await;
+        let answer = word(cluster, 1, "wchs").await;
         if answer.ends_with(&format!("Total watches:{count}\n")) { Ok(()) } else { Err(answer) }
     })
     .await;
@@ -36,21 +36,21 @@ pub async fn watches_are(world: &TestCluster, count: usize) {
 
 #[tokio::test]
 async fn native_clients_read_watch_fence_and_delete_nodes() {
-    let world = TestCluster::of(cluster(1)).await;
-    let kv = world.client().await.kv();
+    let cluster = TestCluster::of(cluster(1)).await;
+    let kv = cluster.client().await.kv();
     assert_eq!(kv.put("zk/mine", "").await.unwrap().revision, 2, "the open port alone changes nothing");
-    assert!(Zk::try_connect(&world, 1, &new_session()).await.is_none());
-    logged(&world, "move those keys").await;
+    assert!(Zk::try_connect(&cluster, 1, &new_session()).await.is_none());
+    logged(&cluster, "move those keys").await;
     kv.delete("zk/mine").await.unwrap();
 
-    let mut zk = Zk::open(&world, 1).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     zk.all([create("/app", "", PERSISTENT), create("/app/lock", "first", EPHEMERAL)]).await;
     let token = zk.node("/app/lock").await.1.czxid.cast_unsigned();
     assert_eq!(kv.get("zk/app/lock").await.unwrap().unwrap().value, "first");
     assert_eq!(kv.put("zk/app/lock", "").await.unwrap_err().kind(), "INVALID_KEY");
     let fenced = || Txn::new().when(Compare::create_revision("zk/app/lock").equals(token)).then(Op::put("work", ""));
     assert!(kv.txn(fenced()).await.unwrap().succeeded);
-    let (_watch, mut events) = Cli::of(&world).start(&["watch", "zk/app/lock", "--from", &token.to_string()]);
+    let (_watch, mut events) = Cli::of(&cluster).start(&["watch", "zk/app/lock", "--from", &token.to_string()]);
     assert_eq!(next(&mut events).await["value"], "first");
     zk.all([Request::Multi(vec![delete("/app/lock"), create("/app/lock", "second", EPHEMERAL)])]).await;
     assert_eq!(next(&mut events).await["value"], "second");
@@ -60,15 +60,15 @@ async fn native_clients_read_watch_fence_and_delete_nodes() {
     assert_eq!(kv.delete("zk/app").await.unwrap_err().kind(), "INVALID_RANGE");
     kv.delete_with(DeleteOptions::prefix("zk/")).await.unwrap();
     assert_eq!(zk.take_events().await, ["2 /app/lock"]);
-    assert_eq!(Zk::open(&world, 1).await.node("/zookeeper").await.1.children, 2, "system nodes come back");
+    assert_eq!(Zk::open(&cluster, 1).await.node("/zookeeper").await.1.children, 2, "system nodes come back");
 }
 
 #[tokio::test]
 async fn events_follow_net_changes_and_acls() {
-    let world = TestCluster::of(cluster(1)).await;
-    let (mut zk, mut watcher) = (Zk::open(&world, 1).await, Zk::open(&world, 1).await);
+    let cluster = TestCluster::of(cluster(1)).await;
+    let (mut zk, mut watcher) = (Zk::open(&cluster, 1).await, Zk::open(&cluster, 1).await);
     watcher.all([Request::MultiRead(vec![get("/", true)])]).await;
-    watches_are(&world, 0).await;
+    watches_are(&cluster, 0).await;
     watcher.all([watch_all(), get("/", true)]).await;
     zk.all([
         set("/", "root"),
@@ -85,15 +85,15 @@ async fn events_follow_net_changes_and_acls() {
     zk.all([Request::Create(Create { ttl_ms: 50, ..Create::new("/brief", "", TTL) })]).await;
     until("the TTL to end", async || zk.call(get("/brief", false)).await.err().ok_or("it exists")).await;
     assert_eq!(watcher.take_events().await, ["1 /brief", "2 /brief"]);
-    watches_are(&world, 1).await;
+    watches_are(&cluster, 1).await;
     drop(watcher);
-    watches_are(&world, 0).await;
+    watches_are(&cluster, 0).await;
 }
 
 #[tokio::test]
 async fn a_long_pipeline_keeps_its_order() {
-    let world = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let cluster = TestCluster::of(cluster(1)).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     zk.all([create("/q", "", PERSISTENT), create("/big", &"x".repeat(1_000_000), PERSISTENT)]).await;
     // Reads of the parent stop the writes behind them, and reads of another node don't.
     let ten = || Request::Multi(vec![create("/q/", "", SEQUENTIAL); 10]);
@@ -118,14 +118,14 @@ async fn a_long_pipeline_keeps_its_order() {
 #[tokio::test]
 async fn limits_refuse_or_delay_single_requests() {
     let limits = cluster(1).setting("state_bytes_max", 1 << 20).setting("watches_each", 1);
-    let world = TestCluster::of(limits.setting("requests_per_second_each", 20)).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let cluster = TestCluster::of(limits.setting("requests_per_second_each", 20)).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     let large = "x".repeat(450_000);
     zk.all(["/1", "/2"].map(|path| create(path, &large[..300_000], PERSISTENT))).await;
     // These share a group, so the last needs a new number after the refusal.
     let writes = [create("/a", "", PERSISTENT), create("/b", &large, PERSISTENT), set("/a", "1")];
     assert_eq!(zk.codes(writes).await, [0, code::SYSTEM, 0]);
-    logged(&world, "refused a ZooKeeper client's write: the state is full").await;
+    logged(&cluster, "refused a ZooKeeper client's write: the state is full").await;
     assert_eq!(
         zk.codes([get("/a", true), get("/", true), set("/a", "2"), get("/", true)]).await,
         [0, code::SYSTEM, 0, 0]
@@ -136,8 +136,8 @@ async fn limits_refuse_or_delay_single_requests() {
 
 #[tokio::test]
 async fn a_client_that_reads_no_events_is_disconnected() {
-    let world = TestCluster::of(cluster(1)).await;
-    let (mut zk, mut stuck) = (Zk::open(&world, 1).await, Zk::open(&world, 1).await);
+    let cluster = TestCluster::of(cluster(1)).await;
+    let (mut zk, mut stuck) = (Zk::open(&cluster, 1).await, Zk::open(&cluster, 1).await);
     let path = format!("/{}", "名".repeat(1360));
     zk.all([create("/big", &"x".repeat(1_000_000), PERSISTENT)]).await;
     stuck.all([watch_all()]).await;
@@ -146,15 +146,15 @@ async fn a_client_that_reads_no_events_is_disconnected() {
     for _ in 0..21 {
         zk.all(repeat_n(Request::Multi(vec![delete(&path), create(&path, "", PERSISTENT)]), 100)).await;
     }
-    logged(&world, "unread replies and events").await;
-    watches_are(&world, 0).await;
-    assert_eq!(Zk::connect(&world, 1, &stuck.resumption()).await.session, stuck.session);
+    logged(&cluster, "unread replies and events").await;
+    watches_are(&cluster, 0).await;
+    assert_eq!(Zk::connect(&cluster, 1, &stuck.resumption()).await.session, stuck.session);
 }
 
 #[tokio::test]
 async fn a_quota_counts_and_warns() {
-    let world = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let cluster = TestCluster::of(cluster(1)).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     let nodes = [
         ("/zookeeper/quota/a", ""),
         ("/zookeeper/quota/a/zookeeper_limits", "count=1,bytes=-1"),
@@ -164,26 +164,26 @@ async fn a_quota_counts_and_warns() {
     ];
     zk.all(nodes.map(|(path, data)| create(path, data, PERSISTENT))).await;
     assert_eq!(zk.node("/zookeeper/quota/a/zookeeper_stats").await.0, "count=2,bytes=5");
-    logged(&world, "ZooKeeper quota exceeded").await;
+    logged(&cluster, "ZooKeeper quota exceeded").await;
 }
 
 #[tokio::test]
 async fn bad_input_changes_nothing() {
-    let world = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&world, 1).await;
+    let cluster = TestCluster::of(cluster(1)).await;
+    let mut zk = Zk::open(&cluster, 1).await;
     zk.node("/").await;
     let before = zk.zxid;
     let ints = |ints: &[i32]| ints.iter().flat_map(|int| int.to_be_bytes()).collect::<Vec<u8>>();
     for frame in [&[-1][..], &[FRAME_BYTES_MAX as i32 + 1], &[0], &[4, 1]] {
-        let mut bad = Zk::open(&world, 1).await;
+        let mut bad = Zk::open(&cluster, 1).await;
         bad.stream.write_all(&ints(frame)).await.unwrap();
         assert_eq!(bad.frame().await, None, "{frame:?}");
     }
-    let mut cut = Zk::open(&world, 1).await;
+    let mut cut = Zk::open(&cluster, 1).await;
     cut.stream.write_all(&ints(&[100, 1, op::CREATE])).await.unwrap();
     cut.stream.shutdown().await.unwrap();
     assert_eq!(cut.frame().await, None);
-    assert_eq!(word(&world, 1, "GET / HTTP/1.1\r\n\r\n").await, "");
+    assert_eq!(word(&cluster, 1, "GET / HTTP/1.1\r\n\r\n").await, "");
 
     for length in [i32::MAX, -2] {
         zk.stream.write_all(&ints(&[12, 7, op::CREATE, length])).await.unwrap();

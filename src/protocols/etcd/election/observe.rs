@@ -68,13 +68,13 @@ impl Observer {
             }
             match self.watched.take() {
                 Some(watch) => self.follow(watch).await?,
-                None => self.look().await?,
+                None => self.read_leader().await?,
             }
         }
     }
 
     /// Reads the current leader, and starts a watch after that revision.
-    async fn look(&mut self) -> Result<(), Status> {
+    async fn read_leader(&mut self) -> Result<(), Status> {
         let (leader, at) = leader(&self.service, &self.name).await?;
         let span = leader.as_ref().map_or_else(|| candidates(&self.name), |leader| Span::Key(leader.key.clone()));
         self.watch(span, at.revision + 1).await?;

@@ -7,7 +7,7 @@ use tonic::{
     codec::{DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 
-use crate::beside::{LARGE_BYTES, beside};
+use crate::large_message::{LARGE_BYTES, offload_if_large};
 
 /// The gRPC codec for calls whose response has the type `answer`.
 #[derive(Clone)]
@@ -45,7 +45,8 @@ impl Decoder for Codec {
 
     fn decode(&mut self, wire: &mut DecodeBuf<'_>) -> Result<Option<DynamicMessage>, Status> {
         let bytes = wire.copy_to_bytes(wire.remaining());
-        let message = beside(bytes.len() >= LARGE_BYTES, || DynamicMessage::decode(self.answer.clone(), bytes));
+        let message =
+            offload_if_large(bytes.len() >= LARGE_BYTES, || DynamicMessage::decode(self.answer.clone(), bytes));
         message.map(Some).map_err(|error| Status::internal(error.to_string()))
     }
 }

@@ -35,7 +35,7 @@ use self::{
     codec::{Codec, from_json, to_json},
     state::Gateway,
 };
-use crate::{Frontend, beside::beside, transport};
+use crate::{Frontend, large_message::offload_if_large, transport};
 
 /// Maximum bytes of a JSON request. Base64 makes it a third larger than the message.
 const REQUEST_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
@@ -50,8 +50,8 @@ pub fn routes(frontend: &Frontend) -> Router {
     Router::new()
         .route("/v3/{*path}", post(answer))
         .route("/v2/{*path}", any(version_2))
-        .route("/v3beta/{*path}", any(former))
-        .route("/v3alpha/{*path}", any(former))
+        .route("/v3beta/{*path}", any(old_version))
+        .route("/v3alpha/{*path}", any(old_version))
         .route("/version", get(monitoring::version))
         .route("/health", get(monitoring::health))
         .route("/metrics", get(monitoring::metrics))
@@ -73,7 +73,7 @@ async fn version_2() -> Response {
 }
 
 /// Refuses the `/v3alpha` and `/v3beta` paths of etcd 3.3 and 3.4, which later versions dropped.
-async fn former(request: Request) -> Response {
+async fn old_version(request: Request) -> Response {
     let path = request.uri().path();
     let call = path.trim_start_matches('/').split_once('/').map_or("", |(_, call)| call);
     refusal(&Status::not_found(format!("{path} is of a former version of the API; use /v3/{call}")))
@@ -87,10 +87,10 @@ async fn call(gateway: Gateway, method: &MethodDescriptor, request: Request) -> 
     let mut calls = Grpc::new(gateway.calls).max_decoding_message_size(usize::MAX);
     let codec = Codec { answer: method.output() };
     if method.is_client_streaming() {
-        let mut asked = Asked { body: body.into_data_stream(), read: BytesMut::new(), message: method.input() };
-        let first = asked.next().await.unwrap_or_else(|| Ok(DynamicMessage::new(method.input())))?;
+        let mut input = JsonRequests { body: body.into_data_stream(), read: BytesMut::new(), message: method.input() };
+        let first = input.next().await.unwrap_or_else(|| Ok(DynamicMessage::new(method.input())))?;
         // Unreadable input ends the stream of requests.
-        let rest = stream::unfold(asked, |mut asked| async { Some((asked.next().await?.ok()?, asked)) });
+        let rest = stream::unfold(input, |mut input| async { Some((input.next().await?.ok()?, input)) });
         let requests = tonic::Request::from_parts(metadata, head.extensions, stream::iter([first]).chain(rest));
         let (_, answers, _) = calls.streaming(requests, path, codec).await?.into_parts();
         return Ok(lines(answers));
@@ -105,7 +105,7 @@ async fn call(gateway: Gateway, method: &MethodDescriptor, request: Request) -> 
     let (_, answer, extensions) = calls.unary(request, path, codec).await?.into_parts();
     // A large answer counts against the memory budget until the client has received it.
     let held = extensions.get::<AnswerPermit>().cloned();
-    let text = beside(held.is_some(), move || to_json(&answer))?;
+    let text = offload_if_large(held.is_some(), move || to_json(&answer))?;
     let length = text.len();
     let body = stream::once(async move {
         let _held = held;
@@ -166,13 +166,13 @@ fn refusal(status: &Status) -> Response {
 }
 
 /// Parses consecutive JSON requests from a body that may arrive in pieces.
-struct Asked {
+struct JsonRequests {
     body: BodyDataStream,
     read: BytesMut,
     message: MessageDescriptor,
 }
 
-impl Asked {
+impl JsonRequests {
     /// Returns the next request as soon as it is complete.
     async fn next(&mut self) -> Option<Result<DynamicMessage, Status>> {
         loop {

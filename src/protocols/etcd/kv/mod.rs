@@ -27,7 +27,7 @@ use tonic::{Request, Response, Status};
 use self::reads::Reads;
 pub(crate) use self::requests::{as_prefix, span};
 #[cfg(not(madsim))]
-use crate::beside::Beside;
+use crate::large_message::LargeMessage;
 use crate::{
     Frontend,
     errors::{self, status},
@@ -79,10 +79,10 @@ impl Kv {
     pub async fn range(
         &self,
         request: Request<pb::RangeRequest>,
-    ) -> Result<Response<Beside<pb::RangeResponse>>, Status> {
+    ) -> Result<Response<LargeMessage<pb::RangeResponse>>, Status> {
         let response = kv_server::Kv::range(self, request).await?;
         let is_counted = response.extensions().get::<AnswerPermit>().is_some();
-        Ok(response.map(|message| Beside::new(message, is_counted)))
+        Ok(response.map(|message| LargeMessage::new(message, is_counted)))
     }
 }
 

@@ -47,7 +47,7 @@ impl Maintenance {
         let kind = AlarmType::try_from(asked.alarm).map_err(unknown)?;
         let one = (asked.member_id, asked.alarm);
         let mut alarms = self.alarms.lock();
-        let about: Vec<(u64, i32)> = match action {
+        let affected: Vec<(u64, i32)> = match action {
             AlarmAction::Get => {
                 alarms.iter().filter(|(_, alarm)| kind == AlarmType::None || *alarm == asked.alarm).copied().collect()
             }
@@ -63,7 +63,7 @@ impl Maintenance {
             }
             AlarmAction::Deactivate => alarms.take(&one).into_iter().collect(),
         };
-        Ok(about.into_iter().map(|(member_id, alarm)| pb::AlarmMember { member_id, alarm }).collect())
+        Ok(affected.into_iter().map(|(member_id, alarm)| pb::AlarmMember { member_id, alarm }).collect())
     }
 }
 

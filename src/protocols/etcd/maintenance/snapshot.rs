@@ -31,11 +31,11 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// Maximum number of messages queued for a slow client.
 const CHUNKS_WAITING_MAX: usize = 2;
 /// How long a message may wait for the client, which keeps an old state in memory meanwhile.
-const TAKEN_WITHIN: Duration = Duration::from_secs(60);
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a snapshot waits for a leader to confirm the state. Then it takes the local state, as
 /// etcd always does. Well below the 5 s that scripts usually allow etcdctl.
-const FRESH_WITHIN: Duration = Duration::from_secs(2);
+const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves snapshot requests.
 pub struct Snapshots {
@@ -56,8 +56,8 @@ impl Snapshots {
         &self,
         service: &Service,
     ) -> Result<BoxStream<'static, Result<SnapshotResponse, Status>>, Status> {
-        let place = self.running.clone().try_acquire_owned().map_err(|_| errors::TOO_MANY_REQUESTS)?;
-        let (state, head) = match timeout(FRESH_WITHIN, service.whole_state()).await {
+        let permit = self.running.clone().try_acquire_owned().map_err(|_| errors::TOO_MANY_REQUESTS)?;
+        let (state, head) = match timeout(READ_INDEX_TIMEOUT, service.whole_state()).await {
             Ok(Err(ServiceError::Read(_))) | Err(_) => {
                 tracing::warn!("no leader confirms this member's state, so an etcd snapshot may lack the last writes");
                 service.applied_state().await
@@ -80,15 +80,15 @@ impl Snapshots {
                 () = stopping => Err(errors::STOPPED.into()),
                 done = write(&snapshot, sending) => done,
             };
-            drop(place);
+            drop(permit);
             if let Err(status) = done {
                 // The client may already be gone.
                 let _ = failed.send(status);
             }
         });
         let chunks = stream::unfold(receiver, |mut receiver| async { Some((Ok(receiver.recv().await?), receiver)) });
-        let farewell = failure.into_stream().filter_map(|failed| future::ready(failed.ok().map(Err)));
-        Ok(chunks.chain(farewell).boxed())
+        let last_error = failure.into_stream().filter_map(|failed| future::ready(failed.ok().map(Err)));
+        Ok(chunks.chain(last_error).boxed())
     }
 }
 
@@ -112,15 +112,15 @@ struct Sending {
 }
 
 impl Sending {
-    async fn send(&mut self, grown: Vec<u8>) -> Result<(), Status> {
-        self.sent += grown.len();
-        let mut grown = Bytes::from(grown);
-        while !grown.is_empty() {
-            let blob = grown.split_to(grown.len().min(CHUNK_BYTES));
-            let remaining_bytes = self.database.saturating_sub((self.sent - grown.len()) as u64);
+    async fn send(&mut self, part: Vec<u8>) -> Result<(), Status> {
+        self.sent += part.len();
+        let mut part = Bytes::from(part);
+        while !part.is_empty() {
+            let blob = part.split_to(part.len().min(CHUNK_BYTES));
+            let remaining_bytes = self.database.saturating_sub((self.sent - part.len()) as u64);
             let version = CLUSTER_VERSION.to_owned();
             let response = SnapshotResponse { blob, version, remaining_bytes, ..SnapshotResponse::default() };
-            match timeout(TAKEN_WITHIN, self.sender.send(response)).await {
+            match timeout(SEND_TIMEOUT, self.sender.send(response)).await {
                 Ok(Ok(())) => {}
                 // The client is gone.
                 Ok(Err(_)) => return Err(Status::cancelled("the snapshot isn't read any more")),

@@ -14,10 +14,10 @@ use tonic::{Code, Status};
 
 use super::convert::{Wording, change, span};
 use crate::{
-    errors::{self, COMPACTED, Known, TOO_LARGE, TOO_MANY_REQUESTS},
+    errors::{self, COMPACTED, EtcdError, TOO_LARGE, TOO_MANY_REQUESTS},
     frontend::{header, signed},
     proto::{
-        etcdserverpb::{self as pb, watch_create_request::FilterType, watch_request::RequestUnion as Asked},
+        etcdserverpb::{self as pb, watch_create_request::FilterType, watch_request::RequestUnion as WatchAction},
         mvccpb,
     },
 };
@@ -85,7 +85,7 @@ pub struct Watches {
     /// The watches that are due a progress notification, if they have caught up with this member.
     due: Vec<u64>,
     /// The time of the next progress check.
-    look_at: Instant,
+    progress_at: Instant,
     /// The caller's credentials no longer allow these watches.
     rules_changed: bool,
 }
@@ -93,9 +93,9 @@ pub struct Watches {
 impl Watches {
     /// Starts without watches, for a client that sends these requests.
     pub fn new(service: Service, requests: Requests) -> Self {
-        let (open, look_at) = (Turns::new(service.clone()), Instant::now() + PROGRESS_EVERY);
+        let (open, progress_at) = (Turns::new(service.clone()), Instant::now() + PROGRESS_EVERY);
         let (due, rules_changed) = (Vec::new(), false);
-        Self { service, requests: Some(requests), open, next_id: 0, all_asked: false, due, look_at, rules_changed }
+        Self { service, requests: Some(requests), open, next_id: 0, all_asked: false, due, progress_at, rules_changed }
     }
 
     /// Waits for the next response; `None` at the end. Not cancel safe: drop the stream after
@@ -135,8 +135,8 @@ impl Watches {
                     }
                 },
                 () = self.open.ready() => self.take().await,
-                () = sleep_until(self.look_at) => {
-                    self.look_at = Instant::now() + PROGRESS_EVERY;
+                () = sleep_until(self.progress_at) => {
+                    self.progress_at = Instant::now() + PROGRESS_EVERY;
                     let quiet = self.open.iter_mut().filter_map(|(number, open)| {
                         let got_events = std::mem::take(&mut open.own.got_events);
                         (open.own.wanted && !got_events).then_some(number)
@@ -169,7 +169,7 @@ impl Watches {
 
     async fn request(&mut self, request: pb::WatchRequest) -> Option<Result<pb::WatchResponse, Status>> {
         match request.request_union? {
-            Asked::CreateRequest(create) => Some(match self.create(create).await {
+            WatchAction::CreateRequest(create) => Some(match self.create(create).await {
                 Ok(response) => Ok(response),
                 Err(Refused::ForNow(status)) => {
                     sleep(RETRY_PAUSE).await;
@@ -182,11 +182,11 @@ impl Watches {
                     ..self.response_now(NO_WATCH)
                 }),
             }),
-            Asked::CancelRequest(pb::WatchCancelRequest { watch_id }) => {
+            WatchAction::CancelRequest(pb::WatchCancelRequest { watch_id }) => {
                 self.open.end(watch_id.cast_unsigned())?;
                 Some(Ok(pb::WatchResponse { canceled: true, ..self.response_now(watch_id) }))
             }
-            Asked::ProgressRequest(_) => {
+            WatchAction::ProgressRequest(_) => {
                 self.open.await_own_writes().await;
                 self.all_asked = !self.open.is_empty();
                 None
@@ -288,6 +288,6 @@ impl Watches {
     }
 }
 
-fn text(known: Known) -> String {
-    Status::from(known).message().to_owned()
+fn text(error: EtcdError) -> String {
+    Status::from(error).message().to_owned()
 }

@@ -36,7 +36,7 @@ pub fn deliver(answer: Answer) -> Answer {
 }
 
 /// The undelivered part.
-struct Parcel {
+struct Outgoing {
     /// The remaining body, which is sent after `rest`.
     body: Body,
     rest: Bytes,
@@ -45,10 +45,10 @@ struct Parcel {
     held: Option<AnswerPermit>,
 }
 
-impl Parcel {
+impl Outgoing {
     /// Returns the number of pieces taken. If it is still `seen`, drops the answer and returns
     /// `None`.
-    fn look(&mut self, seen: u64) -> Option<u64> {
+    fn check_progress(&mut self, seen: u64) -> Option<u64> {
         if self.taken > seen {
             return Some(self.taken);
         }
@@ -61,27 +61,27 @@ impl Parcel {
 
 /// The body of a large answer.
 struct Delivery {
-    parcel: Arc<Mutex<Parcel>>,
+    outgoing: Arc<Mutex<Outgoing>>,
     /// The task that checks the progress. Dropping this ends it.
     _watcher: JoinSet<()>,
 }
 
 impl Delivery {
     fn new(body: Body, held: AnswerPermit) -> Self {
-        let parcel = Arc::new(Mutex::new(Parcel { body, rest: Bytes::new(), taken: 0, held: Some(held) }));
-        let watched = parcel.clone();
+        let outgoing = Arc::new(Mutex::new(Outgoing { body, rest: Bytes::new(), taken: 0, held: Some(held) }));
+        let watched = outgoing.clone();
         let mut watcher = JoinSet::new();
         watcher.spawn(async move {
             let mut seen = 0;
             loop {
                 sleep(PATIENCE).await;
-                match watched.lock().look(seen) {
+                match watched.lock().check_progress(seen) {
                     Some(now) => seen = now,
                     None => return,
                 }
             }
         });
-        Self { parcel, _watcher: watcher }
+        Self { outgoing, _watcher: watcher }
     }
 }
 
@@ -90,19 +90,19 @@ impl HttpBody for Delivery {
     type Error = Status;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let mut parcel = self.parcel.lock();
-        if parcel.held.is_none() {
+        let mut outgoing = self.outgoing.lock();
+        if outgoing.held.is_none() {
             return Poll::Ready(Some(Err(Status::aborted("the answer was read too slowly, and was given up"))));
         }
-        parcel.taken += 1;
+        outgoing.taken += 1;
         loop {
-            if !parcel.rest.is_empty() {
-                let piece = parcel.rest.len().min(PIECE_BYTES);
-                return Poll::Ready(Some(Ok(Frame::data(parcel.rest.split_to(piece)))));
+            if !outgoing.rest.is_empty() {
+                let piece = outgoing.rest.len().min(PIECE_BYTES);
+                return Poll::Ready(Some(Ok(Frame::data(outgoing.rest.split_to(piece)))));
             }
-            match ready!(Pin::new(&mut parcel.body).poll_frame(context)) {
+            match ready!(Pin::new(&mut outgoing.body).poll_frame(context)) {
                 Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) => parcel.rest = data,
+                    Ok(data) => outgoing.rest = data,
                     Err(frame) => return Poll::Ready(Some(Ok(frame))),
                 },
                 end => return Poll::Ready(end),
@@ -163,14 +163,14 @@ mod tests {
             most.push(held);
         }
         let mut delivery = delivery(most.pop().unwrap());
-        let seen = delivery.parcel.lock().look(0);
+        let seen = delivery.outgoing.lock().check_progress(0);
         assert_eq!(seen, None, "nothing was taken");
         assert!(next(&mut delivery).await.unwrap().is_err());
         let mut slow = self::delivery(long.hold(BYTES).unwrap().unwrap());
         assert!(next(&mut slow).await.unwrap().is_ok());
-        let seen = slow.parcel.lock().look(0).unwrap();
+        let seen = slow.outgoing.lock().check_progress(0).unwrap();
         assert!(long.hold(BYTES).is_err());
         assert!(next(&mut slow).await.unwrap().is_ok());
-        assert!(slow.parcel.lock().look(seen).is_some());
+        assert!(slow.outgoing.lock().check_progress(seen).is_some());
     }
 }

@@ -56,7 +56,7 @@ fn status(readiness: &Readiness) -> ServingStatus {
 async fn report(sender: watch::Sender<ServingStatus>, readiness: Readiness, stopping: Stopping) {
     loop {
         let now = status(&readiness);
-        sender.send_if_modified(|told| std::mem::replace(told, now) != now);
+        sender.send_if_modified(|reported| std::mem::replace(reported, now) != now);
         tokio::select! {
             biased;
             () = stopping.wait() => break,
@@ -84,13 +84,13 @@ impl Health for Reports {
     }
 
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        let told = WatchStream::new(self.status.clone());
+        let reported = WatchStream::new(self.status.clone());
         if NAMES.contains(&&*request.into_inner().service) {
-            return Ok(Response::new(Box::pin(told.map(|status| Ok(response(status))))));
+            return Ok(Response::new(Box::pin(reported.map(|status| Ok(response(status))))));
         }
         // The set of services never changes, so the stream stays silent until the server stops.
         let unknown = futures::stream::iter([Ok(response(ServingStatus::ServiceUnknown))]);
-        let end = told.filter_map(|_| std::future::ready(None));
+        let end = reported.filter_map(|_| std::future::ready(None));
         Ok(Response::new(Box::pin(unknown.chain(end))))
     }
 }

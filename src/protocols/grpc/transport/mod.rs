@@ -4,8 +4,6 @@
 //! themselves.
 
 #[cfg(not(madsim))]
-mod asked;
-#[cfg(not(madsim))]
 mod calls;
 #[cfg(not(madsim))]
 mod deadline;
@@ -16,6 +14,8 @@ mod early;
 #[cfg(not(madsim))]
 mod health;
 pub mod links;
+#[cfg(not(madsim))]
+mod per_caller;
 #[cfg(not(madsim))]
 mod reflection;
 #[cfg(not(madsim))]

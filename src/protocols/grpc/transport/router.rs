@@ -16,7 +16,7 @@ use tonic::service::Routes;
 use tonic::transport::{Server, server::Router as Routes};
 
 #[cfg(not(madsim))]
-use super::asked::Asked;
+use super::per_caller::PerCaller;
 #[cfg(not(madsim))]
 use crate::{access::Access, limits::PIPELINE_MESSAGE_BYTES_MAX, pipeline::Pipeline};
 use crate::{cluster::Cluster, election::Election, kv::Kv, lock::Lock, session::Session, watch::Watch};
@@ -69,8 +69,8 @@ pub fn routes(service: &Service, cluster: Cluster) -> Routes {
 
 /// Builds the service per caller. The transport cancels handlers whose caller has gone.
 #[cfg(not(madsim))]
-fn served<S, M: Fn(Service) -> S>(service: &Service, make: M) -> Asked<S, M> {
-    Asked::new(service, make)
+fn served<S, M: Fn(Service) -> S>(service: &Service, make: M) -> PerCaller<S, M> {
+    PerCaller::new(service, make)
 }
 
 /// All simulated gRPC callers are anonymous.

@@ -28,7 +28,7 @@ use ringfence_service::{
 use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{Request, Response, Status, Streaming};
 
-use self::wording::{WHOLE, Words};
+use self::wording::{GrpcWording, WHOLE};
 use crate::{
     convert::{self, header},
     convert_request::span,
@@ -181,7 +181,7 @@ struct Session {
     service: Service,
     /// `None` once the client has closed its side.
     requests: Option<Requests>,
-    open: Turns<Words, Progress>,
+    open: Turns<GrpcWording, Progress>,
     /// The watches that haven't answered a progress request yet.
     owed: Vec<u64>,
     /// The delivery for watches that don't ask for fragments.

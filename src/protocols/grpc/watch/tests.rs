@@ -11,16 +11,16 @@ use ringfence_proto::v1;
 use ringfence_replica::Replica;
 use ringfence_service::watch::{Backlog, Begin, Delivery, Filter, Hub, Mailbox, Portion, Step, TooLarge, Watching};
 
-use super::wording::{WHOLE, Words};
+use super::wording::{GrpcWording, WHOLE};
 
 const MIB: usize = 1 << 20;
 
-struct World {
+struct Fixture {
     replica: Arc<Replica>,
     hub: Arc<Hub>,
 }
 
-impl World {
+impl Fixture {
     fn new() -> Self {
         let replica = Replica::new();
         Self { hub: Hub::new(replica.clone()), replica }
@@ -59,7 +59,7 @@ impl World {
                 _ => return Ok(messages),
             }
             while let Some(next) = backlog.next_revision() {
-                let Portion { events, more } = backlog.next::<Words>(&watching, delivery)?;
+                let Portion { events, more } = backlog.next::<GrpcWording>(&watching, delivery)?;
                 let message = v1::WatchEvents { events, more };
                 assert_eq!(revision(message.events.first()), next, "all below was told, and nothing else");
                 assert!(message.encoded_len() < MESSAGE_BYTES_MAX);
@@ -84,52 +84,53 @@ fn former_versions(messages: &[v1::WatchEvents]) -> usize {
 #[test]
 fn parts_are_whole_together_and_say_whether_more_follows() {
     for seed in 0..20 {
-        let (mut rng, world) = (SmallRng::seed_from_u64(seed), World::new());
+        let (mut rng, fixture) = (SmallRng::seed_from_u64(seed), Fixture::new());
         let mut made = Vec::new();
         for _ in 0..rng.random_range(1..12) {
             let (size, keys_max) = [(0, 128), (1000, 128), (100 << 10, 20), (MIB, 2)][rng.random_range(0..4)];
             let keys = rng.random_range(1..=keys_max);
-            let revision = world.apply((0..keys).map(|key| put(&key.to_string(), size)).collect());
+            let revision = fixture.apply((0..keys).map(|key| put(&key.to_string(), size)).collect());
             made.extend((0..keys).map(|key| (revision, key.to_string())));
         }
-        let messages = world.messages(1, rng.random(), Delivery::InParts).unwrap();
+        let messages = fixture.messages(1, rng.random(), Delivery::InParts).unwrap();
         for pair in messages.windows(2) {
             let goes_on = revision(pair[0].events.last()) == revision(pair[1].events.first());
             assert_eq!(pair[0].more, goes_on, "seed {seed}");
         }
         assert!(!messages.last().unwrap().more);
         let events = messages.iter().flat_map(|message| &message.events);
-        let told: Vec<_> = events.map(|event| event.kv.clone().unwrap()).collect();
-        let told: Vec<_> = told.iter().map(|kv| (kv.mod_revision, String::from_utf8_lossy(&kv.key).into())).collect();
-        assert_eq!(told, made, "seed {seed}");
+        let reported: Vec<_> = events.map(|event| event.kv.clone().unwrap()).collect();
+        let reported: Vec<_> =
+            reported.iter().map(|kv| (kv.mod_revision, String::from_utf8_lossy(&kv.key).into())).collect();
+        assert_eq!(reported, made, "seed {seed}");
     }
 }
 
 #[test]
 fn a_whole_revision_leaves_out_former_versions_that_do_not_fit() {
-    let world = World::new();
-    world.apply(vec![put("a", MIB), put("b", MIB)]);
-    let second = world.apply(vec![put("a", MIB), put("b", MIB)]);
-    let whole = world.messages(second, true, WHOLE).unwrap();
+    let fixture = Fixture::new();
+    fixture.apply(vec![put("a", MIB), put("b", MIB)]);
+    let second = fixture.apply(vec![put("a", MIB), put("b", MIB)]);
+    let whole = fixture.messages(second, true, WHOLE).unwrap();
     assert_eq!((whole.len(), whole[0].events.len(), former_versions(&whole)), (1, 2, 1));
-    let service = world.messages(second, true, Delivery::InParts).unwrap();
+    let service = fixture.messages(second, true, Delivery::InParts).unwrap();
     assert_eq!((service.len(), former_versions(&service)), (2, 2));
 }
 
 #[test]
 fn keys_that_fit_into_no_message_come_in_parts_alone() {
-    let world = World::new();
-    let deleted = world.delete(1500, 3000, 100);
-    assert_eq!(world.messages(deleted, false, WHOLE), Err(TooLarge(deleted)));
-    let service = world.messages(deleted, true, Delivery::InParts).unwrap();
+    let fixture = Fixture::new();
+    let deleted = fixture.delete(1500, 3000, 100);
+    assert_eq!(fixture.messages(deleted, false, WHOLE), Err(TooLarge(deleted)));
+    let service = fixture.messages(deleted, true, Delivery::InParts).unwrap();
     assert_eq!(former_versions(&service), 1500);
 }
 
 #[test]
 fn former_versions_of_one_revision_have_a_bound() {
-    let world = World::new();
-    let deleted = world.delete(80, 3, MIB);
-    let service = world.messages(deleted, true, Delivery::InParts).unwrap();
+    let fixture = Fixture::new();
+    let deleted = fixture.delete(80, 3, MIB);
+    let service = fixture.messages(deleted, true, Delivery::InParts).unwrap();
     assert_eq!(former_versions(&service), 64);
     assert_eq!(service.iter().map(|part| part.events.len()).sum::<usize>(), 80);
 }

@@ -15,9 +15,9 @@ const HEADER_BYTES: usize = 1 << 10;
 pub const WHOLE: Delivery = Delivery::Whole(MESSAGE_BYTES_MAX - HEADER_BYTES);
 
 /// Encodes events for `ringfence.v1`.
-pub struct Words;
+pub struct GrpcWording;
 
-impl Wording for Words {
+impl Wording for GrpcWording {
     #[cfg(not(madsim))]
     const PART_BYTES: usize = 1 << 20;
     /// Small enough that the simulation's revisions come in parts.

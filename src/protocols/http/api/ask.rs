@@ -151,8 +151,8 @@ impl Ask {
     pub fn describe_client(&self) -> String {
         let agent = self.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or("HTTP");
         let place = self.peer.map(|peer| format!(" at {}", peer.ip())).unwrap_or_default();
-        let room = OWNER_BYTES_MAX.saturating_sub(place.len());
-        format!("{}{place}", &agent[..agent.floor_char_boundary(room)])
+        let space = OWNER_BYTES_MAX.saturating_sub(place.len());
+        format!("{}{place}", &agent[..agent.floor_char_boundary(space)])
     }
 
     /// Logs an operator's action and its reason.

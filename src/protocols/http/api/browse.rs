@@ -16,7 +16,7 @@ use super::{
 use crate::browse::{
     events::RecentEvents,
     keys::{self, KeyRow, Level, Listing},
-    lock::{LockRow, LockStory},
+    lock::{LockDetails, LockRow},
     locks::{self, FoundLocks, HostRow, LockSearch, Only, Sort},
     search::{Needle, Search},
     sessions::{self, FoundSessions, SessionRow},
@@ -62,7 +62,7 @@ pub const ROUTES: &[Route] = &[
         params: &[&NAME, &LIMIT],
         headers: &[],
         takes: None,
-        gives: Gives::Json(schema::<LockStory>),
+        gives: Gives::Json(schema::<LockDetails>),
         handler: |ask| Box::pin(show_lock(ask)),
     },
     Route {
@@ -155,7 +155,7 @@ async fn find_locks(ask: Ask) -> Answer {
 
 async fn show_lock(ask: Ask) -> Answer {
     let (name, limit) = (ask.params.text(&NAME).unwrap_or_default(), ask.limit());
-    ask.found(&ask.service.browse(move |visible| LockStory::find(visible, &name, limit)).await??)
+    ask.found(&ask.service.browse(move |visible| LockDetails::find(visible, &name, limit)).await??)
 }
 
 async fn find_sessions(ask: Ask) -> Answer {

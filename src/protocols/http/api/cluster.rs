@@ -56,7 +56,7 @@ pub const ROUTES: &[Route] = &[
         headers: &[],
         takes: None,
         gives: Gives::Json(schema::<overview::View>),
-        handler: |ask| Box::pin(look(ask)),
+        handler: |ask| Box::pin(overview(ask)),
     },
 ];
 
@@ -87,7 +87,7 @@ async fn status(ask: Ask) -> Answer {
     ask.found(&overview::cluster(&ask.service, &ask.frontend.members).await.0)
 }
 
-async fn look(ask: Ask) -> Answer {
+async fn overview(ask: Ask) -> Answer {
     ask.found(&ask.frontend.overview.view(&ask.service).await)
 }
 

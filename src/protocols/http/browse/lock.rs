@@ -94,7 +94,8 @@ impl LockRow {
 
 /// A lock with its queue and its past.
 #[derive(Debug, Serialize, JsonSchema)]
-pub struct LockStory {
+#[schemars(rename = "LockStory")]
+pub struct LockDetails {
     #[serde(flatten)]
     head: LockHead,
     holders: Vec<Holder>,
@@ -147,7 +148,7 @@ struct PastWait {
     to_wall_ms: u64,
 }
 
-impl LockStory {
+impl LockDetails {
     /// Reads a lock with up to `limit` holders, and as many waiters.
     pub fn find(visible: &Visible, name: &Bytes, limit: usize) -> Result<Self, ServiceError> {
         let (queue, past, mut leases) = (visible.queue(name, limit)?, visible.history_of(name), BTreeMap::new());

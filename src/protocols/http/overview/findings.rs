@@ -91,8 +91,8 @@ fn absence(finding: Finding, status: &MemberStatus, statuses: &[MemberStatus], r
         format!("{address}: {cause}. Check its process, its log and the network.")
     };
     let reaches_it = |other: &&MemberStatus| other.member_ids.contains(&id) && !other.unreached.contains(&id);
-    let is_lasting = statuses.iter().any(|other| other.unreached.contains(&id));
-    let detail = match statuses.iter().find(reaches_it).filter(|_| is_lasting).map(id_of) {
+    let is_persistent = statuses.iter().any(|other| other.unreached.contains(&id));
+    let detail = match statuses.iter().find(reaches_it).filter(|_| is_persistent).map(id_of) {
         Some(other) => format!("{detail} Node {other} has reached it lately, so one link may be down."),
         None => detail,
     };
@@ -272,9 +272,9 @@ mod tests {
             ..member(1)
         };
         let found = found(None, &[newer, silent, full]);
-        let told: Vec<_> = found.iter().map(|(severity, what)| (*severity, what.as_str())).collect();
+        let reported: Vec<_> = found.iter().map(|(severity, what)| (*severity, what.as_str())).collect();
         assert_eq!(
-            told,
+            reported,
             [
                 (Severity::Critical, "Nobody leads: 2 of 3 voters answer"),
                 (

@@ -42,7 +42,7 @@ use crate::{
 };
 
 /// The time for which a view is reused.
-const LOOK_PAUSE: Duration = Duration::from_secs(2);
+const VIEW_MAX_AGE: Duration = Duration::from_secs(2);
 /// The waits are reused for this multiple of the time that their search took: 2 % of one processor.
 const WAITS_SHARE: u32 = 50;
 /// The time between two checks for a leader.
@@ -229,7 +229,7 @@ impl Overview {
             waits: None,
             rates,
         };
-        last.view = Some((Instant::now() + LOOK_PAUSE, view.clone()));
+        last.view = Some((Instant::now() + VIEW_MAX_AGE, view.clone()));
         view
     }
 }

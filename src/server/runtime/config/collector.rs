@@ -214,7 +214,7 @@ mod tests {
         {
             let choice = chosen(None, &[AT, wrong]).unwrap();
             assert_eq!(choice.endpoint.as_deref(), Some(AT.1), "{wrong:?}");
-            assert!(matches!(&choice.ignored[..], [told] if told.starts_with(wrong.0)), "{choice:?}");
+            assert!(matches!(&choice.ignored[..], [reported] if reported.starts_with(wrong.0)), "{choice:?}");
         }
     }
 

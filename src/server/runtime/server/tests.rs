@@ -257,8 +257,8 @@ async fn health_and_reflection_are_served() {
     for service in list.service.iter().map(|service| &*service.name).chain([""]) {
         // The first report may still be on its way, so that the status is followed until it is
         // there.
-        let mut told = health.watch(named(service)).await.unwrap().into_inner();
-        while told.message().await.unwrap().unwrap().status() != ServingStatus::Serving {}
+        let mut reported = health.watch(named(service)).await.unwrap().into_inner();
+        while reported.message().await.unwrap().unwrap().status() != ServingStatus::Serving {}
         assert_eq!(health.check(named(service)).await.unwrap().into_inner().status(), ServingStatus::Serving);
     }
     assert_eq!(health.check(named("unknown")).await.unwrap_err().code(), Code::NotFound);

@@ -16,7 +16,7 @@ use ringfence_cluster::{
 use ringfence_harness::{TestCluster, tls};
 use ringfence_tls::Source;
 
-use self::{operation::Ask, protocols::Way};
+use self::{operation::Operation, protocols::Caller};
 
 /// The number of random roles.
 const ROLES: usize = 20;
@@ -53,24 +53,24 @@ fn holds(keys: &Keys, key: &str) -> bool {
 
 /// The model: some rule must allow each key that the request touches. All keys between two edges
 /// get the same verdict, so the model checks only each edge and the key after it.
-fn model(rules: &[Rule], ask: &Ask) -> bool {
+fn model(rules: &[Rule], ask: &Operation) -> bool {
     let all = || Keys::Prefix("".into());
     let touched = match ask {
-        Ask::Read(keys) | Ask::Watch(keys) => vec![(Right::Read, keys.clone())],
-        Ask::History(key) => vec![(Right::Read, one(key))],
-        Ask::Put(key) => vec![(Right::Write, one(key))],
-        Ask::Replace(key) | Ask::Create(key) => vec![(Right::Read, one(key)), (Right::Write, one(key))],
-        Ask::Delete(keys) => vec![(Right::Write, keys.clone())],
-        Ask::Txn([compared, put, deleted]) => {
+        Operation::Read(keys) | Operation::Watch(keys) => vec![(Right::Read, keys.clone())],
+        Operation::History(key) => vec![(Right::Read, one(key))],
+        Operation::Put(key) => vec![(Right::Write, one(key))],
+        Operation::Replace(key) | Operation::Create(key) => vec![(Right::Read, one(key)), (Right::Write, one(key))],
+        Operation::Delete(keys) => vec![(Right::Write, keys.clone())],
+        Operation::Txn([compared, put, deleted]) => {
             vec![(Right::Read, one(compared)), (Right::Write, one(put)), (Right::Write, one(deleted))]
         }
-        Ask::OpenSession => Vec::new(),
-        Ask::Sessions => vec![(Right::Read, all())],
-        Ask::Lock(name) | Ask::Campaign(name) => vec![(Right::Lock, one(name))],
-        Ask::Holder(name) => {
+        Operation::OpenSession => Vec::new(),
+        Operation::Sessions => vec![(Right::Read, all())],
+        Operation::Lock(name) | Operation::Campaign(name) => vec![(Right::Lock, one(name))],
+        Operation::Holder(name) => {
             return [Right::Read, Right::Lock].iter().any(|right| allows(rules, *right, name));
         }
-        Ask::ForceRelease(_) | Ask::Compact | Ask::Users => vec![(Right::Admin, all())],
+        Operation::ForceRelease(_) | Operation::Compact | Operation::Users => vec![(Right::Admin, all())],
     };
     let samples = EDGES.iter().flat_map(|edge| [(*edge).to_owned(), format!("{edge}\0")]);
     samples
@@ -110,36 +110,36 @@ fn random_rule(random: &mut SmallRng) -> Rule {
     Rule { keys, rights: Rights { read, write, lock, admin: random.random_ratio(1, 8) } }
 }
 
-fn random_ask(random: &mut SmallRng) -> Ask {
+fn random_ask(random: &mut SmallRng) -> Operation {
     let name = pick(random, &NAMES);
     match random.random_range(0..20) {
-        0 | 1 => Ask::Read(random_keys(random)),
-        2 => Ask::Read(Keys::Prefix("".into())),
-        3 => Ask::History(name),
-        4 | 5 => Ask::Watch(random_keys(random)),
-        6 => Ask::Put(name),
-        7 => Ask::Replace(name),
-        8 => Ask::Create(name),
-        9 | 10 => Ask::Delete(random_keys(random)),
-        11 | 12 => Ask::Txn([name, pick(random, &NAMES[..3]), pick(random, &NAMES[3..])]),
-        13 => Ask::OpenSession,
-        14 => Ask::Sessions,
-        15 => Ask::Lock(name),
-        16 => Ask::Campaign(name),
-        17 => Ask::Holder(name),
-        18 => Ask::ForceRelease(name),
+        0 | 1 => Operation::Read(random_keys(random)),
+        2 => Operation::Read(Keys::Prefix("".into())),
+        3 => Operation::History(name),
+        4 | 5 => Operation::Watch(random_keys(random)),
+        6 => Operation::Put(name),
+        7 => Operation::Replace(name),
+        8 => Operation::Create(name),
+        9 | 10 => Operation::Delete(random_keys(random)),
+        11 | 12 => Operation::Txn([name, pick(random, &NAMES[..3]), pick(random, &NAMES[3..])]),
+        13 => Operation::OpenSession,
+        14 => Operation::Sessions,
+        15 => Operation::Lock(name),
+        16 => Operation::Campaign(name),
+        17 => Operation::Holder(name),
+        18 => Operation::ForceRelease(name),
         _ => {
             if random.random() {
-                Ask::Compact
+                Operation::Compact
             } else {
-                Ask::Users
+                Operation::Users
             }
         }
     }
 }
 
-/// Gives the test user random roles, and checks random requests through each of `ways`.
-async fn check(admin: &Client, ways: &[Way]) {
+/// Gives the test user random roles, and checks random requests through each of `callers`.
+async fn check(admin: &Client, callers: &[Caller]) {
     let seed = std::env::var("VERDICTS_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().expect("a number"));
     println!("run it again with VERDICTS_SEED={seed}");
     let (mut random, mut said, mut allowed) = (SmallRng::seed_from_u64(seed), 0, 0);
@@ -149,16 +149,16 @@ async fn check(admin: &Client, ways: &[Way]) {
         for _ in 0..REQUESTS {
             let ask = random_ask(&mut random);
             let expected = model(&rules, &ask);
-            for way in ways {
-                let Some(verdict) = way.ask(&ask).await else { continue };
-                let verdicts = format!("{way} {ask:?} is allowed: {verdict}; by the model: {expected}");
+            for caller in callers {
+                let Some(verdict) = caller.ask(&ask).await else { continue };
+                let verdicts = format!("{caller} {ask:?} is allowed: {verdict}; by the model: {expected}");
                 assert!(verdict == expected, "{verdicts}. The rules: {rules:?}");
                 said += 1;
             }
             allowed += usize::from(expected);
         }
     }
-    assert!(said > ROLES * REQUESTS, "{said} requests by {} ways", ways.len());
+    assert!(said > ROLES * REQUESTS, "{said} requests by {} ways", callers.len());
     assert!((1..ROLES * REQUESTS).contains(&allowed), "{allowed} allowed says little");
 }
 
@@ -175,38 +175,39 @@ async fn add_admin(client: &Client, name: &str) {
 
 #[tokio::test]
 async fn a_certificate_or_a_token_gives_the_same_rights_through_every_api() {
-    let world = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
-    let admin = world.client().await;
+    let cluster = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
+    let admin = cluster.client().await;
     add_admin(&admin, "Ringfence client").await;
     admin.access().add_user("Ringfence alice", Some("builder"), &[ROLE.to_owned()]).await.unwrap();
     let token = admin.access().login("Ringfence alice", "builder", Duration::ZERO).await.unwrap();
     admin.access().enforce(true).await.unwrap();
 
-    let alice = Authority::open(&world.certs()).unwrap().sign("alice", &[], Use::Client, Validity::Days(1)).unwrap();
+    let alice = Authority::open(&cluster.certs()).unwrap().sign("alice", &[], Use::Client, Validity::Days(1)).unwrap();
     let own = (Source::File(alice.cert.clone()), Source::File(alice.key.clone()));
-    let own = ringfence_tls::Group { identity: Some(own), ..tls::group(&world.certs()) };
-    let options = ringfence_client::TlsOptions::new().ca_file(world.certs().join("ca.pem"));
-    let client = Client::builder(world.endpoints()).tls(options.identity_files(alice.cert, alice.key)).build().unwrap();
-    let address = world.node(1).client_address();
+    let own = ringfence_tls::Group { identity: Some(own), ..tls::group(&cluster.certs()) };
+    let options = ringfence_client::TlsOptions::new().ca_file(cluster.certs().join("ca.pem"));
+    let client =
+        Client::builder(cluster.endpoints()).tls(options.identity_files(alice.cert, alice.key)).build().unwrap();
+    let address = cluster.node(1).client_address();
     let by_certificate = tls::channel(address, own);
     // The connection has an admin's certificate, but a token takes precedence over it.
-    let by_token = tls::channel(address, tls::group(&world.certs()));
-    let mut ways = Way::all(&by_certificate, None, &admin);
-    ways.push(Way::links(client));
-    ways.extend(Way::all(&by_token, Some(&token), &admin));
-    check(&admin, &ways).await;
+    let by_token = tls::channel(address, tls::group(&cluster.certs()));
+    let mut callers = Caller::all(&by_certificate, None, &admin);
+    callers.push(Caller::links(client));
+    callers.extend(Caller::all(&by_token, Some(&token), &admin));
+    check(&admin, &callers).await;
 }
 
 #[tokio::test]
 async fn an_anonymous_client_has_the_same_rights_through_every_api() {
-    let world = TestCluster::start(1).await;
-    let nobody = world.client().await;
+    let cluster = TestCluster::start(1).await;
+    let nobody = cluster.client().await;
     add_admin(&nobody, "root").await;
     nobody.access().add_user("", None, &[ROLE.to_owned()]).await.unwrap();
     let token = nobody.access().login("root", "wonderland", Duration::ZERO).await.unwrap();
-    let admin = Client::builder(world.endpoints()).credentials(Credentials::token(&token)).build().unwrap();
+    let admin = Client::builder(cluster.endpoints()).credentials(Credentials::token(&token)).build().unwrap();
     admin.access().enforce(true).await.unwrap();
-    let mut ways = Way::all(&world.raw(1).channel, None, &admin);
-    ways.push(Way::links(nobody));
-    check(&admin, &ways).await;
+    let mut callers = Caller::all(&cluster.raw(1).channel, None, &admin);
+    callers.push(Caller::links(nobody));
+    check(&admin, &callers).await;
 }

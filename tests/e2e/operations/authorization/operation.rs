@@ -4,7 +4,7 @@ use ringfence_client::Keys;
 
 /// A request, independent of the API that carries it.
 #[derive(Clone, Debug)]
-pub enum Ask {
+pub enum Operation {
     Read(Keys),
     History(&'static str),
     Watch(Keys),

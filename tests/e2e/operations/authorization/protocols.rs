@@ -26,58 +26,62 @@ use tonic::{
     transport::Channel,
 };
 
-use super::operation::Ask;
+use super::operation::Operation;
 
 /// The TTL of sessions that nobody renews.
 const TTL_MS: u64 = 60_000;
 
 /// An API, and the credentials by which it identifies the caller.
-pub struct Way {
-    door: Door,
+pub struct Caller {
+    protocol: Protocol,
     /// Sent with each request. It takes precedence over the connection's certificate.
     token: Option<String>,
 }
 
-enum Door {
+enum Protocol {
     Grpc(Channel, Client),
     Links(Client),
     Http(Channel),
     Etcd(Channel, Client),
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let door = match self.door {
-            Door::Grpc(..) => "gRPC",
-            Door::Links(_) => "a link",
-            Door::Http(_) => "HTTP",
-            Door::Etcd(..) => "etcd's API",
+        let protocol = match self.protocol {
+            Protocol::Grpc(..) => "gRPC",
+            Protocol::Links(_) => "a link",
+            Protocol::Http(_) => "HTTP",
+            Protocol::Etcd(..) => "etcd's API",
         };
-        write!(f, "through {door}, {}:", if self.token.is_some() { "by a token" } else { "by the connection" })
+        write!(f, "through {protocol}, {}:", if self.token.is_some() { "by a token" } else { "by the connection" })
     }
 }
 
-impl Way {
+impl Caller {
     /// Returns all APIs of one connection. The admin closes the sessions that they open.
     pub fn all(channel: &Channel, token: Option<&str>, admin: &Client) -> Vec<Self> {
         let channel = || channel.clone();
-        let doors = [Door::Grpc(channel(), admin.clone()), Door::Http(channel()), Door::Etcd(channel(), admin.clone())];
-        doors.into_iter().map(|door| Self { door, token: token.map(str::to_owned) }).collect()
+        let protocols = [
+            Protocol::Grpc(channel(), admin.clone()),
+            Protocol::Http(channel()),
+            Protocol::Etcd(channel(), admin.clone()),
+        ];
+        protocols.into_iter().map(|protocol| Self { protocol, token: token.map(str::to_owned) }).collect()
     }
 
     /// Links, which the Rust client uses unless it has a token.
     pub fn links(client: Client) -> Self {
-        Self { door: Door::Links(client), token: None }
+        Self { protocol: Protocol::Links(client), token: None }
     }
 
     /// Returns whether the request is allowed, or `None` if this API can't express it.
-    pub async fn ask(&self, ask: &Ask) -> Option<bool> {
+    pub async fn ask(&self, ask: &Operation) -> Option<bool> {
         let verdict = async {
-            match &self.door {
-                Door::Grpc(channel, admin) => Some(self.by_grpc(Raw::on(channel.clone()), admin, ask).await),
-                Door::Links(client) => by_client(client, ask).await,
-                Door::Http(channel) => self.by_http(channel.clone(), ask).await,
-                Door::Etcd(channel, admin) => self.by_etcd(channel, admin, ask).await,
+            match &self.protocol {
+                Protocol::Grpc(channel, admin) => Some(self.by_grpc(Raw::on(channel.clone()), admin, ask).await),
+                Protocol::Links(client) => by_client(client, ask).await,
+                Protocol::Http(channel) => self.by_http(channel.clone(), ask).await,
+                Protocol::Etcd(channel, admin) => self.by_etcd(channel, admin, ask).await,
             }
         };
         within("a verdict", verdict).await
@@ -91,35 +95,35 @@ impl Way {
         request
     }
 
-    async fn by_grpc(&self, mut raw: Raw, admin: &Client, ask: &Ask) -> bool {
+    async fn by_grpc(&self, mut raw: Raw, admin: &Client, ask: &Operation) -> bool {
         let name = |name: &str| Bytes::copy_from_slice(name.as_bytes());
         let done = match ask {
-            Ask::Read(keys) => {
+            Operation::Read(keys) => {
                 let (key, range_end, prefix) = native(keys);
                 let range = v1::RangeRequest { key, range_end, prefix, ..Default::default() };
                 raw.kv.range(self.show(range)).await.map(drop)
             }
-            Ask::History(key) => {
+            Operation::History(key) => {
                 let history = v1::HistoryRequest { key: name(key), ..Default::default() };
                 raw.kv.history(self.show(history)).await.map(drop)
             }
-            Ask::Watch(keys) => return self.watch(raw, keys).await,
-            Ask::Put(key) => raw.kv.put(self.show(put(key, "v"))).await.map(drop),
-            Ask::Replace(key) => {
+            Operation::Watch(keys) => return self.watch(raw, keys).await,
+            Operation::Put(key) => raw.kv.put(self.show(put(key, "v"))).await.map(drop),
+            Operation::Replace(key) => {
                 raw.kv.put(self.show(v1::PutRequest { prev_kv: true, ..put(key, "v") })).await.map(drop)
             }
-            Ask::Create(key) => {
+            Operation::Create(key) => {
                 let compare =
                     vec![v1::Compare { key: name(key), target: Some(Target::Version(0)), ..Default::default() }];
                 let txn = v1::TxnRequest { compare, then: vec![then_put(put(key, "v"))], ..Default::default() };
                 raw.kv.txn(self.show(txn)).await.map(drop)
             }
-            Ask::Delete(keys) => {
+            Operation::Delete(keys) => {
                 let (key, range_end, prefix) = native(keys);
                 let delete = v1::DeleteRequest { key, range_end, prefix, ..Default::default() };
                 raw.kv.delete(self.show(delete)).await.map(drop)
             }
-            Ask::Txn([compared, written, deleted]) => {
+            Operation::Txn([compared, written, deleted]) => {
                 let exists = v1::Compare {
                     op: v1::compare::Op::Greater.into(),
                     key: name(compared),
@@ -131,13 +135,15 @@ impl Way {
                 let txn = v1::TxnRequest { compare: vec![exists], then, r#else: vec![delete], request_id: None };
                 raw.kv.txn(self.show(txn)).await.map(drop)
             }
-            Ask::OpenSession => self.open(&mut raw).await.map(drop),
-            Ask::Sessions => raw.session.list(self.show(v1::SessionListRequest::default())).await.map(drop),
-            Ask::Lock(_) | Ask::Campaign(_) => match self.open(&mut raw).await {
+            Operation::OpenSession => self.open(&mut raw).await.map(drop),
+            Operation::Sessions => raw.session.list(self.show(v1::SessionListRequest::default())).await.map(drop),
+            Operation::Lock(_) | Operation::Campaign(_) => match self.open(&mut raw).await {
                 Ok(id) => {
                     let claimed = match ask {
-                        Ask::Lock(name) => raw.lock.try_acquire(self.show(try_acquire(name, id))).await.map(drop),
-                        Ask::Campaign(name) => raw.election.campaign(self.show(campaign(name, id))).await.map(drop),
+                        Operation::Lock(name) => raw.lock.try_acquire(self.show(try_acquire(name, id))).await.map(drop),
+                        Operation::Campaign(name) => {
+                            raw.election.campaign(self.show(campaign(name, id))).await.map(drop)
+                        }
                         _ => unreachable!("as above"),
                     };
                     admin.sessions().close(id).await.expect("an end of the session");
@@ -145,16 +151,18 @@ impl Way {
                 }
                 Err(status) => Err(status),
             },
-            Ask::Holder(lock) => {
+            Operation::Holder(lock) => {
                 let describe = v1::LockDescribeRequest { name: name(lock), ..Default::default() };
                 raw.lock.describe(self.show(describe)).await.map(drop)
             }
-            Ask::ForceRelease(lock) => {
+            Operation::ForceRelease(lock) => {
                 let release = v1::LockForceReleaseRequest { name: name(lock), token: 1, reason: String::new() };
                 raw.lock.force_release(self.show(release)).await.map(drop)
             }
-            Ask::Compact => raw.kv.compact(self.show(v1::CompactRequest { revision: 1 })).await.map(drop),
-            Ask::Users => AccessClient::new(raw.channel).show(self.show(v1::AccessShowRequest {})).await.map(drop),
+            Operation::Compact => raw.kv.compact(self.show(v1::CompactRequest { revision: 1 })).await.map(drop),
+            Operation::Users => {
+                AccessClient::new(raw.channel).show(self.show(v1::AccessShowRequest {})).await.map(drop)
+            }
         };
         let Err(status) = done else { return true };
         match refusal(Err::<(), _>(status)) {
@@ -175,42 +183,46 @@ impl Way {
         let create = v1::WatchCreate { watch_id: 1, key, range_end, prefix, ..Default::default() };
         let create = v1::WatchRequest { request: Some(watch_request::Request::Create(create)) };
         let requests = tokio_stream::once(create).chain(tokio_stream::pending());
-        let mut told = raw.watch.watch(self.show(requests)).await.expect("a stream").into_inner();
-        match told.message().await.expect("an answer").and_then(|told| told.response) {
+        let mut reported = raw.watch.watch(self.show(requests)).await.expect("a stream").into_inner();
+        match reported.message().await.expect("an answer").and_then(|reported| reported.response) {
             Some(watch_response::Response::Created(_)) => true,
             Some(watch_response::Response::Canceled(why)) if why.message.contains("may not read") => false,
             other => panic!("{other:?}"),
         }
     }
 
-    async fn by_http(&self, mut channel: Channel, ask: &Ask) -> Option<bool> {
+    async fn by_http(&self, mut channel: Channel, ask: &Operation) -> Option<bool> {
         let below = |keys: &Keys| match keys {
             Keys::One(key) => Some(format!("/v1/kv/{}?", key.escape_ascii())),
             Keys::Prefix(prefix) => Some(format!("/v1/kv?prefix={}&", prefix.escape_ascii())),
             Keys::Range(..) => None,
         };
         let (method, path) = match ask {
-            Ask::Read(keys) => ("GET", below(keys)?),
-            Ask::History(key) => ("GET", format!("/v1/kv/{key}?history")),
-            Ask::Watch(keys) => ("GET", format!("{}watch", below(keys)?)),
-            Ask::Put(key) | Ask::Create(key) => ("PUT", format!("/v1/kv/{key}")),
-            Ask::Delete(Keys::One(key)) => ("DELETE", format!("/v1/kv/{}", key.escape_ascii())),
-            Ask::Delete(Keys::Prefix(prefix)) if prefix.ends_with(b"/") => {
+            Operation::Read(keys) => ("GET", below(keys)?),
+            Operation::History(key) => ("GET", format!("/v1/kv/{key}?history")),
+            Operation::Watch(keys) => ("GET", format!("{}watch", below(keys)?)),
+            Operation::Put(key) | Operation::Create(key) => ("PUT", format!("/v1/kv/{key}")),
+            Operation::Delete(Keys::One(key)) => ("DELETE", format!("/v1/kv/{}", key.escape_ascii())),
+            Operation::Delete(Keys::Prefix(prefix)) if prefix.ends_with(b"/") => {
                 ("DELETE", format!("/v1/kv/{}?all", prefix.escape_ascii()))
             }
-            Ask::OpenSession => ("POST", "/v1/sessions".to_owned()),
-            Ask::Sessions => ("GET", "/v1/sessions".to_owned()),
-            Ask::Lock(name) => ("POST", format!("/v1/locks/{name}/hold")),
-            Ask::Campaign(name) => ("POST", format!("/v1/elections/{name}/hold")),
-            Ask::Holder(name) => ("GET", format!("/v1/locks/{name}")),
-            Ask::ForceRelease(name) => ("DELETE", format!("/v1/locks/{name}?token=1")),
-            Ask::Replace(_) | Ask::Delete(_) | Ask::Txn(_) | Ask::Compact | Ask::Users => return None,
+            Operation::OpenSession => ("POST", "/v1/sessions".to_owned()),
+            Operation::Sessions => ("GET", "/v1/sessions".to_owned()),
+            Operation::Lock(name) => ("POST", format!("/v1/locks/{name}/hold")),
+            Operation::Campaign(name) => ("POST", format!("/v1/elections/{name}/hold")),
+            Operation::Holder(name) => ("GET", format!("/v1/locks/{name}")),
+            Operation::ForceRelease(name) => ("DELETE", format!("/v1/locks/{name}?token=1")),
+            Operation::Replace(_)
+            | Operation::Delete(_)
+            | Operation::Txn(_)
+            | Operation::Compact
+            | Operation::Users => return None,
         };
         let mut request = http::Request::builder().method(method).uri(&path);
         if let Some(token) = &self.token {
             request = request.header("authorization", format!("Bearer {token}"));
         }
-        if matches!(ask, Ask::Create(_)) {
+        if matches!(ask, Operation::Create(_)) {
             request = request.header("if-none-match", "*");
         }
         let request = request.body(tonic::body::Body::empty()).expect("a request");
@@ -224,30 +236,32 @@ impl Way {
         }
     }
 
-    async fn by_etcd(&self, channel: &Channel, admin: &Client, ask: &Ask) -> Option<bool> {
+    async fn by_etcd(&self, channel: &Channel, admin: &Client, ask: &Operation) -> Option<bool> {
         let name = |name: &str| Bytes::copy_from_slice(name.as_bytes());
         let put = |key: &str| etcd::PutRequest { key: name(key), value: "v".into(), ..Default::default() };
         let op = |request| etcd::RequestOp { request: Some(request) };
         let mut kv = KvClient::new(channel.clone());
         let done = match ask {
-            Ask::Read(keys) => {
+            Operation::Read(keys) => {
                 let (key, range_end) = of_etcd(keys);
                 kv.range(self.show(etcd::RangeRequest { key, range_end, ..Default::default() })).await.map(drop)
             }
-            Ask::Watch(keys) => return Some(self.watch_etcd(channel, keys).await),
-            Ask::Put(key) => kv.put(self.show(put(key))).await.map(drop),
-            Ask::Replace(key) => kv.put(self.show(etcd::PutRequest { prev_kv: true, ..put(key) })).await.map(drop),
-            Ask::Create(key) => {
+            Operation::Watch(keys) => return Some(self.watch_etcd(channel, keys).await),
+            Operation::Put(key) => kv.put(self.show(put(key))).await.map(drop),
+            Operation::Replace(key) => {
+                kv.put(self.show(etcd::PutRequest { prev_kv: true, ..put(key) })).await.map(drop)
+            }
+            Operation::Create(key) => {
                 let absent = etcd::Compare { key: name(key), ..Default::default() };
                 let success = vec![op(request_op::Request::RequestPut(put(key)))];
                 let txn = etcd::TxnRequest { compare: vec![absent], success, failure: Vec::new() };
                 kv.txn(self.show(txn)).await.map(drop)
             }
-            Ask::Delete(keys) => {
+            Operation::Delete(keys) => {
                 let (key, range_end) = of_etcd(keys);
                 kv.delete_range(self.show(etcd::DeleteRangeRequest { key, range_end, prev_kv: false })).await.map(drop)
             }
-            Ask::Txn([compared, written, deleted]) => {
+            Operation::Txn([compared, written, deleted]) => {
                 let exists = etcd::Compare {
                     result: etcd::compare::CompareResult::Greater.into(),
                     key: name(compared),
@@ -259,15 +273,15 @@ impl Way {
                 let failure = vec![op(request_op::Request::RequestDeleteRange(delete))];
                 kv.txn(self.show(etcd::TxnRequest { compare: vec![exists], success, failure })).await.map(drop)
             }
-            Ask::OpenSession => self.grant(channel).await.map(drop),
-            Ask::Lock(_) | Ask::Campaign(_) => match self.grant(channel).await {
+            Operation::OpenSession => self.grant(channel).await.map(drop),
+            Operation::Lock(_) | Operation::Campaign(_) => match self.grant(channel).await {
                 Ok(lease) => {
                     let claimed = match ask {
-                        Ask::Lock(lock) => {
+                        Operation::Lock(lock) => {
                             let lock = LockRequest { name: name(lock), lease };
                             LockClient::new(channel.clone()).lock(self.show(lock)).await.map(drop)
                         }
-                        Ask::Campaign(election) => {
+                        Operation::Campaign(election) => {
                             let campaign = CampaignRequest { name: name(election), lease, value: Bytes::new() };
                             ElectionClient::new(channel.clone()).campaign(self.show(campaign)).await.map(drop)
                         }
@@ -278,14 +292,16 @@ impl Way {
                 }
                 Err(status) => Err(status),
             },
-            Ask::Compact => {
+            Operation::Compact => {
                 kv.compact(self.show(etcd::CompactionRequest { revision: 1, physical: false })).await.map(drop)
             }
-            Ask::Users => {
+            Operation::Users => {
                 AuthClient::new(channel.clone()).user_list(self.show(etcd::AuthUserListRequest {})).await.map(drop)
             }
             // etcd's lease list returns only ids, and any logged-in user may read it.
-            Ask::Sessions | Ask::History(_) | Ask::Holder(_) | Ask::ForceRelease(_) => return None,
+            Operation::Sessions | Operation::History(_) | Operation::Holder(_) | Operation::ForceRelease(_) => {
+                return None;
+            }
         };
         let Err(status) = done else { return Some(true) };
         match status.code() {
@@ -305,10 +321,10 @@ impl Way {
         let create = etcd::WatchCreateRequest { key, range_end, ..Default::default() };
         let create = etcd::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         let requests = tokio_stream::once(create).chain(tokio_stream::pending());
-        let told = WatchClient::new(channel.clone()).watch(self.show(requests)).await;
-        let told = told.expect("a stream").into_inner().message().await.expect("an answer").expect("an answer");
-        assert_eq!(told.canceled, is_forbidden(&told.cancel_reason), "{told:?}");
-        !told.canceled
+        let reported = WatchClient::new(channel.clone()).watch(self.show(requests)).await;
+        let reported = reported.expect("a stream").into_inner().message().await.expect("an answer").expect("an answer");
+        assert_eq!(reported.canceled, is_forbidden(&reported.cancel_reason), "{reported:?}");
+        !reported.canceled
     }
 }
 
@@ -338,48 +354,48 @@ fn of_etcd(keys: &Keys) -> (Bytes, Bytes) {
     }
 }
 
-async fn by_client(client: &Client, ask: &Ask) -> Option<bool> {
+async fn by_client(client: &Client, ask: &Operation) -> Option<bool> {
     let kv = client.kv();
     let done = match ask {
-        Ask::Read(keys) => {
+        Operation::Read(keys) => {
             kv.get_with(selected(keys, GetOptions::key, GetOptions::prefix, GetOptions::range)).await.map(drop)
         }
-        Ask::History(key) => kv.history(key, 1).await.map(drop),
-        Ask::Watch(keys) => {
+        Operation::History(key) => kv.history(key, 1).await.map(drop),
+        Operation::Watch(keys) => {
             let options = selected(keys, WatchOptions::key, WatchOptions::prefix, WatchOptions::range);
             client.watch(options).await.map(drop)
         }
-        Ask::Put(key) => kv.put(key, "v").await.map(drop),
-        Ask::Replace(key) => kv.put_with(key, "v", PutOptions::new().prev()).await.map(drop),
-        Ask::Create(key) => {
+        Operation::Put(key) => kv.put(key, "v").await.map(drop),
+        Operation::Replace(key) => kv.put_with(key, "v", PutOptions::new().prev()).await.map(drop),
+        Operation::Create(key) => {
             let txn = Txn::new().when(ringfence_client::Compare::absent(key)).then(Op::put(key, "v"));
             kv.txn(txn).await.map(drop)
         }
-        Ask::Delete(keys) => {
+        Operation::Delete(keys) => {
             let options = selected(keys, DeleteOptions::key, DeleteOptions::prefix, DeleteOptions::range);
             kv.delete_with(options).await.map(drop)
         }
-        Ask::Txn([compared, written, deleted]) => {
+        Operation::Txn([compared, written, deleted]) => {
             let txn = Txn::new().when(ringfence_client::Compare::exists(compared));
             kv.txn(txn.then(Op::put(written, "v")).otherwise(Op::delete(deleted))).await.map(drop)
         }
-        Ask::OpenSession => client.open_session(SessionOptions::default()).await.map(drop),
-        Ask::Sessions => client.sessions().list(0, 1).await.map(drop),
-        Ask::Lock(name) => match client.lock(name).acquire().await {
+        Operation::OpenSession => client.open_session(SessionOptions::default()).await.map(drop),
+        Operation::Sessions => client.sessions().list(0, 1).await.map(drop),
+        Operation::Lock(name) => match client.lock(name).acquire().await {
             Ok(guard) => guard.release().await,
             Err(error) => Err(error),
         },
-        Ask::Campaign(name) => {
+        Operation::Campaign(name) => {
             let latch = client.latch(name).start();
             match latch.wait_for_leadership().await {
                 Ok(_) => latch.close().await,
                 Err(error) => Err(error),
             }
         }
-        Ask::Holder(name) => client.locks().describe(name, 1).await.map(drop),
-        Ask::ForceRelease(name) => client.locks().force_release(name, 1).await.map(drop),
-        Ask::Compact => kv.compact(1).await.map(drop),
-        Ask::Users => client.access().show().await.map(drop),
+        Operation::Holder(name) => client.locks().describe(name, 1).await.map(drop),
+        Operation::ForceRelease(name) => client.locks().force_release(name, 1).await.map(drop),
+        Operation::Compact => kv.compact(1).await.map(drop),
+        Operation::Users => client.access().show().await.map(drop),
     };
     Some(match done {
         Ok(()) | Err(Error::NotHeld { .. } | Error::Compacted { .. }) => true,

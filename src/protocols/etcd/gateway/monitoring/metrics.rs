@@ -17,14 +17,14 @@ use crate::{
 
 pub async fn metrics(State(gateway): State<Gateway>) -> impl IntoResponse {
     let mut text = Text::of_full_names();
-    write_figures(&mut text, &gateway.frontend.members);
+    write_status(&mut text, &gateway.frontend.members);
     write_disk(&mut text);
     write_calls(&mut text);
     process::write(&mut text);
     ([(CONTENT_TYPE, "text/plain; version=0.0.4")], text.finish())
 }
 
-fn write_figures(text: &mut Text, members: &Members) {
+fn write_status(text: &mut Text, members: &Members) {
     let status = members.own_status();
     let (id, is_voter) = status.member.as_ref().map_or((0, false), |member| (member.node_id, member.voter));
     for (name, label, value) in [
@@ -88,36 +88,37 @@ fn write_disk(text: &mut Text) {
 /// the first error of a counter that appears only then.
 fn write_calls(text: &mut Text) {
     let services: Vec<_> = descriptors().services().collect();
-    let methods: Vec<Called> = services.iter().flat_map(ServiceDescriptor::methods).map(Called::new).collect();
+    let methods: Vec<MethodStats> =
+        services.iter().flat_map(ServiceDescriptor::methods).map(MethodStats::new).collect();
     let name = "grpc_server_started_total";
     text.family(name, "counter", "Calls that have begun. Unary ones are counted at their end.");
-    for called in &methods {
-        text.sample(name, &called.labels(), called.ended().iter().sum::<u64>() + called.calls.map_or(0, Method::open));
+    for stats in &methods {
+        text.sample(name, &stats.labels(), stats.ended().iter().sum::<u64>() + stats.calls.map_or(0, Method::open));
     }
     let name = "grpc_server_handled_total";
     text.family(name, "counter", "Calls that have ended, by their code.");
-    for called in &methods {
-        for (code, count) in CODES.iter().zip(called.ended()) {
-            text.sample(name, &[&[("grpc_code", *code)], &called.labels()[..]].concat(), count);
+    for stats in &methods {
+        for (code, count) in CODES.iter().zip(stats.ended()) {
+            text.sample(name, &[&[("grpc_code", *code)], &stats.labels()[..]].concat(), count);
         }
     }
     let name = "grpc_server_handling_seconds";
     text.family(name, "histogram", "From a call to the end of its answer.");
-    for called in &methods {
-        if let Some(calls) = called.calls {
-            text.histogram(name, &called.labels(), calls.times());
+    for stats in &methods {
+        if let Some(calls) = stats.calls {
+            text.histogram(name, &stats.labels(), calls.times());
         }
     }
 }
 
 /// A method of etcd's API, with its call statistics.
-struct Called {
+struct MethodStats {
     method: MethodDescriptor,
     service: ServiceDescriptor,
     calls: Option<&'static Method>,
 }
 
-impl Called {
+impl MethodStats {
     fn new(method: MethodDescriptor) -> Self {
         let service = method.parent_service().clone();
         let calls = ETCD.of(&format!("{}/{}", service.name(), method.name()));

@@ -19,14 +19,14 @@ pub fn probes() -> Router<Gateway> {
     let mut routes = Router::new();
     for (path, checks) in [("/livez", LIVEZ), ("/readyz", READYZ)] {
         let all = move |State(gateway): State<Gateway>, RawQuery(query): RawQuery| async move {
-            run(&gateway, checks, &Asked::of(query.as_deref())).await
+            run(&gateway, checks, &Options::of(query.as_deref())).await
         };
         let one = move |State(gateway): State<Gateway>, Path(name): Path<String>, RawQuery(query): RawQuery| async move {
             let Some(check) = checks.iter().find(|check| check.name() == name) else {
                 return (StatusCode::NOT_FOUND, "404 page not found\n").into_response();
             };
             // A check that is asked for by its path can't be excluded.
-            run(&gateway, &[*check], &Asked { excluded: Vec::new(), ..Asked::of(query.as_deref()) }).await
+            run(&gateway, &[*check], &Options { excluded: Vec::new(), ..Options::of(query.as_deref()) }).await
         };
         routes = routes.route(path, get(all)).route(&format!("{path}/{{check}}"), get(one));
     }
@@ -74,38 +74,38 @@ impl Check {
 
 /// The parameters of a probe.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Asked {
+struct Options {
     excluded: Vec<String>,
     verbose: bool,
 }
 
-impl Asked {
+impl Options {
     fn of(query: Option<&str>) -> Self {
-        let mut asked = Self::default();
+        let mut options = Self::default();
         for pair in query.unwrap_or_default().split('&') {
             match pair.split_once('=').unwrap_or((pair, "")) {
-                ("exclude", name) => asked.excluded.push(name.to_owned()),
-                ("verbose", _) => asked.verbose = true,
+                ("exclude", name) => options.excluded.push(name.to_owned()),
+                ("verbose", _) => options.verbose = true,
                 _ => {}
             }
         }
-        asked
+        options
     }
 }
 
 /// Runs the checks that aren't excluded. The response lists them if one fails, or with `verbose`.
-async fn run(gateway: &Gateway, checks: &[Check], asked: &Asked) -> Response {
-    let (mut lines, mut all_well) = (String::new(), true);
-    for check in checks.iter().filter(|check| !asked.excluded.iter().any(|name| name == check.name())) {
+async fn run(gateway: &Gateway, checks: &[Check], options: &Options) -> Response {
+    let (mut lines, mut all_passed) = (String::new(), true);
+    for check in checks.iter().filter(|check| !options.excluded.iter().any(|name| name == check.name())) {
         match check.run(gateway).await {
             Ok(()) => lines.push_str(&format!("[+]{} ok\n", check.name())),
             Err(error) => {
-                all_well = false;
+                all_passed = false;
                 lines.push_str(&format!("[-]{} failed: {}\n", check.name(), error.message()));
             }
         }
     }
-    match (all_well, asked.verbose) {
+    match (all_passed, options.verbose) {
         (false, _) => (StatusCode::SERVICE_UNAVAILABLE, format!("{lines}\n")).into_response(),
         (true, true) => format!("{lines}ok\n").into_response(),
         (true, false) => "ok\n".into_response(),
@@ -118,9 +118,9 @@ mod tests {
 
     #[test]
     fn parameters_may_repeat_and_lack_a_value() {
-        assert_eq!(Asked::of(None), Asked::default());
+        assert_eq!(Options::of(None), Options::default());
         let excluded = ["non_learner", "data_corruption"].map(str::to_owned).to_vec();
-        let asked = Asked::of(Some("verbose&exclude=non_learner&exclude=data_corruption&other=1"));
-        assert_eq!(asked, Asked { excluded, verbose: true });
+        let options = Options::of(Some("verbose&exclude=non_learner&exclude=data_corruption&other=1"));
+        assert_eq!(options, Options { excluded, verbose: true });
     }
 }

@@ -8,24 +8,24 @@ use tonic::{body::Body, server::NamedService};
 
 /// Builds a gRPC service for each request whose caller is identified.
 #[derive(Clone)]
-pub struct Asked<S, M> {
+pub struct PerCaller<S, M> {
     make: M,
     /// The service for anonymous callers.
     nobody: S,
 }
 
-impl<S, M: Fn(Service) -> S> Asked<S, M> {
+impl<S, M: Fn(Service) -> S> PerCaller<S, M> {
     /// `make` builds the gRPC service from a caller's service.
     pub fn new(service: &Service, make: M) -> Self {
         Self { nobody: make(service.clone()), make }
     }
 }
 
-impl<S: NamedService, M> NamedService for Asked<S, M> {
+impl<S: NamedService, M> NamedService for PerCaller<S, M> {
     const NAME: &'static str = S::NAME;
 }
 
-impl<S: tower::Service<Request<Body>>, M: Fn(Service) -> S> tower::Service<Request<Body>> for Asked<S, M> {
+impl<S: tower::Service<Request<Body>>, M: Fn(Service) -> S> tower::Service<Request<Body>> for PerCaller<S, M> {
     type Response = S::Response;
     type Error = S::Error;
     type Future = S::Future;

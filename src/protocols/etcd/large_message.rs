@@ -12,28 +12,28 @@ pub const LARGE_BYTES: usize = 1 << 20;
 
 /// Runs `work`. For a large message, first moves this thread's other tasks to another thread:
 /// encoding a list of all keys takes longer than a heartbeat. Needs a multi-threaded runtime.
-pub fn beside<T>(is_large: bool, work: impl FnOnce() -> T) -> T {
+pub fn offload_if_large<T>(is_large: bool, work: impl FnOnce() -> T) -> T {
     if is_large { block_in_place(work) } else { work() }
 }
 
-/// A message that may be large. It is encoded and freed through [beside], so that it blocks no
+/// A message that may be large. It is encoded and freed through [offload_if_large], so that it blocks no
 /// other task.
 #[derive(Debug, Default)]
-pub struct Beside<M: Message + Default> {
+pub struct LargeMessage<M: Message + Default> {
     message: M,
     is_large: bool,
 }
 
-impl<M: Message + Default> Beside<M> {
+impl<M: Message + Default> LargeMessage<M> {
     /// Wraps a message. Only one that counts against the memory budget (`is_counted`) can be large.
     pub fn new(message: M, is_counted: bool) -> Self {
         Self { is_large: is_counted && message.encoded_len() >= LARGE_BYTES, message }
     }
 }
 
-impl<M: Message + Default> Message for Beside<M> {
+impl<M: Message + Default> Message for LargeMessage<M> {
     fn encode_raw(&self, buffer: &mut impl BufMut) {
-        beside(self.is_large, || self.message.encode_raw(buffer));
+        offload_if_large(self.is_large, || self.message.encode_raw(buffer));
     }
 
     fn encoded_len(&self) -> usize {
@@ -55,8 +55,8 @@ impl<M: Message + Default> Message for Beside<M> {
     }
 }
 
-impl<M: Message + Default> Drop for Beside<M> {
+impl<M: Message + Default> Drop for LargeMessage<M> {
     fn drop(&mut self) {
-        beside(self.is_large, || drop(std::mem::take(&mut self.message)));
+        offload_if_large(self.is_large, || drop(std::mem::take(&mut self.message)));
     }
 }
