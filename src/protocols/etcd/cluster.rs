@@ -74,7 +74,7 @@ impl cluster_server::Cluster for Cluster {
         request: Request<pb::MemberAddRequest>,
     ) -> Result<Response<pb::MemberAddResponse>, Status> {
         self.frontend.service(&request)?;
-        Err(unserved("members have ids that their operators give them: add one with `ringfence cluster add`"))
+        Err(unserved("the operator must choose a new member's id: add the member with `ringfence cluster add`"))
     }
 
     async fn member_remove(
@@ -95,7 +95,9 @@ impl cluster_server::Cluster for Cluster {
         request: Request<pb::MemberUpdateRequest>,
     ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
         self.frontend.service(&request)?;
-        Err(unserved("a member's addresses are its own: remove it, and add it again with `ringfence cluster add`"))
+        Err(unserved(
+            "a member's addresses can't be updated: remove the member, and add it again with `ringfence cluster add`",
+        ))
     }
 
     async fn member_list(

@@ -34,7 +34,7 @@ pub fn admin_error(error: AdminError) -> Status {
             refusal.with("members", listed(&ids)).status()
         }
         AdminError::Busy => fault(Code::Unavailable, "MEMBERS_CHANGING").with("retry_after_ms", 500).status(),
-        AdminError::Unknown(_) => outcome_unknown(format!("{message}; look at the members")),
+        AdminError::Unknown(_) => outcome_unknown(format!("{message}; check the member list")),
         AdminError::Unreachable(_) => fault(Code::Unavailable, "NO_LEADER").with("retry_after_ms", 100).status(),
         AdminError::Stopped => stopping(),
     }

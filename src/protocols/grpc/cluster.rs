@@ -49,7 +49,7 @@ impl Cluster {
     /// the change yet.
     async fn changed_members(&self) -> Response<v1::ClusterMembersResponse> {
         if let Err(error) = self.service.fresh(Freshness::Linearizable).await {
-            tracing::debug!(%error, "the answer to a change of members may not show it");
+            tracing::debug!(%error, "the response to a membership change may not show the change yet");
         }
         self.members_response()
     }

@@ -64,7 +64,7 @@ pub fn session_id_or_none(id: u64) -> Result<Option<SessionId>, Status> {
 
 fn some_session_id(id: u64) -> Result<SessionId, Status> {
     if id > i64::MAX as u64 {
-        return Err(invalid(format!("session_id {id} is none: ids are 1 to 2^63 - 1")));
+        return Err(invalid(format!("session_id {id} is invalid: ids are 1 to 2^63 - 1")));
     }
     Ok(SessionId(id))
 }
@@ -228,7 +228,7 @@ fn sort(sort: i32) -> Result<Sort, Status> {
         Ok(Wire::CreateRevision) => Sort::CreateRevision,
         Ok(Wire::ModRevision) => Sort::ModRevision,
         Ok(Wire::Value) => Sort::Value,
-        Err(_) => return Err(invalid(format!("sort {sort} is not known: 0 to 4 are, 0 for the order of keys"))),
+        Err(_) => return Err(invalid(format!("sort {sort} is not known: use 0 to 4, where 0 sorts by key"))),
     })
 }
 

@@ -216,7 +216,7 @@ pub fn stopping() -> Status {
 /// This member's queue of `what` is full. Nothing was applied; the client may retry after this
 /// time.
 pub fn overloaded(what: &str, retry_after_ms: u64) -> Status {
-    let message = format!("too many {what} wait here; nothing was done. Ask again a little later");
+    let message = format!("too many {what} are queued on this member; nothing was done. Retry a little later");
     Fault::new(Code::ResourceExhausted, "OVERLOADED", message).with("retry_after_ms", retry_after_ms).status()
 }
 
@@ -262,8 +262,8 @@ pub fn write_error(error: WriteError) -> Status {
     match error {
         WriteError::NoLeader => no_leader(),
         WriteError::Unknown => outcome_unknown(
-            "it is not known whether the write was done, and it may still be: a write with a request_id can be sent again \
-             as it is, before another look at the keys",
+            "it is not known whether the write was done, and it may still take effect: if it has a request_id, \
+             resend it unchanged before you read the keys again",
         ),
         WriteError::Overloaded { retry_after_ms } => overloaded("writes of this kind", retry_after_ms),
         WriteError::StateFull { limit, actual } => {
@@ -297,7 +297,8 @@ pub fn backups_running(limit: usize) -> Status {
 
 /// The member aborted a backup because the client read it too slowly.
 pub fn backup_too_slow(patience: Duration) -> Status {
-    let message = format!("no part of the backup was taken for {} s, so that it was given up", patience.as_secs());
+    let message =
+        format!("the client read no part of the backup for {} s, so the backup was aborted", patience.as_secs());
     Fault::new(Code::Aborted, "BACKUP_TOO_SLOW", message).status()
 }
 

@@ -107,7 +107,9 @@ impl Guard {
             Some(who) if !only_reads => Err(Problem::new(
                 StatusCode::FORBIDDEN,
                 "FOREIGN_ORIGIN",
-                format!("a page of another site ({who}) asks for this; if it may, add its origin to http_origins"),
+                format!(
+                    "a page of another site ({who}) sent this request; to allow that, add its origin to http_origins"
+                ),
             )),
             _ if only_reads && request.uri().path() == PULSE_PATH => {
                 let is_page = |origin: &&HeaderValue| neighbours::is_page(origin, &self.0.members.all(), &self.0.names);
@@ -178,7 +180,7 @@ fn foreign(headers: &HeaderMap, authority: Option<&Authority>) -> Option<String>
         // Old browsers send forms without an origin.
         (None, None) => has_engine(headers) && !referer.as_ref().is_some_and(is_own),
     };
-    is_foreign.then(|| origin.or(referer).unwrap_or_else(|| "it doesn't say which".to_owned()))
+    is_foreign.then(|| origin.or(referer).unwrap_or_else(|| "origin not given".to_owned()))
 }
 
 async fn pass(State(guard): State<Guard>, request: Request, next: Next) -> Response {

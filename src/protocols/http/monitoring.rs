@@ -27,7 +27,7 @@ pub async fn serve(listen: SocketAddr, account: AccountSlot) -> io::Result<JoinH
         .with_state(account);
     Ok(tokio::spawn(async move {
         if let Err(error) = axum::serve(listener, router).await {
-            tracing::error!(%error, "the HTTP side has ended");
+            tracing::error!(%error, "the metrics listener has stopped");
         }
     }))
 }
@@ -75,24 +75,20 @@ fn text(status: &MemberStatus, lags: &BTreeMap<u64, u64>, others: &[MemberStatus
         ("raft_purged_index", "Index of the last entry that was purged.", read(status.purged_index)),
         ("raft_snapshot_index", "Index of the last entry in the newest snapshot.", read(status.snapshot_index)),
         ("revision", "The newest revision.", applied(status.revision)),
-        ("compacted_revision", "History up to here is gone.", applied(status.compacted_revision)),
+        ("compacted_revision", "The revision up to which history is compacted.", applied(status.compacted_revision)),
         ("keys", "Live keys, claims included.", applied(status.keys)),
         ("sessions", "Sessions.", applied(status.sessions)),
-        ("queues", "Locks and elections that somebody claims.", applied(status.queues)),
+        ("queues", "Locks and elections with at least one claim.", applied(status.queues)),
         (
             "history_bytes",
-            "About the memory that the changes after the compacted revision take.",
+            "Estimated memory of the changes after the compacted revision.",
             applied(status.history_bytes),
         ),
         ("state_bytes", "Bytes of keys and values, all versions kept.", applied(status.state_bytes)),
-        (
-            "state_memory_bytes",
-            "About the memory that keys, claims and sessions take.",
-            applied(status.state_memory_bytes),
-        ),
+        ("state_memory_bytes", "Estimated memory of keys, claims and sessions.", applied(status.state_memory_bytes)),
         (
             "state_memory_bytes_max",
-            "The most that they may take, which the member with the least memory bears.",
+            "Memory limit for keys, claims and sessions: the lowest of all members.",
             (status.state_bytes_max > 0).then_some(status.state_bytes_max),
         ),
         ("disk_bytes", "Bytes on disk, of log and snapshots.", read(status.disk_bytes)),

@@ -154,7 +154,7 @@ impl From<WriteError> for Problem {
         match error {
             WriteError::NoLeader => no_leader(),
             WriteError::Unknown => outcome_unknown(
-                "it is not known whether the write was done, and it may still be: look before you repeat it",
+                "it is not known whether the write was done, and it may still take effect: check the state before you retry",
             ),
             WriteError::Overloaded { .. } => overloaded("writes"),
             WriteError::StateFull { limit, actual } => Self::new(
@@ -218,7 +218,7 @@ fn stopping() -> Problem {
 }
 
 fn overloaded(what: &str) -> Problem {
-    let detail = format!("too many {what} wait here; nothing was done. Ask again a little later");
+    let detail = format!("too many {what} are queued on this member; nothing was done. Retry a little later");
     Problem::new(StatusCode::TOO_MANY_REQUESTS, "OVERLOADED", detail)
 }
 

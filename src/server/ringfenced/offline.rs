@@ -30,7 +30,7 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
         Err(error) => return wrong_configuration(&error),
     };
     let (Some(file), Some(directory)) = (matches.get_one::<PathBuf>("file"), settings.data_dir()) else {
-        return failed("no file, or no directory");
+        return failed("the backup file or the data directory is missing");
     };
     let founding = Founding {
         cluster: settings.node.cluster,
@@ -51,7 +51,7 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
             say(&restored_lines(&founding, &restored, directory));
             if directory.metadata().is_ok_and(|found| found.uid() == 0) {
                 say(
-                    "it belongs to root: give it to the user of the server (chown -R), unless that is root, or systemd does it",
+                    "the directory belongs to root: chown -R it to the server's user, unless the server runs as root or systemd does that",
                 );
             }
         }
@@ -166,7 +166,7 @@ pub fn check(matches: &ArgMatches) -> ExitCode {
 fn check_in_child(directory: &Path) -> ExitCode {
     let copies = match tempfile::Builder::new().prefix("ringfenced-check-").tempdir() {
         Ok(copies) => copies,
-        Err(error) => return failed(&format!("no temporary directory for the copy of the log: {error}")),
+        Err(error) => return failed(&format!("can't create a temporary directory for the copy of the log: {error}")),
     };
     let ended = std::env::current_exe().and_then(|program| {
         let arguments = std::env::args_os().skip(1);

@@ -110,7 +110,7 @@ fn end_of_stdin(is_watched: bool) -> mpsc::Receiver<()> {
 async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
     let settings = &loaded.settings;
     let (Ok(terminate), Ok(interrupt)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt())) else {
-        report_error(settings, "signals can't be received");
+        report_error(settings, "can't install the signal handlers");
         return ExitCode::from(CANNOT_START);
     };
     let mut signals = Signals { terminate, interrupt, stdin, first: None };
@@ -125,15 +125,15 @@ async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
     );
     for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
         if let Some(meant) = keys::misspelt_variable(&name) {
-            tracing::warn!("the variable {name} has no effect; it is called {meant}");
+            tracing::warn!("the variable {name} has no effect; did you mean {meant}?");
         }
     }
     let typed = loaded.values.typed("data_dir");
     if let Some(typed) = typed.filter(|typed| std::path::absolute(typed).ok().as_ref() == settings.data_dir()) {
         tracing::warn!(
             data_dir = %data_dir(settings),
-            "data of an earlier version stand in a directory called {typed:?}, as data_dir was typed, and are used there; stop this \
-             member, move them to a directory without quotes, blanks, ~ and $ in its name, and name that"
+            "using the directory that is literally named {typed:?}, because it holds data of an earlier version; stop this \
+             member, move the data to a directory without quotes, spaces, ~ or $ in its name, and set data_dir to it"
         );
     }
     loop {
@@ -175,7 +175,7 @@ async fn run_once(loaded: &Loaded, signals: &mut Signals) -> Option<ExitCode> {
     let code = tokio::select! {
         biased;
         name = signals.next() => {
-            tracing::info!(signal = name, "stops; a second signal ends it at once");
+            tracing::info!(signal = name, "stopping; a second signal ends the process at once");
             Some(ExitCode::SUCCESS)
         }
         Ending { message, full } = server.failed() => {
@@ -192,7 +192,7 @@ async fn wait_for_space(settings: &Settings) {
     let wanted = enough(settings.node.disk_reserve_bytes);
     report_error(
         settings,
-        &format!("waits until {wanted} bytes are free on the disk of its data, and then goes on by itself"),
+        &format!("waiting until {wanted} bytes are free on the data disk; the server then restarts by itself"),
     );
     loop {
         let place = settings.node.data.clone();
@@ -234,12 +234,12 @@ fn warn_if_open(server: &Server, settings: &Settings) {
     let missing = match (&settings.client_tls, certified || server.replica().rules().enforced) {
         (Some(_), true) => return,
         (None, true) => {
-            "everybody on the way can read passwords, keys and values: set client_tls_cert and client_tls_key"
+            "anyone on the network path can read passwords, keys and values: set client_tls_cert and client_tls_key"
         }
-        (Some(_), false) => "whoever reaches it may do everything: `ringfence access on` switches roles on",
+        (Some(_), false) => "anyone who can connect has full access: turn access control on with `ringfence access on`",
         (None, false) => {
-            "whoever reaches it may do everything, and everybody on the way can read it: set client_tls_cert and client_tls_key, and switch roles on \
-             with `ringfence access on`"
+            "anyone who can connect has full access, and the traffic isn't encrypted: set client_tls_cert and \
+             client_tls_key, and turn access control on with `ringfence access on`"
         }
     };
     tracing::warn!(%address, "clients are served beyond this machine, and {missing}");
@@ -254,12 +254,12 @@ async fn stop(server: &Server, signals: &mut Signals) -> bool {
     tokio::select! {
         biased;
         name = signals.next() => {
-            tracing::warn!(signal = name, "ends at once");
+            tracing::warn!(signal = name, "exiting at once");
             return false;
         }
         stopped = timeout(STOP_TIMEOUT, server.stop()) => {
             if stopped.is_err() {
-                tracing::warn!("could not stop in good order in time; what was acknowledged is on disk all the same");
+                tracing::warn!("the graceful shutdown timed out; all acknowledged writes are on disk");
             }
         }
     }

@@ -178,7 +178,7 @@ async fn programs_that_watched_the_source_learn_that_they_must_look_anew() {
                 if answer.canceled {
                     return answer;
                 }
-                assert!(answer.events.is_empty(), "changes since {revision} are told as if there were no others");
+                assert!(answer.events.is_empty(), "changes since {revision} are delivered as if they were complete");
             }
         });
         assert!(answer.await.compact_revision > i64::try_from(seen).unwrap());

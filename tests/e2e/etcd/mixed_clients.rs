@@ -53,7 +53,7 @@ async fn clients_of_both_apis_share_a_lock_and_an_election_while_leaders_are_kil
     // This is the last write.
     let last = Etcd::new(&endpoints).put("last", "").await.unwrap();
     stop.send(last).unwrap();
-    within("the watch to be told of the last write", watch).await.unwrap();
+    within("the watch to deliver the last write", watch).await.unwrap();
 }
 
 /// A client of etcd's API, turn after turn.

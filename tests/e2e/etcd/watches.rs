@@ -139,7 +139,7 @@ async fn events_carry_previous_values_and_progress_follows_all_events() {
         if response.events.is_empty() {
             break response;
         }
-        assert_eq!(response.header.unwrap().revision, first + 1, "all up to there was told");
+        assert_eq!(response.header.unwrap().revision, first + 1, "all events up to this revision were delivered");
         seen.extend(
             reported(&response).into_iter().map(|(kind, key, before)| (response.watch_id, (kind, key), before)),
         );

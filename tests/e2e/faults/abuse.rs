@@ -148,7 +148,7 @@ async fn watches_that_nobody_reads() {
                     let reason = canceled.reason();
                     let clear = [watch_canceled::Reason::Slow, watch_canceled::Reason::Compacted].contains(&reason);
                     assert!(clear && canceled.compacted_revision == WRITES as u64, "{canceled:?}");
-                    assert_eq!(canceled.next_revision, next, "it is told where it stands");
+                    assert_eq!(canceled.next_revision, next, "the cancellation names the next revision");
                     break;
                 }
                 Some(Response::Progress(_) | Response::Created(_)) => {}

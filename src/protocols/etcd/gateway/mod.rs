@@ -76,7 +76,7 @@ async fn version_2() -> Response {
 async fn old_version(request: Request) -> Response {
     let path = request.uri().path();
     let call = path.trim_start_matches('/').split_once('/').map_or("", |(_, call)| call);
-    refusal(&Status::not_found(format!("{path} is of a former version of the API; use /v3/{call}")))
+    refusal(&Status::not_found(format!("{path} belongs to an old version of the API; use /v3/{call}")))
 }
 
 async fn call(gateway: Gateway, method: &MethodDescriptor, request: Request) -> Result<Response, Status> {

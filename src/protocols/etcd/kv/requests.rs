@@ -183,7 +183,7 @@ fn op(request: pb::RequestOp, compare: &[pb::Compare], ops_max: usize) -> Result
 }
 
 fn comparison(compare: pb::Compare) -> Result<Compare, Status> {
-    let unknown = |_| own(Code::InvalidArgument, "a comparison is of a kind that isn't known");
+    let unknown = |_| own(Code::InvalidArgument, "unknown kind of comparison");
     let relation = match CompareResult::try_from(compare.result).map_err(unknown)? {
         CompareResult::Equal => Relation::Equal,
         CompareResult::NotEqual => Relation::NotEqual,

@@ -42,7 +42,7 @@ impl Maintenance {
 
     /// Lists, activates or deactivates alarms, and returns the affected ones.
     fn alarm(&self, asked: &pb::AlarmRequest) -> Result<Vec<pb::AlarmMember>, Status> {
-        let unknown = |_| own(Code::InvalidArgument, "an alarm is of a kind that isn't known");
+        let unknown = |_| own(Code::InvalidArgument, "unknown alarm type or action");
         let action = AlarmAction::try_from(asked.action).map_err(unknown)?;
         let kind = AlarmType::try_from(asked.alarm).map_err(unknown)?;
         let one = (asked.member_id, asked.alarm);

@@ -123,8 +123,8 @@ impl Sending {
             match timeout(SEND_TIMEOUT, self.sender.send(response)).await {
                 Ok(Ok(())) => {}
                 // The client is gone.
-                Ok(Err(_)) => return Err(Status::cancelled("the snapshot isn't read any more")),
-                Err(_) => return Err(own(Code::Aborted, "the snapshot was read too slowly, and is given up")),
+                Ok(Err(_)) => return Err(Status::cancelled("the client stopped reading the snapshot")),
+                Err(_) => return Err(own(Code::Aborted, "the snapshot was read too slowly, so it was aborted")),
             }
         }
         Ok(())

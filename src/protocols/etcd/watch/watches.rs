@@ -105,7 +105,7 @@ impl Watches {
             if self.rules_changed {
                 // Clients then log in again and resume. Those that are still forbidden get that
                 // error.
-                return Some(Err(errors::own(Code::Unavailable, "the rules have changed: watch again")));
+                return Some(Err(errors::own(Code::Unavailable, "the access rules have changed: watch again")));
             }
             if let Some(response) = self.progress() {
                 return Some(Ok(response));

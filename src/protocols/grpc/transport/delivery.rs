@@ -92,7 +92,7 @@ impl HttpBody for Delivery {
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let mut outgoing = self.outgoing.lock();
         if outgoing.held.is_none() {
-            return Poll::Ready(Some(Err(Status::aborted("the answer was read too slowly, and was given up"))));
+            return Poll::Ready(Some(Err(Status::aborted("the response was read too slowly, so it was aborted"))));
         }
         outgoing.taken += 1;
         loop {

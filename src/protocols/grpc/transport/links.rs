@@ -29,12 +29,12 @@ pub async fn serve(service: Service, cluster: Cluster, mut connection: Connectio
     };
     let kind = match agreed {
         Ok(Ok(Some(kind))) => kind,
-        Ok(Ok(None)) => return tracing::debug!("a link of a kind that clients have none of was refused"),
-        Ok(Err(error)) => return tracing::debug!(%error, "a link didn't come about"),
-        Err(_) => return tracing::debug!("a link didn't come about in time"),
+        Ok(Ok(None)) => return tracing::debug!("refused a link of a kind that clients may not open"),
+        Ok(Err(error)) => return tracing::debug!(%error, "the link's handshake failed"),
+        Err(_) => return tracing::debug!("the link's handshake timed out"),
     };
     if let Err(error) = prepare(connection.tcp(), kind) {
-        return tracing::debug!(%error, "a link can't be prepared");
+        return tracing::debug!(%error, "can't set up the link's socket");
     }
     match kind {
         Kind::Watches => Watch::new(service).serve(connection).await,

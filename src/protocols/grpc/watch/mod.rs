@@ -284,7 +284,7 @@ impl Session {
             return Err("watch_id must not be 0".to_owned());
         }
         if self.open.contains(id) {
-            return Err(format!("watch {id} is open already; its own events go on"));
+            return Err(format!("watch {id} is open already; the existing watch continues"));
         }
         if self.open.len() >= WATCHES_MAX {
             return Err(format!(
@@ -399,7 +399,7 @@ fn over(end: End, next_revision: u64) -> v1::WatchCanceled {
                 revision + 1
             ),
         ),
-        End::Forbidden => (Reason::Invalid, 0, "the rules don't allow it any more".to_owned()),
+        End::Forbidden => (Reason::Invalid, 0, "the access rules don't allow it any more".to_owned()),
     };
     v1::WatchCanceled { compacted_revision, ..canceled(reason, &message, next_revision) }
 }

@@ -61,7 +61,7 @@ impl Fixture {
             while let Some(next) = backlog.next_revision() {
                 let Portion { events, more } = backlog.next::<GrpcWording>(&watching, delivery)?;
                 let message = v1::WatchEvents { events, more };
-                assert_eq!(revision(message.events.first()), next, "all below was told, and nothing else");
+                assert_eq!(revision(message.events.first()), next, "each earlier revision is delivered exactly once");
                 assert!(message.encoded_len() < MESSAGE_BYTES_MAX);
                 messages.push(message);
             }

@@ -38,14 +38,16 @@ const PAGE: u64 = 100;
 pub const PAGE_MAX: u64 = 1000;
 
 /// How many entries the answer may have.
-pub const LIMIT: Param =
-    Param::new("limit", "Most entries of the answer, 100 unless given.", Kind::Number(1, PAGE_MAX));
+pub const LIMIT: Param = Param::new("limit", "Maximum number of entries, 100 by default.", Kind::Number(1, PAGE_MAX));
 /// Allows a read from this member's local state.
 pub const STALE: Param =
-    Param::new("stale", "Answer at once from what this member has, also while there is no leader.", Kind::Flag);
+    Param::new("stale", "Answers at once from this member's local state, even without a leader.", Kind::Flag);
 /// The minimum revision of a stale read.
-pub const MIN_REVISION: Param =
-    Param::new("min_revision", "As `stale`, but not older than this revision.", Kind::Number(0, i64::MAX as u64));
+pub const MIN_REVISION: Param = Param::new(
+    "min_revision",
+    "Allows a stale read, but from a state that has at least this revision.",
+    Kind::Number(0, i64::MAX as u64),
+);
 
 /// The response to a request.
 pub type Answer = Result<Response, Problem>;
@@ -93,7 +95,7 @@ impl Ask {
         let most = limits::at(LEVEL_NEWEST).value_bytes_max;
         let body = std::mem::take(self.body.get_mut());
         let too_large = || {
-            let detail = format!("the body has more than {most} bytes, which a value may have; nothing was done");
+            let detail = format!("the body has more than {most} bytes, which is the limit; nothing was done");
             Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "REQUEST_TOO_LARGE", detail)
         };
         if body.size_hint().lower() > most as u64 {

@@ -27,8 +27,8 @@ const LAST_DEFAULT: Duration = Duration::from_secs(6 * 3600);
 const EACH_DEFAULT: u64 = 5;
 
 const QUERY: Param = Param::new("q", "Text to find anywhere, in any case.", Kind::ShortText(256));
-const HOST: Param = Param::new("host", "Only those of clients on this host.", Kind::Text);
-const SESSION: Param = Param::new("session", "Only those of this session.", Kind::Session);
+const HOST: Param = Param::new("host", "Only results for clients on this host.", Kind::Text);
+const SESSION: Param = Param::new("session", "Only results for this session.", Kind::Session);
 const PREFIX: Param = Param::new("prefix", "Only names with this prefix.", Kind::Text);
 const OFFSET: Param = Param::new("offset", "Entries to skip.", Kind::Number(0, u32::MAX as u64));
 const ONLY: Param = Param::new("only", "Only locks of this kind.", Kind::Choice(&["queued", "elections"]));
@@ -39,7 +39,7 @@ const SORT: Param = Param::new(
 );
 const REVERSE: Param = Param::new("reverse", "Reverses the order.", Kind::Flag);
 const NAME: Param = Param::new("name", "The lock's name.", Kind::LockName).needed();
-const AFTER: Param = Param::new("after", "The last key or folder of the page before.", Kind::Text);
+const AFTER: Param = Param::new("after", "The last key or folder of the previous page.", Kind::Text);
 const CLAIMS: Param = Param::new("claims", "Includes the claims of locks.", Kind::Flag);
 const EACH: Param = Param::new("limit", "Results of each kind, 5 unless given.", Kind::Number(1, 50));
 const LAST: Param = Param::new("last", "The time to cover, 6h unless given. Members keep 24h.", Kind::Time);

@@ -41,7 +41,7 @@ pub const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: PULSE_PATH,
-        about: "A sign of life, which the other members' pages may read.",
+        about: "A liveness check that the other members' web pages may call.",
         params: &[],
         headers: &[],
         takes: None,
@@ -51,7 +51,7 @@ pub const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/v1/overview",
-        about: "Present problems with advice; the members, counts, longest waits and rates.",
+        about: "Current problems with advice; the members, counts, longest waits and rates.",
         params: &[],
         headers: &[],
         takes: None,

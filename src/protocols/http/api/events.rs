@@ -46,10 +46,13 @@ const RETRY_MS: u64 = 1000;
 
 pub const WATCH: Param = Param::new("watch", "Server-sent events for each change from now on.", Kind::Flag);
 pub const FROM: Param = Param::new("from", "With `watch`: from this revision on.", Kind::Number(1, i64::MAX as u64));
-pub const SNAPSHOT: Param = Param::new("snapshot", "With `watch`: what is there first.", Kind::Flag);
-pub const PREV: Param = Param::new("prev", "With `watch`: and what was there before.", Kind::Flag);
-pub const LAST_EVENT_ID: Param =
-    Param::new("Last-Event-ID", "With `watch`: go on behind this message. Browsers send it by themselves.", Kind::Text);
+pub const SNAPSHOT: Param = Param::new("snapshot", "With `watch`: sends the current state first.", Kind::Flag);
+pub const PREV: Param = Param::new("prev", "With `watch`: includes each key's previous version.", Kind::Flag);
+pub const LAST_EVENT_ID: Param = Param::new(
+    "Last-Event-ID",
+    "With `watch`: resumes after this message. Browsers send it automatically.",
+    Kind::Text,
+);
 
 /// The data of a message.
 #[derive(Serialize)]
@@ -137,7 +140,9 @@ fn beginning(ask: &Ask) -> Result<(Begin, usize), Problem> {
     }
     let begin = match ask.params.number(&FROM) {
         Some(_) if ask.params.flag(&SNAPSHOT) => {
-            return Err(Problem::invalid("from and snapshot don't go together: a snapshot begins with what is there"));
+            return Err(Problem::invalid(
+                "from and snapshot don't go together: a snapshot starts from the current state",
+            ));
         }
         Some(revision) => Begin::At(revision),
         None if ask.params.flag(&SNAPSHOT) => Begin::Snapshot,

@@ -34,15 +34,15 @@ use crate::Problem;
 const TTL_DEFAULT: Duration = Duration::from_secs(10);
 
 pub const TTL: Param =
-    Param::new("ttl", "How long a client that has vanished keeps what it had, 10s unless given.", Kind::Time);
-pub const WAIT: Param = Param::new("wait", "How long to wait; 0 tries once. For ever unless given.", Kind::Time);
-pub const SHARED: Param = Param::new("shared", "Together with other shared owners.", Kind::Flag);
+    Param::new("ttl", "How long the claim outlives a client that has vanished, 10s by default.", Kind::Time);
+pub const WAIT: Param = Param::new("wait", "How long to wait; 0 tries once. No limit by default.", Kind::Time);
+pub const SHARED: Param = Param::new("shared", "Takes the lock in shared mode.", Kind::Flag);
 pub const PERMITS: Param = Param::new(
     "permits",
-    "Together with so many owners in all, who name the same number.",
+    "Takes one permit of a semaphore with this many permits. All owners must give the same number.",
     Kind::Number(1, PERMITS_MAX as u64),
 );
-pub const OWNER: Param = Param::new("owner", "What others see of the session.", Kind::Text);
+pub const OWNER: Param = Param::new("owner", "A description of the session that other clients can see.", Kind::Text);
 pub const MAX_HOLD: Param = Param::new(
     "max_hold",
     "The longest hold. After it the response breaks off, and the lock is free when its TTL has passed.",

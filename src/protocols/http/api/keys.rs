@@ -36,17 +36,21 @@ const TAG_OF_JSON: &str = "-json";
 
 const REVISION: Param = Param::new("revision", "As of this revision.", Kind::Number(1, i64::MAX as u64));
 const HISTORY: Param = Param::new("history", "All versions that are kept, newest first, as JSON.", Kind::Flag);
-const AFTER: Param = Param::new("after", "Only keys above this one.", Kind::Text);
-const BEGINS: Param = Param::new("prefix", "Only keys that begin so, where that is no path.", Kind::Text);
+const AFTER: Param = Param::new("after", "Only keys that sort after this one.", Kind::Text);
+const BEGINS: Param = Param::new("prefix", "Only keys with this prefix, which needn't end at a slash.", Kind::Text);
 const KEYS_ONLY: Param = Param::new("keys_only", "Without values.", Kind::Flag);
-const SESSION: Param = Param::new("session", "Bind the key to this session, with which it goes.", Kind::Session);
+const SESSION: Param =
+    Param::new("session", "Binds the key to this session. The key is deleted when the session ends.", Kind::Session);
 const HOLDS: Param = Param::new("holds", "LOCK=TOKEN: only while this token owns the lock.", Kind::Holds);
-const ALL: Param = Param::new("all", "Says that all keys below the path are meant.", Kind::Flag).needed();
-const MATCHES: Param =
-    Param::new("If-Match", "Only if the key's last change is this one; `*`: only if it exists. Else 412.", Kind::Tag);
+const ALL: Param = Param::new("all", "Confirms that all keys below the path are to be deleted.", Kind::Flag).needed();
+const MATCHES: Param = Param::new(
+    "If-Match",
+    "Only if the key has this ETag, or with `*` if it exists. Otherwise the answer is 412.",
+    Kind::Tag,
+);
 const MATCHES_NOT: Param = Param::new(
     "If-None-Match",
-    "Only if the key's last change is another one; `*`: only if it doesn't exist. Else 412.",
+    "Only if the key doesn't have this ETag, or with `*` if it doesn't exist. Otherwise the answer is 412.",
     Kind::Tag,
 );
 
@@ -54,7 +58,7 @@ pub const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/v1/kv/{key}",
-        about: "A key's value; all of the key, as JSON, where `Accept` allows nothing that fits the value.",
+        about: "A key's value. If `Accept` allows no type that fits the value, the key with its metadata as JSON.",
         params: &[&REVISION, &HISTORY, &LIMIT, &STALE, &MIN_REVISION, &WATCH, &FROM, &SNAPSHOT, &PREV],
         headers: &[&LAST_EVENT_ID],
         takes: None,
@@ -74,7 +78,7 @@ pub const ROUTES: &[Route] = &[
     Route {
         method: Method::DELETE,
         path: "/v1/kv/{key}",
-        about: "Deletes a key. That there is none is no error.",
+        about: "Deletes a key. A missing key is not an error.",
         params: &[&HOLDS],
         headers: &[&MATCHES, &MATCHES_NOT],
         takes: None,
@@ -312,7 +316,7 @@ fn conditions(ask: &Ask) -> Result<Vec<Compare>, Problem> {
             // A weak ETag may stand for several values, so it can't guard a write.
             Some(Tag::Weak(_)) if header == IF_MATCH => {
                 return Err(precondition_failed(
-                    "If-Match has a weak ETag, which never matches: a proxy that compresses answers makes it of a strong one; nothing was done",
+                    "If-Match has a weak ETag, which never matches: a proxy that compresses responses may have weakened it; nothing was done",
                 ));
             }
             Some(Tag::Strong(revision) | Tag::Weak(revision)) => (same, Target::ModRevision(revision)),

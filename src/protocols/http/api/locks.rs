@@ -27,11 +27,11 @@ use crate::{
     shapes::{Claim, Lock, Name},
 };
 
-const PREFIX: Param = Param::new("prefix", "Only names that begin so.", Kind::Text);
-const AFTER: Param = Param::new("after", "Only names above this one.", Kind::Text);
+const PREFIX: Param = Param::new("prefix", "Only names with this prefix.", Kind::Text);
+const AFTER: Param = Param::new("after", "Only names that sort after this one.", Kind::Text);
 const TOKEN: Param = Param::new("token", "The claim's token.", Kind::Number(1, i64::MAX as u64));
 const TOKEN_NEEDED: Param = TOKEN.needed();
-const SESSION: Param = Param::new("session", "The session that claims.", Kind::Session).needed();
+const SESSION: Param = Param::new("session", "The session that the claim belongs to.", Kind::Session).needed();
 pub const REASON: Param =
     Param::new("reason", "The reason, for the member's log. A lock's history keeps its first 1024 bytes.", Kind::Text);
 
@@ -69,7 +69,7 @@ pub const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "/v1/locks/{name}/acquire",
-        about: "Takes a lock for a session; waits for it.",
+        about: "Takes a lock for a session, waiting if necessary.",
         params: &[&SESSION, &WAIT, &SHARED, &PERMITS],
         headers: &[],
         takes: Some("A value that others see."),
@@ -79,7 +79,7 @@ pub const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "/v1/locks/{name}/release",
-        about: "Gives a session's lock back.",
+        about: "Releases a session's lock.",
         params: &[&SESSION, &TOKEN],
         headers: &[],
         takes: None,

@@ -26,7 +26,7 @@ pub const ROUTES: &[Route] = &[Route {
 
 const KNOWN: Param = Param::new(
     "If-None-Match",
-    "The `ETag` of what the client has: if it is still the same, the answer is 304.",
+    "The `ETag` of the client's cached copy. If it still matches, the answer is 304.",
     Kind::Text,
 );
 

@@ -64,7 +64,7 @@ pub fn name(raw: &str) -> Result<Bytes, Problem> {
 pub fn decode(text: &str, plus: Plus) -> Result<Vec<u8>, Problem> {
     let is_code = |code: &str| code.len() >= 2 && code.bytes().take(2).all(|digit| digit.is_ascii_hexdigit());
     if text.split('%').skip(1).any(|rest| !is_code(rest)) {
-        return Err(Problem::invalid("after a % two hex digits must follow; write %25 for the sign itself"));
+        return Err(Problem::invalid("a % must be followed by two hex digits; write %25 for a literal %"));
     }
     let text = if plus == Plus::IsSpace { text.replace('+', " ") } else { text.to_owned() };
     Ok(percent_decode_str(&text).collect())

@@ -64,13 +64,13 @@ pub fn find<'a>(
 fn refusal<'a>(methods: impl Iterator<Item = &'a Method>, path: &str) -> Problem {
     let methods: Vec<&str> = methods.map(Method::as_str).collect();
     if methods.is_empty() {
-        let detail = format!("nothing is served at {path}; /v1/openapi.json describes what there is");
+        let detail = format!("nothing is served at {path}; /v1/openapi.json describes the API");
         return Problem::new(StatusCode::NOT_FOUND, "NO_SUCH_PATH", detail);
     }
     let methods = methods.join(", ");
     let mut detail = format!("{path} takes {methods}");
     if path.ends_with('/') {
-        detail.push_str("; it means all keys below, and one that ends with a slash is written with %2F");
+        detail.push_str("; a trailing slash means all keys below the path, so write a key's own trailing slash as %2F");
     }
     let problem = Problem::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", detail);
     Problem { allow: Some(methods), ..problem }

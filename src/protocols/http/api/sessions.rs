@@ -20,7 +20,7 @@ use crate::{
     shapes::{Alive, KeyName, Session},
 };
 
-const AFTER: Param = Param::new("after", "Only sessions above this one.", Kind::Session);
+const AFTER: Param = Param::new("after", "Only sessions with a greater id.", Kind::Session);
 
 pub const ROUTES: &[Route] = &[
     Route {
@@ -56,7 +56,7 @@ pub const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "/v1/sessions/{session}/renew",
-        about: "Gives a session its whole TTL again.",
+        about: "Renews a session for its whole TTL.",
         params: &[],
         headers: &[],
         takes: None,

@@ -63,7 +63,7 @@ impl KeyRow {
 /// A request for one page of a folder.
 pub struct Level {
     pub prefix: Bytes,
-    /// The last key or folder of the page before.
+    /// The last key or folder of the previous page.
     pub after: Option<Bytes>,
     pub with_claims: bool,
     pub limit: usize,

@@ -108,9 +108,10 @@ pub fn long_wait(since_ms: u64, now_ms: u64) -> Option<Trouble> {
         since_wall_ms: None,
         severity: Severity::Notice,
         what: format!("A lock has been waited for during {minutes} minutes"),
-        advice: "See who has it under Locks. If its owner hangs, end that; release the lock by force only if the \
+        advice:
+            "See who has it under Locks. If its owner hangs, stop the owner; release the lock by force only if the \
                  owner's writes are fenced by the token."
-            .to_owned(),
+                .to_owned(),
     })
 }
 
@@ -142,7 +143,7 @@ pub fn troubles(leader: Option<u64>, statuses: &[MemberStatus]) -> Vec<Trouble> 
             Kind::Upgrade,
             Severity::Notice,
             "An upgrade is half done: members are of different versions".to_owned(),
-            "Upgrade the others, too: what is new works once all members have it.",
+            "Upgrade the remaining members. New features work once all members have them.",
         );
     }
     troubles
@@ -155,7 +156,7 @@ fn member_troubles(id: u64, status: &MemberStatus, add: &mut impl FnMut(Kind, Se
         return add(Kind::MemberDown, Severity::Warning, format!("Node {id} doesn't answer: {}", status.error), advice);
     }
     if !status.waits_for.is_empty() {
-        let advice = "It takes part by itself as soon as the members that it needs are there.";
+        let advice = "It rejoins by itself as soon as the members that it needs are reachable.";
         return add(
             Kind::Recovering,
             Severity::Warning,
@@ -164,11 +165,11 @@ fn member_troubles(id: u64, status: &MemberStatus, add: &mut impl FnMut(Kind, Se
         );
     }
     if status.disk_full {
-        let advice = "It takes no writes and doesn't lead until there is room. Free some, or give it a larger disk.";
+        let advice = "It takes no writes and doesn't lead until there is space. Free some, or give it a larger disk.";
         add(Kind::Disk, Severity::Critical, format!("The disk of node {id} is full"), advice);
     } else if status.disk_free_bytes < DISK_FREE_BYTES {
         let free = status.disk_free_bytes >> 20;
-        let advice = "Free some room before the member stops taking writes.";
+        let advice = "Free some space before the member stops taking writes.";
         add(
             Kind::Disk,
             Severity::Warning,
@@ -182,7 +183,7 @@ fn member_troubles(id: u64, status: &MemberStatus, add: &mut impl FnMut(Kind, Se
         certificate_trouble(id, port, ends_wall_ms, add);
     }
     if status.disk_stalled {
-        let advice = "It doesn't lead until that is over. Look for what else uses the disk, and at its health.";
+        let advice = "It doesn't lead until that is over. Check the disk's health, and what else uses it.";
         add(Kind::Disk, Severity::Warning, format!("The disk of node {id} stalls"), advice);
     }
     let behind = status.committed_index.saturating_sub(status.applied_index);
@@ -193,7 +194,8 @@ fn member_troubles(id: u64, status: &MemberStatus, add: &mut impl FnMut(Kind, Se
     let most = status.state_bytes_max;
     if most > 0 && status.state_memory_bytes > most / 10 * 9 {
         let share = status.state_memory_bytes.saturating_mul(100) / most;
-        let advice = "Beyond it, keys are refused. Delete what isn't needed, or raise state_bytes_max on all members.";
+        let advice =
+            "At the limit, new keys are refused. Delete what isn't needed, or raise state_bytes_max on all members.";
         add(Kind::Memory, Severity::Warning, format!("Node {id} has {share} % of the keys that it may have"), advice);
     }
 }
@@ -201,8 +203,7 @@ fn member_troubles(id: u64, status: &MemberStatus, add: &mut impl FnMut(Kind, Se
 /// Reports a certificate that has expired or soon will. `ends_wall_ms` is 0 for a port without TLS.
 fn certificate_trouble(id: u64, port: &str, ends_wall_ms: u64, add: &mut impl FnMut(Kind, Severity, String, &str)) {
     let left_ms = ends_wall_ms.saturating_sub(wall_ms());
-    let advice =
-        "Replace the files of the certificate and its key. The member takes them over by itself within seconds.";
+    let advice = "Replace the files of the certificate and its key. The member reloads them within seconds.";
     if ends_wall_ms > 0 && left_ms == 0 {
         let what = format!("The certificate of node {id}'s {port} port has expired: new connections are refused");
         add(Kind::Certificate, Severity::Critical, what, advice);

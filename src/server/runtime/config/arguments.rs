@@ -31,7 +31,7 @@ pub fn with_keys(command: Command) -> Command {
             .aliases(key.old().map(|old| old.flag()))
             .value_name(key.form)
             .help(key.help)
-            .help_heading("Keys of the configuration");
+            .help_heading("Configuration keys");
         // `--join` without a value means true.
         let arg = if key.form == "BOOL" {
             arg.num_args(0..=1).require_equals(true).default_missing_value("true")

@@ -16,11 +16,11 @@ pub fn endpoint(text: &str) -> Result<String, String> {
     let (scheme, host) = text.split_once("://").unwrap_or(("http", text));
     let (scheme, host) = (scheme.to_ascii_lowercase(), host.trim_end_matches('/'));
     if !["http", "https"].contains(&scheme.as_str()) {
-        return Err(format!("is {text:?}; it must be such as http://127.0.0.1:{PORT}"));
+        return Err(format!("is {text:?}; it must be a URL such as http://127.0.0.1:{PORT}"));
     }
     if host.contains('/') {
         return Err(format!(
-            "is {text:?}, and has a path; traces are sent over gRPC, which has none: http://127.0.0.1:{PORT}"
+            "is {text:?}, and has a path; traces are sent over gRPC, so leave the path out: http://127.0.0.1:{PORT}"
         ));
     }
     let has_port = host.rsplit_once(':').is_some_and(|(_, port)| !port.contains(']'));
@@ -64,7 +64,7 @@ pub fn choose(configured: Option<&str>, variable: impl Fn(&str) -> Option<String
         match value.to_ascii_lowercase().as_str() {
             "true" => return Ok(Choice::default()),
             "false" => {}
-            _ => ignored.push(format!("{name} is {value:?}, and neither true nor false")),
+            _ => ignored.push(format!("{name} is {value:?}, which is neither true nor false")),
         }
     }
     if let Some((name, value)) = given(&variable, &[EXPORTER]) {
@@ -75,9 +75,9 @@ pub fn choose(configured: Option<&str>, variable: impl Fn(&str) -> Option<String
         } else if exporters.iter().all(|name| name == "none") {
             return Ok(Choice::default());
         } else if !exporters.iter().any(|name| ["console", "logging", "jaeger", "zipkin"].contains(&name.as_str())) {
-            ignored.push(format!("{name} is {value:?}, which is no exporter; this server has otlp"));
+            ignored.push(format!("{name} is {value:?}, which is not a known exporter; this server supports only otlp"));
         } else if configured.is_none() {
-            return Err(format!("{name} is {value:?}, and this server has otlp alone"));
+            return Err(format!("{name} is {value:?}, but this server supports only otlp"));
         }
     }
     if let Some(endpoint) = configured {
@@ -92,11 +92,11 @@ pub fn choose(configured: Option<&str>, variable: impl Fn(&str) -> Option<String
             "grpc" => {}
             "http/protobuf" | "http/json" => {
                 return Err(format!(
-                    "{name} is {value:?}, and this server sends them over gRPC alone: set it to grpc, and name the collector's port for \
-                     that, which is usually {PORT}"
+                    "{name} is {value:?}, but this server sends traces only over gRPC: set it to grpc, and use the collector's \
+             gRPC port, which is usually {PORT}"
                 ));
             }
-            _ => ignored.push(format!("{name} is {value:?}, which is no protocol; traces are sent over gRPC")),
+            _ => ignored.push(format!("{name} is {value:?}, which is not a known protocol; traces are sent over gRPC")),
         }
     }
     let endpoint = match place {
@@ -118,7 +118,7 @@ pub fn resource(
     if let Some((name, value)) = given(&variable, &[ATTRIBUTES]) {
         match attributes(&value) {
             Some(attributes) => resource.extend(attributes),
-            None => ignored = Some(format!("{name} is {value:?}, and no list such as key=value,other=value")),
+            None => ignored = Some(format!("{name} is {value:?}, which is not a list such as key=value,other=value")),
         }
     }
     resource.extend(given(&variable, &[SERVICE_NAME]).map(|(_, name)| ("service.name".to_owned(), name)));
@@ -164,7 +164,7 @@ mod tests {
         }
         for (text, why) in [
             ("http://c:4318/v1/traces", "has a path"),
-            ("grpc://c:4317", "it must be such as"),
+            ("grpc://c:4317", "it must be a URL such as"),
             ("http://", "for a host"),
             ("http://c:0", "for a port"),
         ] {
@@ -223,9 +223,9 @@ mod tests {
         let protocol = |value| ("OTEL_EXPORTER_OTLP_PROTOCOL", value);
         assert!(chosen(None, &[AT, protocol("gRPC")]).is_ok());
         for (variable, word) in [
-            (protocol("http/protobuf"), "over gRPC alone"),
-            (protocol("http/json"), "over gRPC alone"),
-            (("OTEL_TRACES_EXPORTER", "zipkin"), "has otlp alone"),
+            (protocol("http/protobuf"), "only over gRPC"),
+            (protocol("http/json"), "only over gRPC"),
+            (("OTEL_TRACES_EXPORTER", "zipkin"), "supports only otlp"),
         ] {
             let why = chosen(None, &[AT, variable]).unwrap_err();
             assert!(why.starts_with(variable.0) && why.contains(word), "{why}");

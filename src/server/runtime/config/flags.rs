@@ -20,21 +20,21 @@ use super::{
 pub const DEV_CLIENT_LISTEN: &str = "127.0.0.1:7601";
 
 const AFTER_HELP: &str = "\
-Every key of the file is also a flag and a variable, RINGFENCE_ and the key in capitals. A flag goes before a variable, a variable before the file.
+Every key of the file is also a flag and an environment variable (RINGFENCE_ plus the key in capitals). Flags override variables, and variables override the file.
 
 Examples:
   ringfenced --dev                                  one member, temporary data, on 127.0.0.1:7601
-  ringfenced --dev --client-listen 127.0.0.1:7700   the same on another port; 0 takes a free one
+  ringfenced --dev --client-listen 127.0.0.1:7700   the same on another port; 0 picks a free port
   ringfenced --config node1.toml                    a member of a cluster
-  ringfenced --config node1.toml --check-config     show what it would run with
-  ringfenced restore FILE --config node1.toml       the first member of a new cluster, out of a backup
-  ringfenced check DATA_DIR                         is all of a member's data sound?
+  ringfenced --config node1.toml --check-config     print the effective configuration
+  ringfenced restore FILE --config node1.toml       create the first member of a new cluster from a backup
+  ringfenced check DATA_DIR                         check a member's data for damage
 
 Exit codes:
-  0  stopped in good order
+  0  stopped cleanly
   2  the command line or the configuration is wrong
-  3  it can't start: data directory, port, damaged or foreign data
-  4  it can't go on: the disk failed while it ran";
+  3  the server can't start: unusable data directory or port, damaged data, or another member's data
+  4  the server can't go on: the disk failed while it ran";
 
 /// The command line.
 pub fn command() -> Command {
@@ -53,7 +53,7 @@ pub fn command() -> Command {
                 .long("dev")
                 .action(ArgAction::SetTrue)
                 .conflicts_with("config")
-                .help("Run one member on 127.0.0.1:7601 with temporary data, for trying things"),
+                .help("Run one member on 127.0.0.1:7601 with temporary data, for experiments"),
         )
         .arg(
             Arg::new("stop-with-stdin")
@@ -66,7 +66,7 @@ pub fn command() -> Command {
             Arg::new("check-config")
                 .long("check-config")
                 .action(ArgAction::SetTrue)
-                .help("Check the configuration, show the effective one, and end"),
+                .help("Check the configuration, print the effective settings, and exit"),
         );
     with_keys(command)
 }
@@ -97,7 +97,7 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
     let mut values = given(values, matches, variable)?;
     let given = KEYS.iter().any(|key| values.get(key.name).is_some());
     if !given {
-        let nothing = "no configuration: name a file with --config FILE, or try things with --dev; --help tells more";
+        let nothing = "no configuration: name a file with --config FILE, or experiment with --dev; see --help";
         return Err(ConfigError::new(values.emptiness().unwrap_or_else(|| nothing.to_owned())));
     }
     let chosen = free_ports::choose(&mut values)?;
@@ -105,7 +105,8 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
     if dev {
         if values.get("data_dir").is_none() {
             let directory = DevData::within(&std::env::temp_dir());
-            let directory = directory.map_err(|error| ConfigError::new(format!("no temporary directory: {error}")))?;
+            let directory =
+                directory.map_err(|error| ConfigError::new(format!("can't create a temporary directory: {error}")))?;
             values.set("data_dir", Value::Word(directory.path().display().to_string()), Origin::Dev);
             temporary = Some(directory);
         }
@@ -122,7 +123,7 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
 /// Adds the defaults of `--dev`, which every other source overrides.
 fn add_dev(values: &mut Values) -> Result<(), ConfigError> {
     let peer = free_ports::reserve(([127, 0, 0, 1], 0).into());
-    let peer = peer.map_err(|error| ConfigError::new(format!("no free port for members: {error}")))?;
+    let peer = peer.map_err(|error| ConfigError::new(format!("no free port for peer_listen: {error}")))?;
     for (key, word) in [
         ("cluster", "dev".to_owned()),
         ("node_id", "1".to_owned()),

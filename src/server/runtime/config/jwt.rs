@@ -21,8 +21,8 @@ pub fn read(reader: &mut Reader<'_>) -> Option<JwtSettings> {
         }
     }
     let keys = reader.text("jwt_keys", "the name of a file").map(PathBuf::from);
-    let issuer = reader.text("jwt_issuer", "a text").map(str::to_owned);
-    let audience = reader.text("jwt_audience", "a text").map(str::to_owned);
+    let issuer = reader.text("jwt_issuer", "a string").map(str::to_owned);
+    let audience = reader.text("jwt_audience", "a string").map(str::to_owned);
     let algorithms = reader.text("jwt_algorithms", "names of algorithms, separated by commas").unwrap_or_default();
     let algorithms = algorithms.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect();
     Some(JwtSettings { keys: keys?, issuer: issuer?, audience: audience?, algorithms })

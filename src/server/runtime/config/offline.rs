@@ -26,7 +26,7 @@ const REVISION_JUMP_MAX: u64 = 1 << 61;
 pub const COPIES: &str = "copies";
 
 const AFTER_RESTORE: &str = "\
-Creates the data directory of one member of a new cluster, which needs another name than the old one. Give it the settings that the
+Creates the data directory of one member of a new cluster, whose name must differ from the old cluster's. Pass the settings that the
 server will run with. Restore only one member, before any member of the new cluster starts. If members lists others, start them
 afterwards with the same list and empty directories: they receive the data and become voters by themselves.
 The directory must be missing or empty; lost+found and the like don't count. If root restores, the directory's owner gets the files.
@@ -37,7 +37,7 @@ The revision jumps ahead, so that all new fencing tokens are greater than those 
 1000000000, and at least to the microseconds since 1970. Check the clock first. Earlier history counts as compacted, sessions get their
 whole TTL, holders keep their locks, and waiters ask again.
 
-A snapshot that `etcdctl snapshot save` wrote is restored as well, whether a Ringfence or an etcd gave it. Users of an etcd need new passwords then.
+FILE may also be a snapshot from `etcdctl snapshot save`, taken from Ringfence or from etcd. Users restored from etcd need new passwords.
 
 Examples:
   ringfenced restore ringfence.backup --config node1.toml
@@ -52,17 +52,17 @@ Exit codes:
   3  not restored: the backup is damaged or of a newer format, or the directory isn't empty or can't be written";
 
 const AFTER_CHECK: &str = "\
-Reads whose the data are, every record of the log, the vote and the marks, and every snapshot. No server may run on the directory. Nothing in
-it is changed: the log is copied into a temporary directory first (TMPDIR names the place), and the copy is opened.
+Reads the member and cluster ids, every record of the log, the vote and the marks, and every snapshot. No server may run on the directory. Nothing in
+it is changed: the log is copied into a temporary directory first (under TMPDIR), and the copy is opened.
 
 Examples:
   ringfenced check /var/lib/ringfence
   ringfenced check /var/lib/ringfence --json
 
 Exit codes:
-  0  all of it is sound, or nothing is stored yet
+  0  no damage was found, or nothing is stored yet
   2  the command line is wrong
-  3  something is damaged, or the directory can't be checked: in use, or no data directory";
+  3  something is damaged, or the directory can't be checked: it is in use, or isn't a data directory";
 
 /// `ringfenced restore`.
 pub fn restore() -> Command {
@@ -91,7 +91,7 @@ pub fn restore() -> Command {
 /// `ringfenced check`.
 pub fn check() -> Command {
     Command::new("check")
-        .about("Check all of a member's data directory, and change nothing")
+        .about("Check a member's data directory for damage, without changing it")
         .after_help(AFTER_CHECK)
         .arg(
             Arg::new("directory")
@@ -140,8 +140,8 @@ pub fn load_restore(matches: &ArgMatches, variable: impl Fn(&str) -> Option<Stri
     let settings = Settings::from_values(&values)?;
     if !settings.node.found_without.is_empty() {
         return Err(ConfigError::new(
-            "found_without is set; remove it on all members: a restored cluster waits for nobody, and the others could found \
-             a second one with it",
+            "found_without is set; remove it on all members: a restored cluster doesn't wait for founders, and the setting could let \
+             the other members found a second cluster",
         ));
     }
     Ok(settings)

@@ -135,10 +135,10 @@ impl Settings {
     /// Reads all values, so that all problems are found; `None` if a required one isn't there.
     fn read(reader: &mut Reader<'_>) -> Option<Self> {
         let cluster = required(reader, "cluster", "a name, the same on all members", Reader::cluster);
-        let node_id = required(reader, "node_id", "a whole number, another one for each member", |reader| {
+        let node_id = required(reader, "node_id", "a whole number that is unique to this member", |reader| {
             reader.number("node_id", 1..=NODE_ID_MAX, "")
         });
-        let data_dir = required(reader, "data_dir", "a directory of this member's own", Reader::data_dir);
+        let data_dir = required(reader, "data_dir", "a directory that only this member uses", Reader::data_dir);
         let listen = "an IP address and a port";
         let client_listen = required(reader, "client_listen", listen, |reader| reader.listen("client_listen"));
         let peer_listen = required(reader, "peer_listen", listen, |reader| reader.listen("peer_listen"));

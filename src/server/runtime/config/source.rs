@@ -195,7 +195,7 @@ fn unknown(name: &str) -> String {
         Some(near) => format!("is not a known key; did you mean {near}?"),
         None => {
             let known: Vec<_> = KEYS.iter().map(|key| key.name).collect();
-            format!("is not a known key; known are {}", known.join(", "))
+            format!("is not a known key; the keys are {}", known.join(", "))
         }
     }
 }
@@ -237,7 +237,7 @@ fn list_of(kind: &str) -> &'static str {
     match kind {
         "string" => "list of strings",
         "integer" => "list of numbers",
-        _ => "list of something else than tables",
+        _ => "list of values that aren't tables",
     }
 }
 

@@ -73,11 +73,11 @@ fn unknown_keys_are_rejected_with_the_nearest_known() {
         "node.toml, line 1: client-listen is not a known key; did you mean client_listen?"
     );
     assert!(
-        with("colour = 1").starts_with("node.toml, line 1: colour is not a known key; known are cluster, node_id, ")
+        with("colour = 1").starts_with("node.toml, line 1: colour is not a known key; the keys are cluster, node_id, ")
     );
     assert_eq!(
         after("id = 1\n", "id = 1\nname = \"a\"\n"),
-        "node.toml, line 7: members has the unknown key name; known are id, client_address and peer_address"
+        "node.toml, line 7: members has the unknown key name; the keys are id, client_address and peer_address"
     );
 }
 
@@ -99,7 +99,7 @@ fn missing_keys_are_reported_all_at_once() {
     assert_eq!(keys, ["cluster", "node_id", "data_dir", "client_listen", "peer_listen"]);
     assert_eq!(
         error.problems()[1],
-        "node_id is missing; it must be a whole number, another one for each member (in the file, by --node-id, or in RINGFENCE_NODE_ID)"
+        "node_id is missing; it must be a whole number that is unique to this member (in the file, by --node-id, or in RINGFENCE_NODE_ID)"
     );
 }
 
@@ -281,7 +281,7 @@ fn data_that_an_earlier_version_put_under_an_odd_name_are_not_left_behind() {
     assert!(load(&["--dev"], &environment[1..]).is_ok());
     std::fs::create_dir_all(meant.join("log")).unwrap();
     let both = data_dir().unwrap_err().to_string();
-    assert!(both.contains("both hold data; move away"), "{both}");
+    assert!(both.contains("both hold data; move the unwanted"), "{both}");
     std::fs::remove_dir_all(&old).unwrap();
     std::os::unix::fs::symlink(&meant, &old).unwrap();
     assert_eq!(data_dir().unwrap(), meant, "one directory by two names");

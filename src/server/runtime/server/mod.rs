@@ -52,7 +52,7 @@ const NODE_STOP_TIMEOUT: Duration = Duration::from_millis(2500);
 pub enum StartError {
     /// A port can't be opened.
     #[error(
-        "the {name} port {address} can't be opened: {error}; another process may have it: stop that, or name another {key}"
+        "the {name} port {address} can't be opened: {error}; another process may have it: stop that process, or change {key}"
     )]
     Listen {
         /// The port's name.
@@ -66,15 +66,15 @@ pub enum StartError {
     },
     /// The files of the client port's TLS can't be used.
     #[cfg(not(madsim))]
-    #[error("the client port can't have TLS: {0}")]
+    #[error("can't set up TLS on the client port: {0}")]
     Tls(#[from] ringfence_tls::TlsError),
     /// The keys of tokens can't be used.
     #[cfg(not(madsim))]
-    #[error("tokens can't be taken: {0}")]
+    #[error("can't set up JWT authentication: {0}")]
     Jwt(#[from] ringfence_service::identity::JwtError),
     /// The audit trail can't be written.
     #[cfg(not(madsim))]
-    #[error("the audit trail {0}; name another audit_log")]
+    #[error("the audit trail {0}; set audit_log to another file")]
     Audit(#[from] ringfence_service::audit::AuditError),
     /// Raft doesn't start: disk, identity, peer port.
     #[error(transparent)]
@@ -333,10 +333,10 @@ impl Server {
         }
         self.stopping.stop();
         if !serving.stop(DRAIN_TIMEOUT).await {
-            tracing::warn!("calls were still open at the end of the time for them, and are cut off");
+            tracing::warn!("aborting the calls that are still open after the shutdown grace period");
         }
         if timeout(NODE_STOP_TIMEOUT, self.node.stop()).await.is_err() {
-            tracing::warn!("raft did not stop in time; what was acknowledged is on disk all the same");
+            tracing::warn!("raft did not stop in time; all acknowledged writes are on disk");
         }
         self.proposer.consensus().clear();
         self.callers.close().await;

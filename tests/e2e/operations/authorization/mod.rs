@@ -159,7 +159,7 @@ async fn check(admin: &Client, callers: &[Caller]) {
         }
     }
     assert!(said > ROLES * REQUESTS, "{said} requests by {} ways", callers.len());
-    assert!((1..ROLES * REQUESTS).contains(&allowed), "{allowed} allowed says little");
+    assert!((1..ROLES * REQUESTS).contains(&allowed), "{allowed} requests were allowed; the test needs both verdicts");
 }
 
 /// Makes the roles, and an admin of this name.

@@ -32,7 +32,7 @@ fn write_status(text: &mut Text, members: &Members) {
         ("etcd_cluster_version", "cluster_version", CLUSTER_VERSION.trim_end_matches(".0")),
         ("etcd_server_id", "server_id", &format!("{id:x}")),
     ] {
-        text.family(name, "gauge", "1, with what its label says.");
+        text.family(name, "gauge", "Always 1; the label has the value.");
         text.sample(name, &[(label, value)], 1);
     }
     for (name, kind, help, value) in [
@@ -56,7 +56,7 @@ fn write_status(text: &mut Text, members: &Members) {
         (
             "etcd_server_proposals_failed_total",
             "counter",
-            "Writes of this member's clients that got no reply of the state.",
+            "Writes of this member's clients that failed without a reply from the state machine.",
             writes_failed(),
         ),
         ("etcd_server_quota_backend_bytes", "gauge", "Memory that the state may take.", status.state_bytes_max),
@@ -64,12 +64,17 @@ fn write_status(text: &mut Text, members: &Members) {
         (
             "etcd_mvcc_db_total_size_in_use_in_bytes",
             "gauge",
-            "The same: nothing needs to be defragmented.",
+            "Memory that the state takes. It never needs defragmentation.",
             status.state_memory_bytes,
         ),
         ("etcd_debugging_mvcc_keys_total", "gauge", "Keys.", status.keys),
         ("etcd_debugging_mvcc_current_revision", "gauge", "The newest revision.", status.revision),
-        ("etcd_debugging_mvcc_compact_revision", "gauge", "History up to here is gone.", status.compacted_revision),
+        (
+            "etcd_debugging_mvcc_compact_revision",
+            "gauge",
+            "The revision up to which history is compacted.",
+            status.compacted_revision,
+        ),
     ] {
         text.single(name, kind, help, value);
     }

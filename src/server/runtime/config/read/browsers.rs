@@ -7,7 +7,7 @@ use super::Reader;
 impl Reader<'_> {
     /// Host names, separated by commas or blanks.
     pub fn names(&mut self, key: &str) -> Option<Vec<String>> {
-        self.list(key, "host names without ports, parted by commas, such as ringfence.example.org", |name| {
+        self.list(key, "host names without ports, separated by commas, such as ringfence.example.org", |name| {
             address::check(&format!("{name}:1")).is_ok()
         })
     }
@@ -16,7 +16,7 @@ impl Reader<'_> {
     pub fn origins(&mut self, key: &str) -> Option<Vec<String>> {
         self.list(
             key,
-            "origins, parted by commas, such as https://ops.example.org or http://localhost:3000",
+            "origins, separated by commas, such as https://ops.example.org or http://localhost:3000",
             |origin| {
                 let host = ["http://", "https://"].iter().find_map(|scheme| origin.strip_prefix(scheme));
                 host.is_some_and(|host| {

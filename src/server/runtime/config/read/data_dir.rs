@@ -24,8 +24,8 @@ impl Reader<'_> {
             Some(old) if holds_data(&meant) => {
                 let (old, meant) = (old.display(), meant.display());
                 let what = format!(
-                    "may mean {meant:?} or, as earlier versions read it, {old:?}, and both hold data; move away those that are \
-                     not wanted, and write the name without quotes, blanks, ~ and $"
+                    "may mean {meant:?} or, as earlier versions read it, {old:?}, and both hold data; move the unwanted directory \
+             away, and write the name without quotes, spaces, ~ or $"
                 );
                 self.bad("data_dir", what);
                 None

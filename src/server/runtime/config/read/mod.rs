@@ -160,7 +160,10 @@ impl<'a> Reader<'a> {
         for (key, (given, needed)) in keys.iter().zip(given.into_iter().zip(needed)) {
             if needed && !given {
                 let group = if with_ca { keys.join(", ") } else { format!("{} and {}", keys[0], keys[1]) };
-                self.missing(key, &format!("a file: {group} belong together, so that {port}s get TLS or none"));
+                self.missing(
+                    key,
+                    &format!("a file: {group} belong together; set all of them for TLS on the {port} port, or none"),
+                );
             }
         }
         let [cert, key, ca] = keys.each_ref().map(|key| self.text(key, "the name of a file").map(PathBuf::from));
@@ -248,7 +251,7 @@ impl<'a> Reader<'a> {
 
     /// Founders that aren't waited for.
     pub fn found_without(&mut self) -> Option<BTreeSet<u64>> {
-        const FORM: &str = "the ids of founders that never ran, parted by commas, such as 3";
+        const FORM: &str = "the ids of founders that never ran, separated by commas, such as 3";
         let key = "found_without";
         if let Some((Value::Number(digits), _)) = self.values.get(key) {
             return Some(digits.parse().into_iter().collect());
@@ -261,7 +264,7 @@ impl<'a> Reader<'a> {
         let mut good = true;
         for name in fields.keys() {
             if !["id", "client_address", "peer_address"].contains(&name.as_str()) {
-                let what = format!("has the unknown key {name}; known are id, client_address and peer_address");
+                let what = format!("has the unknown key {name}; the keys are id, client_address and peer_address");
                 self.problems.at(place, "members", what);
                 good = false;
             }
