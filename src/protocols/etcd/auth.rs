@@ -41,9 +41,9 @@ impl Auth {
 
 /// Converts a failed login to a status.
 ///
-/// The Go client logs in again for each stream. It retries after `UNAVAILABLE`, unless the text is
-/// one of etcd's own: then it treats the error as permanent, and closes its watches for good. So
-/// the retryable errors here avoid etcd's texts.
+/// etcd's Go client logs in again for each stream. It retries after `UNAVAILABLE`, unless the
+/// message is one of etcd's own: then it treats the error as permanent, and closes its watches for
+/// good. So the retryable errors here avoid etcd's messages.
 fn login_status(error: ServiceError) -> Status {
     match error {
         ServiceError::Unidentified(_) => errors::AUTH_FAILED.into(),
@@ -52,7 +52,7 @@ fn login_status(error: ServiceError) -> Status {
     }
 }
 
-/// Whether rules are enforced. If the caller may not read them, that refusal proves that they are.
+/// Whether access control is on. If the caller is forbidden to read that setting, it must be on.
 fn is_enforced(service: &Service) -> Result<bool, Status> {
     match service.look(&Access) {
         Ok((access, _)) => Ok(access.enforced),
@@ -66,8 +66,8 @@ async fn read_access(service: &Service) -> Result<(AccessAnswer, Option<Response
     Ok((access, header(head)))
 }
 
-/// Like `read_access`, but a caller that asks about itself gets only its own user and roles, and needn't
-/// be an admin.
+/// Reads users and roles. A caller that asks about itself needn't be an admin, and gets only its
+/// own user and roles. Any other request goes to `read_access`.
 async fn read_own_access(
     service: &Service,
     is_own: impl Fn(&Standing) -> bool + Send,
@@ -83,7 +83,7 @@ async fn change(
     service: &Service,
     change: impl Fn(&AccessAnswer) -> Result<AccessChange, EtcdError> + Send + Sync,
 ) -> Result<Option<ResponseHeader>, Status> {
-    // The service passes on only the state's refusals, so carry etcd's error separately.
+    // `change_access` accepts only a `Refusal` as the callback's error, so keep etcd's error here.
     let known = Mutex::new(None);
     let changed = service.change_access(|access| {
         change(access).map_err(|why| {
@@ -335,7 +335,7 @@ impl auth_server::Auth for Auth {
         if let [everything] = &mut perm[..]
             && name == ROOT
         {
-            // etcd reports an empty key for the root role.
+            // etcd reports the root role's permission with an empty key.
             everything.key = "".into();
         }
         Ok(Response::new(pb::AuthRoleGetResponse { header, perm }))

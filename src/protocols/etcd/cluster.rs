@@ -25,8 +25,8 @@ impl Cluster {
         self.frontend.members.all().into_iter().map(|member| self.member(member)).collect()
     }
 
-    /// Converts a member to etcd's form. Clients that sync their endpoints use these URLs from then
-    /// on.
+    /// Converts a member to etcd's form. Clients that sync their endpoints will dial the URLs in
+    /// it.
     fn member(&self, member: Member) -> pb::Member {
         let Identity { client_tls, peer_tls, .. } = *self.frontend.identity;
         let url = |tls, address| vec![format!("{}://{address}", if tls { "https" } else { "http" })];
@@ -105,8 +105,8 @@ impl cluster_server::Cluster for Cluster {
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
         let service = self.frontend.service(&request)?;
-        // Refuse if this member takes no part in the cluster. An empty list would leave clients
-        // that discover members without endpoints.
+        // Fail if this member isn't participating in the cluster. Its member list could be empty,
+        // and a client that syncs its endpoints would be left with none.
         service.taking_part().await.map_err(status)?;
         if request.into_inner().linearizable {
             service.fresh(Freshness::Linearizable).await.map_err(status)?;

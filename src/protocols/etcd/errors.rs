@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 /// The prefix of all of etcd's texts.
 const PREFIX: &str = "etcdserver: ";
 
-/// An error that etcd's clients know.
+/// The code and message of an error that etcd defines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EtcdError(Code, &'static str);
 
@@ -91,8 +91,8 @@ pub fn status(error: ServiceError) -> Status {
         ServiceError::Refused(refusal) => refused(refusal),
         ServiceError::Write(error) => write_error(&error),
         ServiceError::Read(error) => read_error(&error),
-        // This error tells clients to log in. Those that started before rules were enforced have no
-        // token.
+        // etcd's "user name is empty" makes a client log in. Clients that connected before access
+        // control was turned on have no token yet.
         ServiceError::Forbidden { principal, .. } if principal.is_empty() => USER_EMPTY.into(),
         ServiceError::Forbidden { .. } => FORBIDDEN.into(),
         ServiceError::Apart(why) => {

@@ -17,7 +17,8 @@ use crate::{
     proto::{etcdserverpb::ResponseHeader, mvccpb},
 };
 
-/// The metadata by which a client asks to be refused rather than wait for a leader.
+/// The metadata key by which a client asks to fail at once, rather than wait, if there is no
+/// leader.
 const NEEDS_LEADER: &str = "hasleader";
 
 /// How long a stream that requires a leader stays open without one, since the gap may be brief.
@@ -35,7 +36,7 @@ pub struct Frontend {
     pub(crate) identity: Arc<Identity>,
 }
 
-/// The cluster's name and use of TLS, for answers about members.
+/// The cluster's name and whether it uses TLS. Member lists and snapshots need them.
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
     /// The cluster's name.
@@ -63,8 +64,9 @@ impl Frontend {
         Ok(self.service.for_request(request.extensions().get()))
     }
 
-    /// Resolves with the status that ends a stream: when the server stops, or, if the request needs
-    /// a leader, when there was none for some time. Cancel safe.
+    /// Returns a future that resolves when a stream must end, with the status to send. A stream
+    /// ends when the server stops, or when it requires a leader and there was none for
+    /// `LEADERLESS_MAX`. Cancel safe.
     pub fn ends<T>(&self, request: &Request<T>) -> impl Future<Output = Status> + Send + 'static + use<T> {
         let (members, stopping, needs) = (self.members.clone(), self.service.stopping(), needs_leader(request));
         async move {
@@ -94,7 +96,7 @@ pub fn needs_leader<T>(request: &Request<T>) -> bool {
     request.metadata().get(NEEDS_LEADER).is_some_and(|value| value == "true")
 }
 
-/// Passes `answers` on until `end` resolves, and then fails the stream with that status.
+/// Forwards `answers` until `end` resolves, and then fails the stream with the status from `end`.
 pub fn until<T: Send + 'static>(
     answers: BoxStream<'static, Result<T, Status>>,
     end: impl Future<Output = Status> + Send + 'static,
@@ -122,8 +124,8 @@ pub fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// Converts a version to etcd's `KeyValue`. A tombstone has only the key and the mod revision. The
-/// lease is the key's session, from any protocol.
+/// Converts a key's version to etcd's `KeyValue`. A tombstone has only the key and the mod
+/// revision. `lease` is the id of the key's session, whichever protocol opened it.
 pub fn key_value(version: KeyVersion) -> mvccpb::KeyValue {
     let KeyVersion { key, value, create_revision, mod_revision, version, session, .. } = version;
     mvccpb::KeyValue {

@@ -11,7 +11,8 @@ use crate::{
     proto::etcdserverpb as pb,
 };
 
-/// The calls that reach the state. The first byte of a binary request chooses one.
+/// The calls that the fuzzer runs against the state. The first byte of a binary request selects
+/// one.
 const CALLS: [&str; 5] = ["kv/range", "kv/put", "kv/deleterange", "kv/txn", "lease/grant"];
 
 /// Runs the bytes as protobuf requests, each prefixed with one byte for its call and one for its

@@ -16,8 +16,8 @@ pub fn offload_if_large<T>(is_large: bool, work: impl FnOnce() -> T) -> T {
     if is_large { block_in_place(work) } else { work() }
 }
 
-/// A message that may be large. It is encoded and freed through [offload_if_large], so that it blocks no
-/// other task.
+/// A message that may be large. It is encoded and freed through [offload_if_large], so that it
+/// blocks no other task.
 #[derive(Debug, Default)]
 pub struct LargeMessage<M: Message + Default> {
     message: M,
@@ -25,7 +25,8 @@ pub struct LargeMessage<M: Message + Default> {
 }
 
 impl<M: Message + Default> LargeMessage<M> {
-    /// Wraps a message. Only one that counts against the memory budget (`is_counted`) can be large.
+    /// Wraps a message. `is_counted` says that it holds a share of the memory budget; messages
+    /// without one are always small.
     pub fn new(message: M, is_counted: bool) -> Self {
         Self { is_large: is_counted && message.encoded_len() >= LARGE_BYTES, message }
     }

@@ -26,8 +26,9 @@ const TTL_SECONDS_MAX: i64 = 9_000_000_000;
 /// Maximum number of renewals in a group. A stream's renewals that arrive together form a group:
 /// the Go client sends those of all its leases at once.
 const GROUP_MAX: usize = 256;
-/// Maximum number of a stream's groups in flight; further ones wait unread. A member may collect
-/// renewals for half a second, and a client with ten thousand leases must fit in that window.
+/// Maximum number of renewal groups that one stream has in flight. Further requests stay unread. A
+/// member may batch renewals for half a second, and a client with ten thousand leases must be able
+/// to send them all in that time.
 const GROUPS_MAX: usize = 64;
 /// The page size for listing all leases.
 const PAGE: usize = 1000;
@@ -60,8 +61,8 @@ impl lease_server::Lease for Lease {
             Ok(id) => id,
             Err(_) => return Err(own(Code::InvalidArgument, "negative lease ids are not supported")),
         };
-        // The description is unique to this call. Otherwise the state would take another call's
-        // lease with the same id for a retry of this one.
+        // Make the session's description unique. Otherwise, if two clients ask for the same lease
+        // id, the state would mistake the second request for a retry of the first.
         let owner = format!("etcd lease {:08x}", rand::random::<u32>());
         let opened = OpenSession { kind: SessionKind::Lease, ..OpenSession::new(SessionId(id), ttl_ms, owner) };
         service.write(Command::OpenSession(opened), None).await.map_err(status)?;
@@ -180,8 +181,8 @@ async fn renew_all(service: &Service, ids: Vec<SessionId>) -> Vec<Result<Option<
     }
     match service.renew(ids.clone()).await {
         Ok(renewed) => renewed.into_iter().map(Ok).collect(),
-        // The client lacks permission for at least one lease, or the state refused one. Renew each
-        // separately, so that the others don't expire.
+        // One bad lease fails the whole batch, if the client may not renew it or the state refuses
+        // it. Renew each lease separately, so that the good ones don't expire.
         Err(ServiceError::Refused(_) | ServiceError::Forbidden { .. }) if ids.len() > 1 => {
             let one = async |id| service.renew(vec![id]).await.map(|mut renewed| renewed.pop().flatten());
             join_all(ids.into_iter().map(one)).await.into_iter().map(|renewed| renewed.map_err(status)).collect()

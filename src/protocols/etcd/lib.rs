@@ -33,6 +33,6 @@ mod watch;
 pub use frontend::{Frontend, Identity};
 pub use ringfence_etcd_proto as proto;
 
-// The name from earlier releases.
+// Earlier releases exported `Frontend` under this name.
 #[doc(hidden)]
 pub use frontend::Frontend as Door;

@@ -1,6 +1,7 @@
 //! `v3lockpb.Lock`.
 //!
-//! The same locks as those that clients take by transactions, and as the native ones.
+//! These locks share their queues with the locks that etcd clients take by transactions, and with
+//! those of the native API.
 
 use ringfence_core::{Delete, Span};
 use tonic::{Request, Response, Status};
@@ -33,7 +34,7 @@ impl lock_server::Lock for Lock {
         Ok(Response::new(pb::LockResponse { header: header(service.header(owner.token)), key: owner.key }))
     }
 
-    /// Deletes the key, even if it isn't a lock's.
+    /// Deletes the given key, without checking that it belongs to a lock.
     async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Result<Response<pb::UnlockResponse>, Status> {
         let service = self.frontend.service(&request)?;
         let pb::UnlockRequest { key } = request.into_inner();

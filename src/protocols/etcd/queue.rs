@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use crate::errors::{self, LEASE_NOT_FOUND};
 
-/// The TTL of the lease that a claim gets if its request names none. No client renews it.
+/// The TTL of the lease that is created for a lock request without one. Nothing renews that lease.
 const OWN_TTL_MS: u64 = 60_000;
 
 /// Claims a name, and waits until the claim is granted. Reuses the lease's existing claim, if it
@@ -36,9 +36,9 @@ pub fn status(error: ServiceError) -> Status {
     unnamed(errors::status(error))
 }
 
-/// Replaces the code with `UNKNOWN`. In etcd these services are clients of the other services, and
-/// pass on only an error's text. Retryable errors keep their code, by which libraries recognise
-/// them.
+/// Replaces the status code with `UNKNOWN`, as etcd does: its lock and election services call its
+/// other services as clients, and pass on only an error's message. Errors that client libraries
+/// retry keep their code.
 fn unnamed(status: Status) -> Status {
     match status.code() {
         Code::Unavailable | Code::ResourceExhausted | Code::Unauthenticated | Code::PermissionDenied => status,

@@ -10,8 +10,8 @@ use ringfence_proto::v1::{self, txn_op_response::Op};
 use ringfence_service::reader::AnswerPermit;
 use tonic::Response;
 
-/// Maximum size of a response in bytes. The rest of a message is reserved for earlier responses in
-/// a pipeline.
+/// Maximum size of a response in bytes. It leaves 128 KiB of a message for the other responses that
+/// a pipeline sends with it.
 const ANSWER_BYTES_MAX: usize = MESSAGE_BYTES_MAX - (128 << 10);
 
 /// Builds a response that holds its share of the memory budget until the client has received it.
@@ -43,7 +43,7 @@ impl Excess {
     }
 }
 
-/// Drops the last locks from an oversized response. They come with the next page.
+/// Drops the last locks from an oversized response. The client gets them with the next page.
 pub fn fit_locks(answer: &mut v1::LockListResponse) {
     let cut = Excess::of(answer).cut(&mut answer.locks);
     answer.more |= cut;
@@ -59,8 +59,9 @@ pub fn fit_queue(answer: &mut v1::LockDescribeResponse) {
     }
 }
 
-/// Trims ranges first, setting `more`, and then the previous values of deletions. The transaction
-/// was applied, so its response must reach the caller.
+/// Trims an oversized transaction response: first its ranges, which get `more` set, and then the
+/// previous values of its deletions. Failing isn't an option, because the transaction was already
+/// applied.
 pub fn fit_txn(answer: &mut v1::TxnResponse) {
     let mut excess = Excess::of(answer);
     last_first(&mut answer.responses, &mut |op| {
@@ -101,7 +102,8 @@ mod tests {
         Op::Delete(v1::DeleteResponse { prev_kvs: self::keys(keys, value), ..Default::default() })
     }
 
-    /// How many keys each operation still has, and whether it says that there are more.
+    /// Trims a transaction with these responses. Returns each operation's number of keys, and its
+    /// `more` flag.
     fn fitted(ops: Vec<Op>) -> Vec<(usize, bool)> {
         let responses = ops.into_iter().map(|op| v1::TxnOpResponse { op: Some(op) }).collect();
         let mut answer = v1::TxnResponse { responses, ..Default::default() };
@@ -116,13 +118,13 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_is_cut_from_its_last_range_on() {
+    fn a_transaction_is_trimmed_from_its_last_range_backwards() {
         let reported = fitted(vec![range(10, 100 << 10), range(100, 100 << 10), range(10, 0)]);
         assert_eq!(reported, [(10, false), (29, true), (0, true)]);
     }
 
     #[test]
-    fn transactions_in_it_are_cut_with_it() {
+    fn nested_transactions_are_trimmed_too() {
         let response = |op| v1::TxnOpResponse { op: Some(op) };
         let responses = vec![response(range(10, 100 << 10)), response(range(100, 100 << 10))];
         let inner = v1::TxnResponse { responses, ..Default::default() };
@@ -147,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn owners_and_waiters_share_the_room() {
+    fn owners_and_waiters_are_trimmed_evenly() {
         let claims = |count| vec![v1::Claim { value: vec![0; 64 << 10].into(), ..Default::default() }; count];
         for (owners, waiters) in [(66, 0), (1, 66), (66, 66), (5, 5)] {
             let (owners, waiters) = (claims(owners), claims(waiters));

@@ -23,11 +23,11 @@ use tonic::Status;
 use super::errors;
 
 /// Maximum number of concurrent backups on a member. Each keeps an old state alive and a CPU busy.
-/// It is two, so that a hung backup doesn't block the next.
+/// The limit is two, so that a hung backup doesn't block the next.
 pub const BACKUPS_MAX: usize = 2;
 /// Maximum size of a chunk: well within gRPC's message limit.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
-/// Chunks that wait for a client who doesn't read.
+/// Maximum number of chunks queued for a slow client.
 const CHUNKS_WAITING_MAX: usize = 2;
 /// How long a chunk may wait for the client. An old state stays in memory meanwhile.
 const TAKEN_WITHIN: Duration = Duration::from_secs(60);
@@ -101,7 +101,7 @@ async fn write(
     send(sender, first).await?;
     let mut frames = backup::begin(origin, &state).map_err(broken)?;
     let mut records = 0;
-    // A frame takes about a millisecond; other tasks can run between frames.
+    // Encoding a frame takes about a millisecond, and other tasks can run between frames.
     for gathered in backup::gathered(&state) {
         let gathered = gathered.map_err(broken)?;
         frames.write(&gathered.raw).map_err(broken)?;
@@ -113,7 +113,7 @@ async fn write(
     send(sender, ClusterBackupResponse { records, complete: true, ..ClusterBackupResponse::default() }).await
 }
 
-/// Sends the file's new bytes in chunks.
+/// Sends `grown`, the bytes that were just added to the backup file, in chunks.
 async fn send_file(sender: &mpsc::Sender<ClusterBackupResponse>, grown: Vec<u8>, records: u64) -> Result<(), Status> {
     let mut grown = Bytes::from(grown);
     while !grown.is_empty() {

@@ -151,8 +151,8 @@ impl cluster_server::Cluster for Cluster {
             id => node_id(id)?,
         };
         let done = self.admin(Admin::TransferLeader { id }).await?;
-        // Use the old leader's report, since this member may not know the new leader yet. Older
-        // members report none, but succeed only if the requested member leads.
+        // Report the new leader that the old leader named, since this member may not know it yet.
+        // Members of older versions name none, but they succeed only if the requested member leads.
         let leader = done.leader.unwrap_or(id);
         Ok(Response::new(v1::ClusterTransferLeaderResponse { header: header(&self.service, 0), leader }))
     }

@@ -1,4 +1,5 @@
-//! The state's answers as protobuf. Requests are converted in [`super::convert_request`].
+//! Converts the state machine's answers to protobuf. Requests are converted in
+//! [`super::convert_request`].
 
 use ringfence_core::{
     self as core, ClaimView, EventKind, KeyVersion, Mode, OpReply, TxnReply,
@@ -78,7 +79,7 @@ pub fn session_info(view: &SessionView) -> v1::SessionInfo {
     }
 }
 
-/// The answer of a range read. Inside a transaction's answer there is no header.
+/// Converts the answer of a range read. `header` is `None` for a range inside a transaction.
 pub fn range_response(answer: RangeAnswer, header: Option<v1::ResponseHeader>) -> v1::RangeResponse {
     v1::RangeResponse {
         header,
@@ -115,7 +116,7 @@ fn op_response(reply: OpReply) -> v1::txn_op_response::Op {
     }
 }
 
-/// The header of an answer from the locally applied state, with at least this revision.
+/// Builds a response header from the locally applied state. Its revision is `at_least` or higher.
 pub fn header(service: &ringfence_service::Service, at_least: u64) -> Option<v1::ResponseHeader> {
     Some(response_header(service.header(at_least)))
 }

@@ -23,7 +23,7 @@ use super::errors::{invalid, refused};
 /// Longest wait that a request may name: a day. A wait of 0 has no limit.
 pub const WAIT_MS_MAX: u64 = limits::TTL_MS_MAX;
 
-/// How fresh a read must be. `min_revision` is ignored in a linearizable read.
+/// Converts a read's consistency level. `min_revision` is ignored in a linearizable read.
 ///
 /// # Errors
 /// INVALID_ARGUMENT for a number that names no consistency.
@@ -35,7 +35,8 @@ pub fn freshness(consistency: i32, min_revision: Revision) -> Result<Freshness, 
     }
 }
 
-/// Returns the transport's marker for a write that may have been applied, if the request has one.
+/// Returns the request's `Underway` marker, if it has one. It tells the transport that a write was
+/// started and may have been applied.
 pub fn underway<T>(request: &Request<T>) -> Option<Underway> {
     request.extensions().get().cloned()
 }
@@ -69,7 +70,7 @@ fn some_session_id(id: u64) -> Result<SessionId, Status> {
     Ok(SessionId(id))
 }
 
-/// The number of a write within its session, if the client gave one.
+/// Converts the id that identifies a write's retries, if the client gave one.
 ///
 /// # Errors
 /// INVALID_ARGUMENT for a bad session id or a sequence of 0.
@@ -81,7 +82,7 @@ pub fn request_id(id: Option<v1::RequestId>) -> Result<Option<RequestId>, Status
     Ok(Some(RequestId { session: session_id(id.session_id)?, sequence: id.sequence }))
 }
 
-/// A mode with its permits.
+/// Converts a lock mode and its number of permits.
 ///
 /// # Errors
 /// INVALID_ARGUMENT for a number that names no mode, for a semaphore without permits and for
@@ -103,7 +104,7 @@ pub fn mode(mode: i32, permits: u32) -> Result<Mode, Status> {
     }
 }
 
-/// The size of a page: 0 asks for the largest.
+/// Converts a page size; 0 means `most`.
 ///
 /// # Errors
 /// LIMIT_EXCEEDED if it is over `most`.
@@ -131,8 +132,8 @@ pub fn wait(wait_ms: u64) -> Result<Option<Duration>, Status> {
     }
 }
 
-/// Converts a claim's attempt number. A client that sends 0 gets a random number, marked as
-/// unordered.
+/// Converts a claim's attempt number. For 0 it picks a random number and sets `ATTEMPT_DRAWN`,
+/// which says that the number doesn't order the client's attempts.
 pub fn attempt(number: u64) -> u64 {
     match number {
         0 => rand::random::<u64>() | ATTEMPT_DRAWN,
@@ -156,7 +157,7 @@ pub fn claim(request: v1::LockAcquireRequest, only_if_free: bool) -> Result<Clai
     })
 }
 
-/// The claims of a lock set, in the order of the request.
+/// Converts a request for several locks to claims, in the order of the request.
 ///
 /// # Errors
 /// As [`session_id`] and [`mode`].
@@ -170,7 +171,8 @@ pub fn claim_set(request: v1::LockAcquireAllRequest) -> Result<Vec<Claim>, Statu
     locks.into_iter().map(claim).collect()
 }
 
-/// A set of keys, as requests name it: one key, a range, a prefix, or a key and all above it.
+/// Converts the fields that select keys to a span: one key, a range, a prefix, or a key and all
+/// above it.
 ///
 /// # Errors
 /// INVALID_RANGE if it is named in two ways, is empty or inverted, or names no key at all.
@@ -189,7 +191,7 @@ pub fn span(key: Bytes, range_end: Bytes, prefix: bool, from_key: bool) -> Resul
     }
 }
 
-/// A range read.
+/// Converts a range request.
 ///
 /// # Errors
 /// INVALID_RANGE as [`span`], LIMIT_EXCEEDED for a limit over 10000, INVALID_ARGUMENT for a number
@@ -232,7 +234,7 @@ fn sort(sort: i32) -> Result<Sort, Status> {
     })
 }
 
-/// A put, as an operation.
+/// Converts a put request.
 ///
 /// # Errors
 /// INVALID_ARGUMENT for a bad session id.
@@ -247,7 +249,7 @@ pub fn put(request: v1::PutRequest) -> Result<Put, Status> {
     })
 }
 
-/// A deletion, as an operation.
+/// Converts a delete request.
 ///
 /// # Errors
 /// INVALID_RANGE as [`span`], and for an empty prefix or first key: an omitted field must never
@@ -295,7 +297,8 @@ fn op(op: v1::TxnOp) -> Result<Op, Status> {
         Some(txn_op::Op::Delete(request)) if request.request_id.is_some() => Err(with_id()),
         Some(txn_op::Op::Delete(request)) => delete(request).map(Op::Delete),
         Some(txn_op::Op::Txn(request)) if request.request_id.is_some() => Err(with_id()),
-        // The protobuf decoder limits the recursion; the core has a lower limit.
+        // This recursion is bounded by the protobuf decoder's depth limit. The core checks a lower
+        // limit later.
         Some(txn_op::Op::Txn(request)) => Ok(Op::Txn(txn(request)?)),
         None => Err(invalid("an operation of the transaction is empty, or of a kind that this server doesn't know")),
     }
@@ -323,7 +326,7 @@ fn compare(compare: v1::Compare) -> Result<Compare, Status> {
     };
     let span = match compare.prefix || compare.from_key || !compare.range_end.is_empty() {
         true => span(compare.key, compare.range_end, compare.prefix, compare.from_key)?,
-        // The core validates the key, because it may be a lock's name.
+        // Leave the key's validation to the core, because the key may be a lock's name.
         false => Span::Key(compare.key),
     };
     Ok(Compare { span, relation, target, value_required: false })

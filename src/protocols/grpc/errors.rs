@@ -166,7 +166,7 @@ pub fn invalid(message: impl Into<String>) -> Status {
     refused(Refusal::InvalidArgument(message.into()))
 }
 
-/// No leader was found in time; nothing was done. Safe to ask again.
+/// The status when no leader was found in time. Nothing was applied, so the client may retry.
 pub fn no_leader() -> Status {
     Fault::new(
         Code::Unavailable,
@@ -177,21 +177,22 @@ pub fn no_leader() -> Status {
     .status()
 }
 
-/// The write may have been applied. A write with a request id may be resent; otherwise the client
-/// should read first. Neither retry policies nor proxies usually retry this code.
+/// The status of a write that may or may not have been applied. The client may resend a write that
+/// has a request id, and should otherwise read first. Its code is `UNKNOWN`, which retry policies
+/// and proxies usually don't retry.
 pub fn outcome_unknown(message: impl Into<String>) -> Status {
     Fault::new(Code::Unknown, "OUTCOME_UNKNOWN", message).once().status()
 }
 
-/// The client's deadline has passed; a write may have been applied. Released clients recognize this
-/// by its code, so it has no reason.
+/// The status when the client's deadline has passed; a write may have been applied. It has no
+/// `ErrorInfo`, because released clients recognize it by its code.
 pub fn deadline_exceeded() -> Status {
     let mut status = Status::deadline_exceeded("Timeout expired");
     forbid_retries(&mut status);
     status
 }
 
-/// A request message exceeded the size limit, and wasn't read.
+/// The status for a request message that exceeded the size limit, and wasn't read.
 pub fn request_too_large(limit: usize) -> Status {
     let message = format!("a message of the request has more than {limit} bytes, which is the limit; nothing was done");
     Fault::new(Code::ResourceExhausted, "REQUEST_TOO_LARGE", message).with("limit", limit).once().status()
@@ -203,25 +204,27 @@ pub fn requests_ended(why: Status, limit: usize) -> Status {
     if is_too_large(&why) { request_too_large(limit) } else { why }
 }
 
-/// The transport refused a message for its size. The service's own statuses have details.
+/// Whether the transport refused a message for its size. Unlike our own `OUT_OF_RANGE` statuses,
+/// the transport's has no details.
 pub fn is_too_large(status: &Status) -> bool {
     status.code() == Code::OutOfRange && status.details().is_empty()
 }
 
-/// This member is stopping, and applied nothing. The client should try another one.
+/// The status when this member is stopping. Nothing was applied, and the client should try another
+/// member.
 pub fn stopping() -> Status {
     Fault::new(Code::Unavailable, "STOPPING", "this member is stopping; nothing was done. Ask another member").status()
 }
 
-/// This member's queue of `what` is full. Nothing was applied; the client may retry after this
-/// time.
+/// The status when this member's queue of `what` is full. Nothing was applied, and the client may
+/// retry after `retry_after_ms`.
 pub fn overloaded(what: &str, retry_after_ms: u64) -> Status {
     let message = format!("too many {what} are queued on this member; nothing was done. Retry a little later");
     Fault::new(Code::ResourceExhausted, "OVERLOADED", message).with("retry_after_ms", retry_after_ms).status()
 }
 
-/// The state has no room for more keys and values; nothing was done. Deletions are still accepted,
-/// and free the room.
+/// The status when the state has reached its memory limit. Nothing was applied. Deletions are still
+/// accepted, and free memory.
 fn state_full(message: String, limit: u64, actual: u64) -> Status {
     Fault::new(Code::ResourceExhausted, "STATE_FULL", message)
         .with("limit", limit)
@@ -230,7 +233,7 @@ fn state_full(message: String, limit: u64, actual: u64) -> Status {
         .status()
 }
 
-/// A read timed out on this member. Nothing was changed.
+/// The status of a read that timed out on this member.
 pub fn read_timeout(message: impl Into<String>) -> Status {
     Fault::new(Code::Unavailable, "READ_TIMEOUT", message).with("retry_after_ms", 100).status()
 }
@@ -287,7 +290,7 @@ pub fn read_error(error: ReadError) -> Status {
     }
 }
 
-/// This member already runs the maximum number of backups.
+/// The status when this member already runs the maximum number of backups.
 pub fn backups_running(limit: usize) -> Status {
     let message = format!(
         "{limit} backups of this member are under way, which is the limit; wait for one, or ask another member"
@@ -295,19 +298,20 @@ pub fn backups_running(limit: usize) -> Status {
     Fault::new(Code::ResourceExhausted, "BACKUPS_RUNNING", message).with("limit", limit).status()
 }
 
-/// The member aborted a backup because the client read it too slowly.
+/// The status of a backup that was aborted because the client read it too slowly.
 pub fn backup_too_slow(patience: Duration) -> Status {
     let message =
         format!("the client read no part of the backup for {} s, so the backup was aborted", patience.as_secs());
     Fault::new(Code::Aborted, "BACKUP_TOO_SLOW", message).status()
 }
 
-/// A backup failed because of a lack of memory, or a bug.
+/// The status of a backup that failed for lack of memory, or because of a bug.
 pub fn backup_failed(message: &str) -> Status {
     Fault::new(Code::Internal, "INTERNAL", format!("the backup can't be written: {message}")).status()
 }
 
-/// A bug: the state's reply doesn't match the request. Returned instead of a panic.
+/// The status when the state's reply doesn't match the request. That is a bug, which is reported
+/// instead of causing a panic.
 pub fn unexpected_reply() -> Status {
     Fault::new(Code::Internal, "INTERNAL", ServiceError::UnexpectedReply.to_string()).status()
 }

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use crate::{convert_request as convert, errors::status};
 
-/// Clients' requests: the first byte of each message gives its kind.
+/// Runs the bytes as a series of client requests. The first byte of each message selects its kind.
 pub fn client_requests(bytes: &[u8]) {
     let mut state = State::default();
     let (mut bytes, mut clock_ms) = (bytes, 0);
@@ -50,14 +50,15 @@ fn request(kind: u8, bytes: &mut &[u8]) -> Result<Result<Request, Status>, prost
         }
         4 => {
             let mut message: v1::LockAcquireRequest = next(bytes)?;
-            // Without a number the server draws a random one, which isn't reproducible.
+            // For attempt 0 the server would pick a random number, and the run wouldn't be
+            // reproducible.
             message.attempt = message.attempt.max(1);
             convert::claim(message, true).and_then(|claim| checked(Command::Claim(claim), None))
         }
         _ => {
             let message: v1::SessionOpenRequest = next(bytes)?;
-            // The server draws random ids. Use small ones here, so that other messages can name
-            // them.
+            // The server would pick a random session id. Use a small one, so that other fuzzed
+            // messages can hit it.
             let id = ringfence_core::SessionId(1 + u64::from(kind) / 6);
             let open = ringfence_core::OpenSession::new(id, message.ttl_ms, message.owner);
             checked(Command::OpenSession(open), None)
@@ -65,14 +66,15 @@ fn request(kind: u8, bytes: &mut &[u8]) -> Result<Result<Request, Status>, prost
     })
 }
 
-/// A request whose limits the service has checked.
+/// Builds a request, and checks its limits as the service does.
 fn checked(command: Command, id: Option<RequestId>) -> Result<Request, Status> {
     let request = Request { id, ..command.into() };
     ringfence_service::member::check(&request, LEVEL_NEWEST).map_err(|refusal| status(refusal.into()))?;
     Ok(request)
 }
 
-/// A link's bytes in two pieces: the first byte gives the kind and the sender, the second the cut.
+/// Feeds the bytes to a link's decoder in two pieces. The first byte selects the link's kind and
+/// the sending side, and the second says where to split.
 pub fn links(bytes: &[u8]) {
     use ringfence_link::Frames;
     use ringfence_proto::peer;

@@ -113,7 +113,8 @@ impl kv_server::Kv for Kv {
         let freshness = freshness(request.consistency, request.min_revision)?;
         let limit = page(request.limit, limits::HISTORY_VERSIONS_MAX)?;
         check_key(&request.key)?;
-        // Read the compacted revision from the same state.
+        // Combine both queries, so that the compacted revision comes from the same state as the
+        // history.
         let query = (KeyHistory { key: request.key, limit }, Stats);
         let Counted { answer: (history, StatsAnswer { compacted, .. }), header, held } =
             self.service.read_in_turn(query, freshness).await.map_err(status)?;

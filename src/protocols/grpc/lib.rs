@@ -34,7 +34,7 @@ mod tests;
 pub mod transport;
 pub mod watch;
 
-// Names from earlier releases.
+// Earlier releases exported these names.
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub use fuzzing as inlets;

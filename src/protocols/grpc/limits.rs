@@ -9,8 +9,8 @@ pub const PIPELINE_MESSAGE_BYTES_MAX: usize = 256 << 10;
 /// How long a client may be silent on a link for calls. Clients ping every three seconds.
 pub const LINK_SILENCE_MAX: Duration = Duration::from_secs(20);
 
-/// How long a link's data may stay unread. The client may have stopped reading its watches, and
-/// resumes them elsewhere when it reads again.
+/// How long data on a link may stay unread by the client. A client that has stopped reading its
+/// watches resumes them on a new link when it reads again.
 pub const LINK_UNREAD_MAX: Duration = Duration::from_secs(60);
 
 /// The limit for unread bytes in the socket buffers of a watch link. Without it, each unread watch

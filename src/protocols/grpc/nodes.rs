@@ -128,7 +128,8 @@ fn check(nodes: &[v1::ImportedNode]) -> Result<(), Status> {
     Ok(())
 }
 
-/// Returns an operation for each node that the state lacks, or has in another form.
+/// Returns an operation for each imported node that is missing from the state, or differs from the
+/// stored node.
 fn differences(state: &State, nodes: Vec<v1::ImportedNode>) -> Result<Vec<TreeOp>, Status> {
     let mut ops = Vec::new();
     for node in nodes {
@@ -151,7 +152,7 @@ fn differences(state: &State, nodes: Vec<v1::ImportedNode>) -> Result<Vec<TreeOp
 }
 
 fn is_equal(NodeView { data, stat, acl, lifetime }: &NodeView, node: &Imported) -> bool {
-    // The state stores the time of the write in place of a time of 0.
+    // A node imported with time 0 was stored with the time of the import, so 0 matches any time.
     let has_time = node.modified_wall_ms == 0 || node.modified_wall_ms == stat.modified_wall_ms;
     has_time
         && (stat.version, stat.acl_version, stat.creates) == (node.version, node.acl_version, node.creates)

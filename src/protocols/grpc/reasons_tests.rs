@@ -1,4 +1,4 @@
-//! The table in common.proto has the reason of every refusal.
+//! Checks that the table in common.proto lists every error reason that the code can return.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,14 +10,14 @@ type Reasons = BTreeMap<String, BTreeSet<String>>;
 
 const TABLE: &str = include_str!("../../../proto/ringfence/v1/common.proto");
 
-/// The reasons of the table, each with its codes.
+/// Parses the table's reasons, each with its status codes.
 fn listed() -> Reasons {
     let rows = TABLE.lines().filter_map(|line| line.strip_prefix("// | ")).filter(|row| !row.starts_with("reason "));
     let cells = rows.map(|row| row.split(" | ").collect::<Vec<_>>());
     cells.map(|cells| (cells[0].to_owned(), cells[1].split(", ").map(str::to_owned).collect())).collect()
 }
 
-/// The reasons that the sources give, as in `Code::NotFound, "MEMBER_UNKNOWN"`.
+/// Collects the reasons in the source files, from texts such as `Code::NotFound, "MEMBER_UNKNOWN"`.
 fn given(directory: &Path, reasons: &mut Reasons) {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
@@ -42,7 +42,7 @@ fn given(directory: &Path, reasons: &mut Reasons) {
     }
 }
 
-/// `NotFound` as NOT_FOUND.
+/// Converts a name such as `NotFound` to `NOT_FOUND`.
 fn upper_case(code: &str) -> String {
     let words = code.char_indices().flat_map(|(at, letter)| {
         let gap = (at > 0 && letter.is_uppercase()).then_some('_');

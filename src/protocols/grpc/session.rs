@@ -21,9 +21,9 @@ use crate::{
 const PAGE_MAX: usize = 1000;
 /// Maximum number of ids in one message of a renewal stream.
 const IDS_PER_MESSAGE_MAX: usize = if RENEWALS_MAX < 1000 { RENEWALS_MAX } else { 1000 };
-/// Maximum number of a stream's unanswered messages; further ones stay unread. Each waits for a
-/// batching window, so a client can renew this many sessions in separate messages within one
-/// window.
+/// Maximum number of unanswered messages on a renewal stream. Further messages stay unread. Each
+/// message waits for the renewal batching window, so a client can send at most this many messages
+/// per window.
 const RENEWALS_WAITING_MAX: usize = 256;
 /// Number of responses buffered for a client that doesn't read. Beyond it, the stream stops reading
 /// requests.
@@ -138,7 +138,7 @@ impl session_server::Session for Session {
     }
 }
 
-/// The claim that comes with a new session.
+/// Converts the claim that a client asks for together with its new session.
 fn first_claim(claim: v1::SessionClaim) -> Result<Claim, Status> {
     let (session, mode) = (session_id(claim.session_id)?, mode(claim.mode, claim.permits)?);
     let v1::SessionClaim { name, value, only_if_free, .. } = claim;

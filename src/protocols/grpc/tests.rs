@@ -1,4 +1,4 @@
-//! Refusals before a proposal, and the details of statuses.
+//! Tests request validation, and the details of error statuses.
 
 use bytes::Bytes;
 use ringfence_core::{
@@ -51,7 +51,7 @@ fn a_refusal_keeps_its_reason_and_its_numbers() {
 }
 
 #[test]
-fn a_status_fits_into_the_headers_that_clients_take() {
+fn a_status_fits_within_the_header_limit_of_clients() {
     let key = "ü".repeat(limits::KEY_BYTES_MAX / 2);
     let status = errors::refused(Refusal::DuplicateKey(key));
     let headers = status.into_http::<()>().into_parts().0.headers;
@@ -60,14 +60,14 @@ fn a_status_fits_into_the_headers_that_clients_take() {
 }
 
 #[test]
-fn a_session_that_is_the_subject_is_not_found() {
+fn a_call_about_an_unknown_session_gets_not_found() {
     let unknown = Refusal::SessionUnknown(SessionId(1));
     assert_eq!(reason(&errors::refused(unknown.clone())), (Code::FailedPrecondition, "SESSION_UNKNOWN".to_owned()));
     assert_eq!(reason(&errors::refused_subject(unknown)), (Code::NotFound, "SESSION_UNKNOWN".to_owned()));
 }
 
 #[test]
-fn faults_say_whether_anything_was_done() {
+fn errors_say_whether_anything_was_applied() {
     let reasons = [
         (errors::write_error(WriteError::NoLeader), Code::Unavailable, "NO_LEADER"),
         (errors::write_error(WriteError::Unknown), Code::Unknown, "OUTCOME_UNKNOWN"),
@@ -104,7 +104,7 @@ fn statuses_set_the_retry_delay_or_forbid_retries() {
 }
 
 #[test]
-fn sessions_and_numbers_must_be_possible() {
+fn session_ids_and_sequence_numbers_are_validated() {
     assert_eq!(request::session_id(7).unwrap(), SessionId(7));
     invalid(request::session_id(0), "INVALID_ARGUMENT");
     invalid(request::session_id(1 << 63), "INVALID_ARGUMENT");
@@ -118,7 +118,7 @@ fn sessions_and_numbers_must_be_possible() {
 }
 
 #[test]
-fn modes_and_permits_belong_together() {
+fn permits_are_only_for_semaphores() {
     let mode = |mode: v1::LockMode, permits| request::mode(mode.into(), permits);
     assert_eq!(mode(v1::LockMode::Exclusive, 0).unwrap(), Mode::Exclusive);
     assert_eq!(mode(v1::LockMode::Semaphore, 3).unwrap(), Mode::Semaphore(3));
@@ -129,7 +129,7 @@ fn modes_and_permits_belong_together() {
 }
 
 #[test]
-fn pages_waits_and_freshness() {
+fn page_sizes_waits_and_consistency_are_converted() {
     assert_eq!(request::page(0, 10).unwrap(), 10);
     assert_eq!(request::page(10, 10).unwrap(), 10);
     invalid(request::page(11, 10), "LIMIT_EXCEEDED");
@@ -141,7 +141,7 @@ fn pages_waits_and_freshness() {
 }
 
 #[test]
-fn a_span_is_named_in_one_way() {
+fn conflicting_key_selectors_are_refused() {
     let span = |key: &'static str, end: &'static str, prefix| request::span(key.into(), end.into(), prefix, false);
     assert_eq!(span("a", "", false).unwrap(), Span::Key("a".into()));
     assert_eq!(span("", "", true).unwrap(), Span::Prefix(Bytes::new()));
@@ -207,7 +207,7 @@ fn sorted_and_filtered_ranges_are_converted() {
 }
 
 #[test]
-fn transactions_in_transactions_are_converted() {
+fn nested_transactions_are_converted() {
     let op = |txn| v1::TxnOp { op: Some(v1::txn_op::Op::Txn(txn)) };
     let compare = v1::Compare {
         key: "jobs/".into(),

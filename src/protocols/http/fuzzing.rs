@@ -10,7 +10,7 @@ pub fn http_requests(bytes: &[u8]) {
         let Some(blank) = line.iter().position(|byte| *byte == b' ') else { continue };
         let (method, path) = (&line[..blank], &line[blank + 1..]);
         if let (Ok(method), Ok(uri)) = (Method::from_bytes(method), Uri::try_from(path)) {
-            // An error is a valid answer, too.
+            // Errors are fine here: the fuzzer looks only for panics.
             let _ = api::read(&method, &uri);
         }
     }

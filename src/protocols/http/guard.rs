@@ -46,7 +46,8 @@ const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
 
-/// Engines of browsers, as their `User-Agent` has them. Chromium and Safari say "like Gecko".
+/// The names of browser engines in `User-Agent`. "Gecko" also matches Chromium and Safari, which
+/// say "like Gecko".
 const ENGINES: [&[u8]; 3] = [b"Gecko", b"Trident", b"Presto"];
 
 /// The methods that configured origins may use.
@@ -81,7 +82,8 @@ impl Guard {
         routes.layer(middleware::from_fn_with_state(self, pass))
     }
 
-    /// Checks a request. Returns its origin if that is a foreign one which may read the response.
+    /// Checks a request. Returns its origin if that is another site which may read the response
+    /// (CORS).
     fn check(&self, request: &Request) -> Result<Option<HeaderValue>, Problem> {
         let (headers, authority) = (request.headers(), authority(request)?);
         if !may_be_a_browser(headers) {
@@ -134,8 +136,8 @@ fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
-/// The request's host: from the URI in HTTP/2, from `Host` in HTTP/1.1, or from both for a proxy's
-/// client. An unparsable name counts as none.
+/// Returns the host that the request names. HTTP/2 has it in the URI and HTTP/1.1 in `Host`, and a
+/// proxy's client sends both. An unparsable name counts as none.
 fn authority(request: &Request) -> Result<Option<Authority>, Problem> {
     let named = request.headers().get_all(HOST).iter().map(HeaderValue::as_bytes);
     let named = named.chain(request.uri().authority().map(|authority| authority.as_str().as_bytes()));
@@ -149,10 +151,10 @@ fn authority(request: &Request) -> Result<Option<Authority>, Problem> {
     }
 }
 
-/// Whether a browser may have sent this, by headers that no page can leave out.
+/// Whether a browser may have sent this request, judging by headers that a page can't remove.
 ///
-/// Browsers send both `Sec-Fetch-Site` and `Sec-Fetch-Mode`, or neither. Node's `fetch`, which also
-/// sends a language, sends only the mode.
+/// Browsers send both `Sec-Fetch-Site` and `Sec-Fetch-Mode`, or neither. That tells them from
+/// Node's `fetch`, which sends `Accept-Language` as they do, but only `Sec-Fetch-Mode`.
 fn may_be_a_browser(headers: &HeaderMap) -> bool {
     let says = |name: &HeaderName| headers.contains_key(name);
     let resembles_one = says(&ACCEPT_LANGUAGE) || has_engine(headers);
@@ -205,8 +207,9 @@ async fn pass(State(guard): State<Guard>, request: Request, next: Next) -> Respo
     if let Some(origin) = origin {
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
-        // Firefox shows its client certificate to another member only in a request with
-        // credentials. The pulse is the same for all callers, so the page gains no rights by that.
+        // Allow credentials for `/v1/pulse`, because Firefox presents its client certificate to
+        // another member only in a request with credentials. The response is the same for all
+        // callers, so the page gains no rights.
         if is_pulse {
             headers.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
         }
@@ -256,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_are_told_from_browsers() {
+    fn programs_are_distinguished_from_browsers() {
         for program in [
             &[][..],
             &[("user-agent", "curl/8.5.0"), ("accept", "*/*")],
@@ -268,7 +271,7 @@ mod tests {
         }
         for browser in [
             &[("user-agent", FIREFOX)][..],
-            // A page in Firefox can call itself anything.
+            // In Firefox, a page can set any `User-Agent`.
             &[("user-agent", "curl/8.5.0"), ("accept-language", "en")],
             &[("user-agent", "curl/8.5.0"), ("accept-language", "")],
             &[("origin", "null")],

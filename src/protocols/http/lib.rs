@@ -31,7 +31,7 @@ pub use api::Frontend;
 pub use guard::Guard;
 pub use problem::Problem;
 
-// Names from earlier releases.
+// Earlier releases exported these names.
 #[doc(hidden)]
 pub use api::Frontend as Door;
 #[doc(hidden)]

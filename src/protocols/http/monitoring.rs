@@ -17,7 +17,7 @@ use tokio::{net::TcpListener, task::JoinHandle};
 /// Opens the port, and serves it until the task is aborted.
 ///
 /// # Errors
-/// The system's error: in use, not allowed, no such address.
+/// If the address is in use, not permitted, or not this machine's.
 pub async fn serve(listen: SocketAddr, account: AccountSlot) -> io::Result<JoinHandle<()>> {
     let listener = TcpListener::bind(listen).await?;
     let router = Router::new()
@@ -58,10 +58,10 @@ fn leads(status: &MemberStatus) -> bool {
     status.member.as_ref().is_some_and(|member| member.node_id != 0 && member.node_id == status.leader)
 }
 
-/// Formats all known figures for Prometheus. The leader adds its view of the other members.
+/// Formats this member's metrics for Prometheus. The leader adds its view of the other members.
 ///
-/// A starting member omits figures that it doesn't know yet. Prometheus would take a falling
-/// counter for a reset, and the rise after it for new events.
+/// A starting member omits the values that it doesn't know yet. If it reported them too low,
+/// Prometheus would take the drop for a counter reset, and the following rise for new events.
 fn text(status: &MemberStatus, lags: &BTreeMap<u64, u64>, others: &[MemberStatus]) -> String {
     let read = |value: u64| status.reachable.then_some(value);
     let applied = |value: u64| status.caught_up().then_some(value);

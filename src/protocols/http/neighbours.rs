@@ -1,7 +1,8 @@
-//! Lets the page of one member ask the others whether they are up.
+//! Lets the operators' page of one member check whether the other members are up.
 //!
-//! The page's policy allows one path of each member, and each member lets the others' pages read
-//! that path. It needs no credentials and names no key, lock or user.
+//! The page's content security policy allows it to call `/v1/pulse` on each member, and each member
+//! allows the other members' pages to read that path. The path needs no credentials, and reveals no
+//! key, lock or user.
 
 use axum::http::HeaderValue;
 use ringfence_consensus::Member;
@@ -20,8 +21,8 @@ fn is_plain(address: &str) -> bool {
     address.split_once(':').is_some_and(|(host, port)| !host.is_empty() && is_host(host) && port.parse::<u16>().is_ok())
 }
 
-/// Adds the members' pulses to the page's policy. The policy's grammar allows no IPv6 addresses or
-/// underscores, so it skips such members.
+/// Adds each member's `/v1/pulse` URL to the page's content security policy. Skips members whose
+/// address is IPv6 or has an underscore, which the policy's grammar doesn't allow.
 pub fn widen(policy: &HeaderValue, members: &[Member]) -> Option<HeaderValue> {
     let (before, after) = policy.to_str().ok()?.split_once(OWN_CONNECTIONS)?;
     let addresses = members.iter().map(|member| member.client_address.as_str());

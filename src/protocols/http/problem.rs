@@ -19,22 +19,25 @@ pub const MEDIA_TYPE: &str = "application/problem+json";
 /// The status for a write with an unknown outcome, which no client or proxy may retry
 /// automatically.
 ///
-/// That rules out 5xx: Envoy's `5xx` repeats all of them, and Go's retryablehttp all but 501. Of
-/// the others, `curl --retry`, urllib3 and HAProxy repeat 408, 413, 425 and 429, and Envoy's
-/// `retriable-4xx` 409. A program would take 2xx and 3xx for success. Proxies log 499, which no
-/// refusal has, for a request that was given up before its outcome was known.
+/// It is 499, which proxies log for a request that was abandoned before its outcome was known, and
+/// which no refusal uses. The other candidates don't work:
+///
+/// - 5xx: Envoy's `5xx` policy retries all of them, and Go's retryablehttp all but 501.
+/// - 408, 413, 425 and 429: `curl --retry`, urllib3 or HAProxy retry them.
+/// - 409: Envoy's `retriable-4xx` policy retries it.
+/// - 2xx and 3xx: programs would take them for success.
 const OUTCOME_UNKNOWN: u16 = 499;
 
 /// A refusal or an error.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Problem {
-    /// The HTTP status, again.
+    /// The response's HTTP status code.
     pub status: u16,
     /// The reason, in capitals. It stays the same in later versions.
     pub reason: &'static str,
     /// A description of the problem, for people.
     pub detail: String,
-    /// The methods that the path takes, where this one isn't among them.
+    /// The methods that the path allows, if the request's method isn't one of them.
     #[serde(skip)]
     pub allow: Option<String>,
 }
@@ -50,7 +53,7 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, "INVALID_ARGUMENT", detail)
     }
 
-    /// A bug: the state's reply doesn't match the request.
+    /// The problem when the state's reply doesn't match the request, which is a bug.
     pub fn unexpected() -> Self {
         ServiceError::UnexpectedReply.into()
     }

@@ -1,4 +1,4 @@
-//! The records of sagas, as far as signals and the overview need them. They are ordinary keys,
+//! The parts of sagas' records that signals and the overview need. The records are ordinary keys,
 //! which `docs/patterns/sagas.md` describes.
 
 use serde::Deserialize;

@@ -1,5 +1,5 @@
-//! The JSON of answers: the fields that `ringfence --json` prints and `docs/cli.md` lists. None is
-//! ever renamed.
+//! The JSON types of responses. They have the fields that `ringfence --json` prints and
+//! `docs/cli.md` lists. Fields are never renamed.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ringfence_core::{
@@ -36,7 +36,7 @@ impl From<&[u8]> for KeyName {
     }
 }
 
-/// The common start of keys.
+/// A key prefix.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Prefix {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -57,7 +57,7 @@ impl From<&[u8]> for Prefix {
 pub struct Key {
     #[serde(flatten)]
     name: KeyName,
-    /// Absent where only keys were asked for.
+    /// The value; absent if the request asked only for keys.
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Text,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,7 +67,7 @@ pub struct Key {
     version: u64,
     session: Option<String>,
     modified_wall_ms: u64,
-    /// It belongs to a lock or an election.
+    /// Whether the key is a claim of a lock or an election.
     claim: bool,
 }
 
@@ -110,7 +110,7 @@ pub struct Claim {
     /// `exclusive`, `shared` or `semaphore`.
     mode: &'static str,
     permits: Option<u32>,
-    /// False: it waits.
+    /// True if the claim owns the lock, false if it waits.
     owner: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Text,
@@ -173,14 +173,14 @@ impl From<&[u8]> for Name {
     }
 }
 
-/// A name with whoever has it.
+/// A lock or an election, with its oldest owner.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Lock {
     #[serde(flatten)]
     name: Name,
-    /// How many own it.
+    /// The number of owners.
     owners: u64,
-    /// How many wait.
+    /// The number of waiters.
     waiting: u64,
     /// The claim of the oldest owner.
     owner: Claim,
@@ -218,7 +218,7 @@ impl From<&SessionView> for Session {
     }
 }
 
-/// A session that is alive for so long.
+/// A session that was just opened or renewed, with its TTL.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Alive {
     session: String,
@@ -232,7 +232,7 @@ impl Alive {
     }
 }
 
-/// A member, by its own account.
+/// A member, with the status that it reports.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Member {
     id: u64,
@@ -240,7 +240,7 @@ pub struct Member {
     peer_address: String,
     voter: bool,
     reachable: bool,
-    /// Why it isn't reachable.
+    /// Why the member isn't reachable.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
     #[serde(flatten)]
@@ -272,7 +272,7 @@ pub struct Figures {
     disk_free_bytes: u64,
     disk_full: bool,
     disk_stalled: bool,
-    /// Why it doesn't take part yet.
+    /// Why the member isn't participating in the cluster yet.
     waits_for: Option<String>,
     version: String,
     /// The commit that the member was built from; empty if it is unknown.
@@ -282,9 +282,9 @@ pub struct Figures {
     level: u32,
     cluster_level: u32,
     caught_up: bool,
-    /// The cluster has removed it.
+    /// Whether the cluster has removed this member.
     removed: bool,
-    /// The members to which its calls keep failing.
+    /// The ids of the members that this member keeps failing to reach.
     unreached: Vec<u64>,
     alarms: Vec<Alarm>,
 }
@@ -361,20 +361,20 @@ impl From<&v1::MemberStatus> for Figures {
     }
 }
 
-/// The cluster, as its members say.
+/// The cluster's status, as its members report it.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Cluster {
     /// The leader, as far as the answering member knows.
     pub leader: Option<u64>,
     /// Raft's term.
     pub term: u64,
-    /// The newest revision here.
+    /// The newest revision on the answering member.
     pub revision: u64,
-    /// Its id.
+    /// The cluster's id.
     pub cluster_id: String,
     /// The answering member.
     pub answered_by: u64,
-    /// All of them, in the order of their ids.
+    /// All members, sorted by id.
     pub members: Vec<Member>,
     /// How to rescue the data, if a majority of the voters has lost theirs.
     pub rescue: Option<String>,

@@ -37,7 +37,8 @@ pub fn with_commands(command: Command) -> Command {
 /// `ringfenced completions`.
 pub fn completions(mut command: Command, matches: &ArgMatches) -> ExitCode {
     let shell = *matches.get_one::<Shell>("shell").expect("clap requires the shell");
-    // `generate` panics if a write fails, as it does when the reader of a pipe has gone.
+    // Generate into a buffer, because `generate` panics if a write fails, for example on a closed
+    // pipe.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "ringfenced", &mut script);
     match std::io::stdout().write_all(&script) {

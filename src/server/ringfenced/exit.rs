@@ -2,7 +2,7 @@
 
 /// The command line or the configuration is wrong.
 pub const WRONG_CONFIGURATION: u8 = 2;
-/// The server can't start, or a command without a server has failed.
+/// The server can't start, or an offline command such as `restore` has failed.
 pub const CANNOT_START: u8 = 3;
 /// The server can't go on.
 pub const CANNOT_GO_ON: u8 = 4;

@@ -1,4 +1,4 @@
-//! Structured logs on standard error, and where traces part from them.
+//! Sets up structured logs on standard error, and routes trace spans to the exporter.
 
 use ringfence_server::config::{LogFormat, Settings};
 use ringfence_service::trace::SPANS;
@@ -7,13 +7,13 @@ use tracing_subscriber::{Layer, filter::Targets, fmt, layer::SubscriberExt, regi
 
 use crate::traces::{self, Collector};
 
-/// What the crates below us tell at `info` is of use to their authors only.
+/// Directives that quieten our dependencies, whose `info` messages are of no use to operators.
 const QUIET: &str = "openraft=error,sled=warn,h2=warn,hyper=warn,hyper_util=warn,tower=warn,tonic=warn";
 
-/// What people call the server in directives.
+/// The log target that stands for the whole server in directives.
 const SERVER: &str = "ringfence_server";
 
-/// The parts of [`SERVER`] that directives may name, and where each of them is.
+/// The modules of [`SERVER`] that directives may name, each with the log target that it maps to.
 const PARTS: &[(&str, &str)] = &[
     ("account", "ringfence_service::account"),
     ("api", "ringfence_grpc"),
@@ -38,13 +38,13 @@ const PARTS: &[(&str, &str)] = &[
 /// Log targets of released versions, and their names today.
 const RENAMED: &[(&str, &str)] = &[("ringfence_raft::standing", "ringfence_raft::participation")];
 
-/// Starts logging, and gives the way of traces to their collector, if there is one. Call it once.
+/// Starts logging. Returns the trace exporter, if traces are configured. Call it once.
 pub fn start(settings: &Settings) -> Option<Collector> {
     let level = &settings.log_level;
     let lone = level.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let directives = if lone { format!("{level},{QUIET}") } else { level.clone() };
-    // The configuration has checked it.
-    let filter = of_all_rooms(&directives.parse::<Targets>().unwrap_or_default());
+    // Parsing can't fail, because the configuration has validated the directives.
+    let filter = expand(&directives.parse::<Targets>().unwrap_or_default());
     let lines = fmt::layer().with_writer(std::io::stderr);
     let lines = match settings.log_format {
         LogFormat::Text => {
@@ -69,24 +69,25 @@ pub fn start(settings: &Settings) -> Option<Collector> {
     collector
 }
 
-/// Directives for `ringfence_server` mean the whole server, whatever crates it is made of; and
-/// those for a part of it, the crate that the part is in. A directive that names one of these
-/// crates wins.
-fn of_all_rooms(given: &Targets) -> Targets {
+/// Expands the directives for `ringfence_server` to the server's crates. The bare name covers all
+/// of them, and `ringfence_server::PART` maps to its target in `PARTS`. A directive that names a
+/// crate directly takes precedence.
+fn expand(given: &Targets) -> Targets {
     let meant = given.iter().flat_map(|(target, level)| {
-        PARTS.iter().filter_map(move |(part, place)| Some((meant_by(target, part, place)?, level)))
+        PARTS.iter().filter_map(move |(part, place)| Some((target_for(target, part, place)?, level)))
     });
     let own = given.iter().map(|(target, level)| {
         let renamed = RENAMED.iter().find(|(released, _)| *released == target);
         (renamed.map_or(target, |(_, today)| today).to_owned(), level)
     });
-    // Nobody means them who doesn't name them.
+    // Trace spans are logged only if a directive names their target.
     let all = Targets::new().with_target(SPANS, LevelFilter::OFF).with_targets(meant.chain(own));
     given.default_level().map_or(all.clone(), |level| all.with_default(level))
 }
 
-/// What a target means of this part of the server, which is at that place.
-fn meant_by(target: &str, part: &str, place: &str) -> Option<String> {
+/// Translates a directive's `target` for one entry of `PARTS`. Returns `None` if the directive
+/// doesn't cover that part.
+fn target_for(target: &str, part: &str, place: &str) -> Option<String> {
     if target == SERVER {
         return place.split("::").next().map(str::to_owned);
     }
@@ -94,7 +95,8 @@ fn meant_by(target: &str, part: &str, place: &str) -> Option<String> {
     (inside.is_empty() || inside.starts_with("::")).then(|| format!("{place}{inside}"))
 }
 
-/// Logs a panic and ends the process: a part that is missing would make promises that nobody keeps.
+/// Installs a hook that logs a panic and ends the process. A server that ran on without the
+/// panicked task could break its guarantees.
 fn log_panics() {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -113,11 +115,11 @@ mod tests {
     use super::*;
 
     fn logs(directives: &str, target: &str, level: Level) -> bool {
-        of_all_rooms(&directives.parse().unwrap()).would_enable(target, &level)
+        expand(&directives.parse().unwrap()).would_enable(target, &level)
     }
 
     #[test]
-    fn the_server_is_all_of_its_crates() {
+    fn the_server_target_covers_all_its_crates() {
         for target in [
             "ringfence_server::server",
             "ringfence_raft::quorum",
@@ -132,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_it_is_where_the_part_is_now() {
+    fn a_module_of_the_server_maps_to_its_crate() {
         let raft = "warn,ringfence_server::raft::network=debug";
         assert!(logs(raft, "ringfence_raft::network::pool", Level::DEBUG));
         assert!(!logs(raft, "ringfence_raft::quorum", Level::DEBUG));
@@ -142,13 +144,13 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_traces_are_logged_to_whoever_names_them() {
+    fn spans_are_logged_only_if_a_directive_names_them() {
         assert!(!logs("trace", SPANS, Level::INFO));
         assert!(logs("info,ringfence::spans=info", SPANS, Level::INFO));
     }
 
     #[test]
-    fn who_names_a_crate_has_the_last_word() {
+    fn a_directive_for_a_crate_takes_precedence() {
         let directives = "ringfence_raft=error,ringfence_server=debug";
         assert!(!logs(directives, "ringfence_raft::quorum", Level::INFO));
         assert!(logs(directives, "ringfence_service::reader", Level::DEBUG));

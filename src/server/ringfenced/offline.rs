@@ -1,4 +1,4 @@
-//! What the program does without a server: restores a backup, checks a data directory.
+//! Runs the commands that need no server: restoring a backup, and checking a data directory.
 
 use std::{
     ffi::OsString,
@@ -92,7 +92,8 @@ fn restored_object(founding: &Founding, restored: &Restored, directory: &Path) -
     })
 }
 
-/// The cluster of a snapshot that an etcd gave has no name here.
+/// Whether the source was a snapshot taken by etcd itself. Such a snapshot has no Ringfence cluster
+/// id.
 fn is_from_etcd(restored: &Restored) -> bool {
     restored.backup.cluster == 0
 }
@@ -103,7 +104,7 @@ fn restored_lines(founding: &Founding, restored: &Restored, directory: &Path) ->
         true => format!("an etcd, revision {}", backup.revision),
         false => {
             let taken = wall_time(backup.taken_wall_ms);
-            // A data directory has only the cluster's id.
+            // A data directory records the cluster's id but not its name, so print the id then.
             let cluster = match backup.cluster_name.as_str() {
                 "" => format!("{:016x}", backup.cluster),
                 name => format!("{name:?}"),
@@ -142,11 +143,11 @@ fn restored_lines(founding: &Founding, restored: &Restored, directory: &Path) ->
     lines
 }
 
-/// The wall clock for people.
+/// Formats milliseconds since 1970 as an RFC 3339 time.
 fn wall_time(ms: u64) -> String {
     let time = std::time::UNIX_EPOCH.checked_add(std::time::Duration::from_millis(ms));
     match time {
-        // Later than the year 9999 the formatter gives up.
+        // The formatter fails for times after the year 9999.
         Some(time) if ms < 253_402_300_800_000 => humantime::format_rfc3339_seconds(time).to_string(),
         _ => format!("{ms}ms"),
     }
@@ -161,8 +162,8 @@ pub fn check(matches: &ArgMatches) -> ExitCode {
     }
 }
 
-/// Checks in a process of its own: sled panics at some kinds of damage, and that must be told like
-/// any other.
+/// Runs the check in a child process. sled panics at some kinds of damage, and the parent reports
+/// that like any other damage.
 fn check_in_child(directory: &Path) -> ExitCode {
     let copies = match tempfile::Builder::new().prefix("ringfenced-check-").tempdir() {
         Ok(copies) => copies,

@@ -13,7 +13,8 @@ pub fn wrong_configuration(error: &ConfigError) -> ExitCode {
     ExitCode::from(WRONG_CONFIGURATION)
 }
 
-/// Prints a line to standard output. A missing reader doesn't end the program.
+/// Prints a line to standard output. Ignores write errors, so that a closed pipe doesn't end the
+/// program.
 pub fn say(line: &str) {
     let mut out = std::io::stdout().lock();
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());

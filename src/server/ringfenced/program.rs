@@ -1,4 +1,4 @@
-//! The program: command line to exit code.
+//! The program's main flow: parses the command line, runs the server, and returns the exit code.
 
 use std::{
     io::Write,
@@ -34,10 +34,10 @@ use crate::{
     output::{say, wrong_configuration},
 };
 
-/// How long a stop takes at most.
+/// The timeout for a graceful shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The same signal within this time is one request to stop: `timeout` and other wrappers signal
-/// both the process and its group.
+/// A repeat of the first signal within this time is ignored, because `timeout` and other wrappers
+/// signal both the process and its group.
 const ECHO_TIME: Duration = Duration::from_millis(500);
 /// How often a full disk is checked.
 const DISK_POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -45,7 +45,7 @@ const DISK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub fn main() -> ExitCode {
     ringfence_metrics::build_info::set_commit(ringfence_version::COMMIT);
     let command = || documents::with_commands(flags::command().version(ringfence_version::VERSION));
-    // Help, the version and wrong flags end here, with 0 or 2.
+    // clap exits here for `--help` and `--version` (code 0), and for invalid flags (code 2).
     let matches = command().get_matches();
     match matches.subcommand() {
         Some(("restore", matches)) => return offline::restore(matches),
@@ -87,14 +87,15 @@ pub fn main() -> ExitCode {
     code
 }
 
-/// Returns the number of worker threads: one fewer than the processors, since the log's writer has
-/// its own thread, but at least one. With one too many, each message wakes two threads, and one
-/// finds nothing to do. Slow work runs on other threads.
+/// Returns the number of worker threads: one fewer than the CPUs, but at least one. That leaves a
+/// CPU for the log writer's thread. An extra worker would be woken for each message and find
+/// nothing to do. Slow work runs on other threads.
 fn workers() -> usize {
     std::thread::available_parallelism().map_or(1, |processors| processors.get().saturating_sub(1).max(1))
 }
 
-/// Returns a channel that gets one message when standard input ends, or none unless `is_watched`.
+/// Returns a channel that gets one message when standard input ends. If `is_watched` is false, it
+/// never gets one.
 fn end_of_stdin(is_watched: bool) -> mpsc::Receiver<()> {
     let (sender, receiver) = mpsc::channel(1);
     if is_watched {
@@ -276,14 +277,15 @@ struct Signals {
 }
 
 impl Signals {
-    /// The next signal's name, without echoes of the first. Cancel safe.
+    /// Waits for the next signal and returns its name. Ignores an immediate repeat of the first.
+    /// Cancel safe.
     async fn next(&mut self) -> &'static str {
         loop {
             let name = tokio::select! {
                 biased;
                 _ = self.terminate.recv() => "SIGTERM",
                 _ = self.interrupt.recv() => "SIGINT",
-                // After a signal, this must not count as a second one.
+                // After a signal, the end of standard input must not count as a second signal.
                 Some(()) = self.stdin.recv(), if self.first.is_none() => "the end of standard input",
             };
             if !self.first.is_some_and(|(first, at)| is_echo(first, name, at.elapsed())) {
@@ -313,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_same_signal_a_moment_later_is_no_second_request() {
+    fn only_an_immediate_repeat_of_the_same_signal_is_ignored() {
         assert!(is_echo("SIGTERM", "SIGTERM", Duration::from_millis(4)));
         assert!(!is_echo("SIGTERM", "SIGINT", Duration::ZERO) && !is_echo("SIGINT", "SIGINT", ECHO_TIME));
     }

@@ -45,7 +45,7 @@ const WAITING_MAX: usize = 8192;
 const TOGETHER_MAX: usize = 1024;
 const TOGETHER_PAUSE: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a server that stops waits for the collector.
+/// How long a stopping server waits for the collector to accept the remaining spans.
 const END_PATIENCE: Duration = Duration::from_millis(500);
 
 /// The variables that name the CAs of the collector's certificate.
@@ -181,7 +181,7 @@ struct SpanFields {
     parent: u64,
     state: TraceState,
     name: String,
-    /// `None` means internal.
+    /// The span's kind; `None` means internal.
     kind: Option<SpanKind>,
     begun_ns: u64,
     ended_ns: u64,

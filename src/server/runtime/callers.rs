@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_found_where_clients_have_them() {
+    fn tokens_are_read_from_each_supported_header() {
         let of = |name: &'static str, value: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(name, value.parse().unwrap());

@@ -9,7 +9,7 @@ use crate::port::Backend;
 #[cfg(not(madsim))]
 use crate::{callers::identify, measured};
 
-/// The parts of the native API and of etcd's that all connections share.
+/// Builds the state of the native API and of etcd's API that all connections share.
 fn protocols(
     Backend { callers, members, settings, stopping, .. }: &Backend<'_>,
 ) -> (Cluster, ringfence_etcd::Frontend) {

@@ -38,7 +38,7 @@ pub const ALL: &[Target] = &[
     ("zookeeper_requests", zookeeper_requests),
 ];
 
-/// A configuration file.
+/// Parses the bytes as a configuration file.
 pub fn configuration(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     let mut values = Values::default();
@@ -55,7 +55,7 @@ mod tests {
 
     /// Replays the fuzzers' seeds and findings.
     #[test]
-    fn nothing_that_fuzzers_kept_does_harm() {
+    fn no_corpus_input_causes_a_panic() {
         let corpora = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fuzz/corpus"));
         for (name, target) in ALL {
             let files = fs::read_dir(corpora.join(name)).unwrap_or_else(|error| panic!("corpus of {name}: {error}"));

@@ -2,12 +2,12 @@
 //!
 //! The state itself is `ringfence-core`: pure, and the same on every member. `ringfence-raft`
 //! replicates it and keeps it on disk. `ringfence-service` serves requests, and the crates in
-//! `src/protocols` speak the protocols. [`server`] assembles it all and is the map;
-//! `docs/architecture.md` has the picture.
+//! `src/protocols` speak the protocols. [`server`] assembles these parts, and is the place to start
+//! reading; `docs/architecture.md` has the picture.
 //!
-//! The same sources run in simulation under `--cfg madsim`. The parts that it lacks (health,
-//! reflection, HTTP, signals, limits on sockets, TLS) are confined to `ringfence-listen`, the
-//! protocols' transports, the ports and the program.
+//! The same sources run in simulation under `--cfg madsim`. The parts that the simulation lacks
+//! (health, reflection, HTTP, signals, limits on sockets, TLS) are confined to `ringfence-listen`,
+//! the protocols' transports, the ports and the program.
 
 #[cfg(not(madsim))]
 mod callers;
@@ -24,7 +24,7 @@ mod zookeeper_port;
 
 pub use server::{Server, StartError};
 
-// Names from earlier releases.
+// Earlier releases exported these names.
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub use fuzzing as inlets;

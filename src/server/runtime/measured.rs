@@ -37,7 +37,7 @@ const ETCD_STREAMS: [&str; 5] =
 pub fn certificates() -> Vec<Certificate> {
     let port = |served: &Served| if served.among_members { Port::Peer } else { Port::Client };
     let mut served = ringfence_tls::served();
-    // The TLS ports for ZooKeeper and Redis have the client port's certificate.
+    // Remove duplicates: the TLS ports for ZooKeeper and Redis use the client port's certificate.
     served.sort_by_key(|served| served.among_members);
     served.dedup();
     served.iter().map(|served| Certificate { port: port(served), ends_s: served.ends.as_secs() }).collect()
@@ -46,11 +46,11 @@ pub fn certificates() -> Vec<Certificate> {
 /// A request in progress. Dropping this records its end.
 pub struct Ongoing {
     protocol: &'static Requests,
-    /// `None` while the method isn't known to exist.
+    /// The method's name for the metrics; `None` until the method is known to exist.
     method: Option<String>,
     begun: Instant,
     ended: Ended,
-    /// It is counted as an open stream.
+    /// Whether the request is counted in the gauge of open streams.
     is_stream: bool,
     span: Option<TraceSpan>,
 }
@@ -82,11 +82,12 @@ impl Ongoing {
         Self { protocol, method: None, begun, ended, is_stream: false, span }
     }
 
-    /// A call of gRPC or of etcd's API, by its path.
+    /// Starts measuring a gRPC call. Its path says whether it belongs to the native API or to
+    /// etcd's.
     pub fn call<B>(service: &Service, request: &mut http::Request<B>) -> Self {
         let path = request.uri().path();
         let protocol = if ringfence_etcd::transport::is_served(path) { &ETCD } else { &GRPC };
-        // Without the package.
+        // Strip the package, which leaves `Service/Method`.
         let name = path.rsplit_once('.').map_or(path, |(_, name)| name).to_owned();
         let mut ongoing = Self::begin(protocol, service, request, Ended::Call(Code::Cancelled));
         ongoing.is_stream = std::ptr::eq(protocol, &ETCD) && ETCD_STREAMS.contains(&&*name);
@@ -128,7 +129,7 @@ impl Ongoing {
             self.method = None;
         }
         if code != Code::Ok && std::ptr::eq(self.protocol, &ETCD) {
-            // etcd's errors have no reason besides their code.
+            // etcd's errors have no `ErrorInfo`, so count them under the name of their gRPC code.
             ringfence_metrics::refused(reason(code));
         }
     }
@@ -149,7 +150,8 @@ fn code<T>(outcome: &Result<T, Status>) -> Code {
 impl Drop for Ongoing {
     fn drop(&mut self) {
         let outcome = self.ended.outcome();
-        // A cancelled call doesn't prove that its method exists.
+        // A call may be cancelled before it is routed, so its method may not exist. Use the name as
+        // a label only if it is already known.
         let is_sure = |method: &&str| outcome != Outcome::Cancelled || self.protocol.knows(method);
         let method = self.method.as_deref().filter(is_sure).unwrap_or("other");
         match self.ended {
@@ -174,7 +176,8 @@ pub async fn request(State(service): State<Service>, mut request: Request, next:
     ongoing.ended = Ended::Request(Outcome::of_http(answer.status().as_u16()));
     ongoing.method = match answer.extensions().get::<&'static Route>() {
         Some(route) => Some(format!("{} {}", route.method, route.path)),
-        // The caller chooses the path, so only a path that was found counts as served.
+        // Clients can send any path, so use it as a metric label only if it was found or is already
+        // known.
         None => {
             let is_found = matches!(answer.status(), StatusCode::OK | StatusCode::NOT_MODIFIED);
             Some(path).filter(|path| is_found || protocol.knows(path))
@@ -215,7 +218,7 @@ impl<B: Body + Unpin> Body for Followed<B> {
     }
 }
 
-/// A code as the documentation of gRPC writes it.
+/// Returns a code's name as gRPC's documentation spells it.
 fn reason(code: Code) -> &'static str {
     match code {
         Code::Ok => "OK",

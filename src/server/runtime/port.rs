@@ -24,13 +24,14 @@ pub struct Port {
 
 /// The two kinds of ports.
 pub enum Serves {
-    /// A protocol for clients, served once the member has started. With TLS, if there is any.
+    /// A client protocol, with its optional TLS. It is served once the member has started.
     Protocol(Serve, Option<Tls>),
     /// Health and metrics, served also while the member starts and stops.
     Monitoring(fn(SocketAddr, AccountSlot) -> BoxFuture<'static, io::Result<JoinHandle<()>>>),
 }
 
-/// Serves a port's connections until the signal, and then lets their calls end.
+/// A function that serves a port's connections until the `Stopping` signal, and then lets their
+/// calls finish.
 pub type Serve = fn(Incoming, &Backend<'_>, Stopping) -> BoxFuture<'static, ()>;
 
 /// A port's TLS.
@@ -40,7 +41,7 @@ pub type Tls = ringfence_tls::Acceptor;
 #[cfg(madsim)]
 pub type Tls = std::convert::Infallible;
 
-/// The started member, for the functions that serve ports.
+/// The parts of a started member that the functions which serve ports need.
 pub struct Backend<'a> {
     /// Gives each caller its service.
     pub callers: Callers,
@@ -66,7 +67,7 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// Opens a port, and returns its address. The system chooses a protocol's port 0.
+    /// Opens a port, and returns its address. For a protocol's port, port 0 lets the system choose.
     ///
     /// # Errors
     /// The address is in use, forbidden, or not this machine's.
@@ -114,8 +115,8 @@ pub struct Serving {
 }
 
 impl Serving {
-    /// Takes no more connections and calls, and waits up to `patience` for the open ones. Returns
-    /// whether all have ended. The others end with the process.
+    /// Stops accepting connections and calls, and waits up to `patience` for the open ones. Returns
+    /// whether all have ended. Any that remain end when the process exits.
     pub async fn stop(mut self, patience: Duration) -> bool {
         self.closing.stop();
         let all_ended = timeout(patience, join_all(&mut self.tasks)).await.is_ok();

@@ -15,8 +15,8 @@ pub fn shared(settings: &Settings, replica: &Arc<Replica>, members: &Members) ->
     Shared::new(settings.redis.clone(), &settings.cluster, settings.node.id, replica.clone(), members.clone())
 }
 
-/// Returns the addresses at which clients find the ports, without and with TLS. A port that listens
-/// like the client port, or on all addresses, has the host of `client_address`.
+/// Returns the Redis addresses to advertise, without and with TLS. If a port listens on the client
+/// port's IP or on all addresses, its host is taken from `client_address`.
 pub fn addresses(settings: &Settings) -> [String; 2] {
     let host = settings.node.client_address.rsplit_once(':').map_or("", |(host, _)| host);
     let address = |listen: SocketAddr| match listen.ip() {
@@ -26,7 +26,7 @@ pub fn addresses(settings: &Settings) -> [String; 2] {
     [settings.redis.listen, settings.redis.tls_listen].map(|listen| listen.map(address).unwrap_or_default())
 }
 
-/// Accepts connections until `closing`. They end by themselves when the member stops.
+/// Accepts connections until `closing`. Open connections close by themselves when the member stops.
 #[cfg(not(madsim))]
 pub fn serve<const TLS: bool>(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
     use futures::StreamExt as _;

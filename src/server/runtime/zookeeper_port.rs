@@ -6,7 +6,7 @@ use ringfence_replica::Stopping;
 
 use crate::port::Backend;
 
-/// Accepts connections until `closing`. They end by themselves when the member stops.
+/// Accepts connections until `closing`. Open connections close by themselves when the member stops.
 #[cfg(not(madsim))]
 pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
     use futures::StreamExt as _;

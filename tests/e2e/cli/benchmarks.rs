@@ -8,7 +8,7 @@ const WORKLOADS: &[&str] =
     &["put", "get", "stale-get", "mixed", "lock", "handoff", "semaphore", "elect", "watch", "renew", "hold"];
 
 fn arguments<'a>(workload: &'a str, more: &[&'a str]) -> Vec<&'a str> {
-    // `hold` counts only once a second.
+    // The `hold` workload takes a sample only once a second, so it needs a longer run.
     let duration = if workload == "hold" { "3s" } else { "1s" };
     let usual = ["bench", workload, "--clients", "3", "--keys", "20", "--duration", duration, "--warmup", "100ms"];
     [&usual[..], more].concat()
@@ -47,13 +47,14 @@ async fn each_watcher_sees_each_write_once() {
     let cluster = TestCluster::start(1).await;
     let cli = Cli::of(&cluster);
     let last = cli.objects(&arguments("watch", &["--writers", "4", "--rate", "50"])).await.pop().unwrap();
-    // The run doesn't wait for events that are on their way at its end.
+    // The run doesn't wait for events that are still in flight when it ends, so some may be
+    // missing.
     let seen = last["ops"].as_u64().unwrap();
     assert!((1..=150).contains(&seen) && last["errors"] == 0 && last["clients"] == 3, "{last}");
 }
 
 #[tokio::test]
-async fn more_keys_than_one_call_may_delete_are_deleted() {
+async fn cleanup_deletes_more_keys_than_one_call_may() {
     let cluster = TestCluster::start(1).await;
     let cli = Cli::of(&cluster);
     let last = cli.objects(&["bench", "get", "--keys", "10100", "--duration", "1s"]).await.pop().unwrap();
@@ -64,7 +65,7 @@ async fn more_keys_than_one_call_may_delete_are_deleted() {
 }
 
 #[tokio::test]
-async fn more_sessions_than_connections_are_held_and_looked_at_each_second() {
+async fn hold_keeps_more_sessions_than_connections_and_samples_them_each_second() {
     let cluster = TestCluster::start(1).await;
     let cli = Cli::of(&cluster);
     let more = ["--clients", "200", "--connections", "2", "--duration", "2s", "--warmup", "1s"];

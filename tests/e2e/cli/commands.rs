@@ -1,5 +1,5 @@
-//! The command of `lock run` and `elect run` among other programs: stopped, in the background of a
-//! terminal, with orphans, with another `run` inside, and through outages.
+//! How `lock run` and `elect run` treat their child command: when it is stopped, runs as a
+//! background job, leaves orphans, or nests another `run`, and during outages.
 
 use std::{fs, process::Stdio};
 
@@ -69,7 +69,7 @@ async fn signals_end_a_command_that_is_stopped() {
 }
 
 #[tokio::test]
-async fn a_stopped_part_of_a_command_ends_with_it() {
+async fn a_stopped_subprocess_ends_with_its_command() {
     let cluster = TestCluster::start(1).await;
     let cli = Cli::of(&cluster);
     let script = format!("sh -c '{}' & wait", STOPPED.replace('\'', "'\\''"));
@@ -97,7 +97,7 @@ async fn a_stopped_command_ends_when_its_lock_is_lost() {
     }
 }
 
-/// A terminal of its own with a shell that has job control, and this script in it.
+/// Builds a command that runs `script` in a new pseudo-terminal, in a shell with job control.
 fn in_terminal(cli: &Cli, script: &str) -> tokio::process::Command {
     let mut command = tokio::process::Command::new("python3");
     let program = "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
@@ -108,7 +108,8 @@ fn in_terminal(cli: &Cli, script: &str) -> tokio::process::Command {
             None => command.env_remove(name),
         };
     }
-    // Python reads from its standard input for the terminal; nobody types here.
+    // Python copies its standard input to the terminal, so give it a pipe instead of the test's
+    // input.
     command.env("CLI", binaries::cli()).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
     command
 }
@@ -137,7 +138,7 @@ async fn a_background_job_that_reads_from_the_terminal() {
     assert_eq!((status.code(), state(command)), (Some(143), None));
     assert_eq!(cli.object(&["lock", "show", "l"]).await["owning"], 0);
 
-    // Brought to the foreground it gets the terminal, and there Ctrl-D ends it.
+    // In the foreground the job gets the terminal, and Ctrl-D ends it.
     let mut shell = in_terminal(&cli, &format!("{reading} & read line; fg %1 >/dev/null; exit $?")).spawn().unwrap();
     let command = started().await;
     until_stopped(command).await;
@@ -156,7 +157,7 @@ async fn a_background_job_that_reads_from_the_terminal() {
 async fn orphans_of_a_command_leave_no_zombies() {
     let cluster = TestCluster::start(1).await;
     let cli = Cli::of(&cluster);
-    // Each is the child of a shell that ends at once, and ends after it.
+    // Each `sleep` becomes an orphan, because its subshell exits at once.
     let script = format!("for each in 1 2 3 4 5; do (sleep 0.1 &); done; {WAITING}");
     let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", &script]);
     let command = pid(&mut lines).await;
@@ -172,7 +173,7 @@ async fn orphans_of_a_command_leave_no_zombies() {
 }
 
 #[tokio::test]
-async fn what_was_typed_is_told_to_nobody() {
+async fn a_commands_arguments_are_not_published() {
     let cluster = TestCluster::start(1).await;
     let cli = Cli::of(&cluster);
     let (_child, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", WAITING, "--password=hunter2"]);
@@ -192,7 +193,7 @@ async fn a_run_within_a_run() {
     let cluster = TestCluster::start(1).await;
     let cli = Cli::of(&cluster);
     let program = binaries::cli().display().to_string();
-    // The inner lock's variables say nothing about the election around it, and the other way round.
+    // The inner `lock run` must leave the outer election's environment variables usable.
     let script = format!(
         "'{program}' elect proclaim \"$RINGFENCE_ELECTION\" --value draining >&2 && '{program}' elect leader e"
     );
@@ -200,7 +201,8 @@ async fn a_run_within_a_run() {
     let outer = ["elect", "run", "e", "--value", "up", "--", &program];
     assert_eq!(cli.text(&[&outer[..], &inside].concat()).await, "draining\n");
 
-    // A lock of somebody else, whose session is named: the token around says nothing about it.
+    // To release another client's lock, the caller must name its session. The token in the
+    // environment belongs to `l`, and must not be used for it.
     let (mut holder, mut lines) = cli.start(&["lock", "acquire", "other"]);
     let held = next(&mut lines).await;
     let session = held["session"].as_str().unwrap();
@@ -220,7 +222,7 @@ async fn revive(cluster: &TestCluster) {
 }
 
 #[tokio::test]
-async fn waits_go_on_through_outages_and_candidates_stand_again() {
+async fn waits_survive_outages_and_candidates_campaign_again() {
     let cluster = TestCluster::start(1).await;
     let cli = Cli::of(&cluster);
     let (mut holder, mut lines) = cli.start(&["lock", "acquire", "l", "--ttl", "3s"]);
@@ -261,7 +263,7 @@ async fn waits_go_on_through_outages_and_candidates_stand_again() {
 }
 
 #[tokio::test]
-async fn a_candidate_whose_leadership_is_taken_away_stands_again() {
+async fn a_deposed_candidate_campaigns_again() {
     let cluster = TestCluster::start(1).await;
     let cli = Cli::of(&cluster);
     let leading = format!("echo $RINGFENCE_TOKEN; {WAITING}");
@@ -278,7 +280,7 @@ async fn a_candidate_whose_leadership_is_taken_away_stands_again() {
 }
 
 #[tokio::test]
-async fn a_bounded_candidate_ends_with_its_leadership_if_others_lead() {
+async fn a_candidate_with_a_wait_limit_exits_when_another_takes_over() {
     let cluster = TestCluster::start(1).await;
     let cli = Cli::of(&cluster);
     let (candidate, mut led) =
@@ -307,7 +309,7 @@ async fn an_unbounded_wait_ends_if_no_member_ever_answers() {
     }
 }
 
-/// The time is over, whatever the cluster did meanwhile.
+/// `--wait` also counts the time during which the cluster has no quorum.
 #[tokio::test]
 async fn an_outage_counts_as_waiting() {
     let cluster = TestCluster::start(3).await;
@@ -318,8 +320,8 @@ async fn an_outage_counts_as_waiting() {
     assert_eq!(cli.fails(69, &arguments).await["error"], "UNAVAILABLE");
 }
 
-/// What a shell would find of programs, with one that tells whether it was called in the place of
-/// `cargo`.
+/// `scripts/cluster` reuses the server binary from `up` in later commands. A fake `cargo` on the
+/// `PATH` records any attempt to build another.
 #[tokio::test]
 async fn the_local_cluster_remembers_its_programs() {
     let directory = tempfile::tempdir().unwrap();

@@ -96,7 +96,7 @@ async fn a_leader_yields_after_its_command_has_ended_and_leads_again_later() {
 }
 
 #[tokio::test]
-async fn a_set_that_loses_one_lock_leaves_the_others_to_the_work() {
+async fn a_set_that_loses_one_lock_does_not_release_the_others() {
     let cluster = TestCluster::start(1).await;
     let (cli, client) = (Cli::of(&cluster), cluster.client().await);
     let (mut holder, mut lines) = cli.start(&words("lock acquire a --and b --ttl 1h"));

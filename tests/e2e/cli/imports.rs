@@ -158,7 +158,7 @@ async fn users_and_roles_move_in_if_asked_without_passwords() {
 }
 
 #[tokio::test]
-async fn programs_that_watched_the_source_learn_that_they_must_look_anew() {
+async fn watches_from_before_an_import_are_cancelled_as_compacted() {
     let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
     let (there, here) = (Cli::of(&old), Cli::of(&new));
     let (etcd, from) = (Etcd::new(&old.endpoints()), old.endpoints().join(","));
@@ -185,7 +185,7 @@ async fn programs_that_watched_the_source_learn_that_they_must_look_anew() {
     }
     let token = here.object(&["lock", "show", "/locks/a"]).await["owners"][0]["token"].as_u64().unwrap();
     assert!(token > held.token.max(seen), "a resource that has seen the old token takes the new one");
-    // Another import finds the cluster far enough ahead.
+    // A second import finds the revision already high enough, and doesn't make it jump again.
     let before = moved.put("b", "").await.unwrap();
     here.objects(&["import", "etcd", "--from", &from, "--switch", "--replace"]).await;
     assert!(moved.put("b", "").await.unwrap() < before + 1000);
@@ -242,7 +242,7 @@ async fn an_import_outlives_the_tokens_of_etcd_and_counts_what_is_here() {
     }
     let copied = &reported[reported.len() - 1];
     assert_eq!((&copied["keys"], &copied["written"], &copied["refused"]), (&2.into(), &2.into(), &1.into()));
-    // When this token has ended, so has the one with which the import began.
+    // Once this token has expired, so has the older one with which the import began.
     let token = log_in(&channel).await;
     let read = || RangeRequest { key: "a".into(), ..Default::default() };
     until("the token to end", async || kv().range(by(&token, read())).await.map_or(Ok(()), Err)).await;
@@ -256,8 +256,8 @@ async fn an_import_outlives_the_tokens_of_etcd_and_counts_what_is_here() {
     })
     .await;
     import.kill().await.unwrap();
-    // Nothing changes any more, and etcd sends nothing to a watch that begins after its newest
-    // revision.
+    // The switch must finish although the source is idle, and etcd sends nothing to a watch that
+    // starts after its newest revision.
     let ended = here.objects(&switch).await;
     assert_eq!(ended.last().unwrap()["event"], "switched");
 }

@@ -1,4 +1,5 @@
-//! Input as people save and type it, and output to wherever it may go, with real programs.
+//! Runs the real programs with input as people save and type it, and with output to files, pipes
+//! and devices.
 
 use std::{
     fs,
@@ -62,7 +63,7 @@ async fn the_server_reports_its_data_directory_at_startup() {
         server.kill().await.unwrap();
         line
     };
-    // As a Docker env file has it.
+    // Quote the path, as a Docker env file would pass it.
     let data = directory.path().join("data");
     let quoted = format!("\"{}\"", data.display());
     assert_eq!(reported(Some(&quoted)).await, format!("its data are in {}", data.display()));
@@ -97,7 +98,7 @@ async fn transactions_and_values_from_files_and_pipes() {
     assert!(message(b"").await.contains("the transaction is empty"));
     assert!(message(b"{\"then\": [{\"get\": {\"key\": \"gr\xf6\xdfe\"}}]}").await.contains("is not UTF-8: line 1"));
 
-    // A value is bytes, whatever they look like.
+    // A value is stored byte for byte, even if it looks like UTF-16 text.
     let bytes = utf16("a\r\n");
     fs::write(&file, &bytes).unwrap();
     for line in [
@@ -117,7 +118,7 @@ async fn transactions_and_values_from_files_and_pipes() {
 }
 
 #[tokio::test]
-async fn a_backup_goes_wherever_bytes_can_go() {
+async fn a_backup_can_be_written_to_files_pipes_and_devices() {
     let cluster = TestCluster::start(1).await;
     cluster.raw(1).put("k", "v").await.unwrap();
     let cli = Cli::of(&cluster);
@@ -182,8 +183,8 @@ async fn deleting_a_prefix_leaves_the_locks_under_it() {
     }
     assert_eq!(cli.text(&["kv", "get", "apple"]).await.trim(), "v");
     assert_eq!(cli.object(&["lock", "validate", "app", &token]).await["owner"], true);
-    // The server still refuses a single claim by its name. It also refuses a transaction, which is
-    // done as written or not at all.
+    // The server still refuses to delete a claim by its exact key. It also refuses a transaction
+    // that would delete one, since a transaction is applied as written or not at all.
     let key = held["key"].as_str().unwrap();
     assert_eq!(cli.fails(1, &["kv", "delete", key]).await["error"], "KEY_IS_CLAIM");
     assert_eq!(cli.fails(1, &["kv", "txn", "--then", "delete app/ prefix"]).await["error"], "KEY_IS_CLAIM");
@@ -195,7 +196,7 @@ async fn deleting_a_prefix_leaves_the_locks_under_it() {
 }
 
 #[tokio::test]
-async fn endpoints_and_certificates_as_env_files_have_them() {
+async fn endpoints_and_certificates_are_accepted_as_env_files_write_them() {
     let cluster = TestCluster::of(ringfence_cluster::Cluster::builder().nodes(1).tls()).await;
     let own = ringfence_cluster::certs::of_name(&cluster.certs(), "client");
     let ca = cluster.certs().join("ca.pem");

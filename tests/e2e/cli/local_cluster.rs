@@ -1,4 +1,4 @@
-//! The cluster that runs on after the command that started it, as `scripts/cluster` keeps it.
+//! `scripts/cluster`, whose cluster keeps running after the command that started it.
 
 use std::{
     path::PathBuf,
@@ -13,7 +13,7 @@ use tokio::{
     process::Command,
 };
 
-/// A lasting cluster in a directory of its own, which ends with this value all the same.
+/// A `scripts/cluster` cluster in a temporary directory. Dropping this ends the cluster.
 struct LocalCluster {
     directory: TempDir,
 }
@@ -107,7 +107,8 @@ async fn it_does_what_its_help_says() {
 #[tokio::test]
 async fn its_logs_are_shown_and_followed() {
     let cluster = LocalCluster::new();
-    // Free ports need no files, and `scripts/bench` names none on purpose.
+    // With `--free-ports` the configuration directory needn't exist, which `scripts/bench` relies
+    // on.
     for _ in 0..2 {
         cluster.done(&["--configuration", "nowhere", "up", "--free-ports", "--nodes", "1"]).await;
     }
@@ -118,7 +119,8 @@ async fn its_logs_are_shown_and_followed() {
     let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
     within("what is there already", lines.next_line()).await.unwrap().unwrap();
     cluster.done(&["restart", "1"]).await;
-    // The node logs "ready" again, so the follower must print lines written after it started.
+    // After the restart the node logs "ready" again, so following the log must print that line a
+    // second time.
     let mut ready = 0;
     while ready < 2 {
         let line =

@@ -1,5 +1,5 @@
-//! Jobs that run once in a fleet: machines die and are suspended, leaders are killed, the state is
-//! full, and each job succeeds once.
+//! `ringfence once`: each job succeeds exactly once, even if machines die or are suspended, leaders
+//! are killed, or the state is full.
 
 use std::{fs, path::PathBuf, process::Stdio};
 
@@ -124,7 +124,7 @@ async fn a_job_succeeds_once_over_killed_machines_and_killed_leaders() {
         assert!(said.is_empty() || said.contains("\"finished_wall_ms\""), "{said}");
     }
     assert_eq!((ran, fleet.succeeded()), (1, vec![second]));
-    // Callers that come later neither wait nor run it.
+    // Later callers return at once, without running the job.
     let (code, said) = fleet.run(&["--wait", "0s"], "echo again").await;
     assert!(code == Some(0) && said.contains("ringfence[") && !said.contains("again"), "{code:?} {said}");
     assert!(fleet.cli.text(&["kv", "get", "nightly/1~once"]).await.starts_with("done "));
@@ -173,7 +173,7 @@ async fn a_failed_run_is_left_to_the_next_caller() {
     let reported = fleet.cli.command(&["once", "nightly/1", "--quiet", "--", "echo", "again"]).output().await.unwrap();
     assert!(reported.status.success() && reported.stdout.is_empty() && reported.stderr.is_empty(), "{reported:?}");
 
-    // Another name is another run, and one whose mark is deleted may be repeated.
+    // A job with another name runs separately. Deleting a job's mark lets it run again.
     assert_eq!(fleet.cli.text(&["once", "nightly/2", "--", "echo", "first"]).await, "first\n");
     fleet.cli.text(&["kv", "delete", "nightly/1~once"]).await;
     assert_eq!(fleet.run(&[], "echo again").await, (Some(0), "again\n".to_owned()));

@@ -71,7 +71,7 @@ async fn a_command_runs_while_the_lock_is_held() {
     assert_eq!(cli.run(&run(&["/no/such/program"])).await.status.code(), Some(127));
     assert_eq!(cli.run(&run(&["/"])).await.status.code(), Some(126));
 
-    // While the lock is held, another caller gets it neither within its wait nor at once.
+    // While the lock is held, another caller fails, both with and without a wait.
     let (mut holder, mut lines) = cli.start(&["lock", "acquire", "l"]);
     let held = next(&mut lines).await;
     assert_eq!(held["event"], "acquired");

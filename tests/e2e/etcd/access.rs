@@ -1,5 +1,5 @@
-//! Users and roles, as `etcdctl` sets them up: by etcd's own calls, and with the tokens that its
-//! clients send.
+//! Users and roles, set up with etcd's own calls as `etcdctl` does, and used with the tokens that
+//! etcd's clients send.
 
 use ringfence_etcd::proto::{
     authpb::{Permission, permission::Type},
@@ -31,7 +31,7 @@ async fn login(auth: &mut AuthClient<Channel>, name: &str) -> String {
 }
 
 #[tokio::test]
-async fn rules_are_enforced_as_those_of_etcd() {
+async fn access_rules_are_enforced_as_in_etcd() {
     let cluster = TestCluster::start(1).await;
     cluster.level().await;
     let endpoint = cluster.endpoints().remove(0);
@@ -54,7 +54,7 @@ async fn rules_are_enforced_as_those_of_etcd() {
     let mut watched = WatchClient::connect(cluster.endpoints().remove(0)).await.unwrap();
     let mut watched = watched.watch(requests).await.unwrap().into_inner();
     assert!(watched.message().await.unwrap().unwrap().created);
-    // Nobody has a token yet: whoever enforces the rules is root from then on.
+    // Enabling authentication needs no token. Later calls must log in.
     auth.auth_enable(enable).await.unwrap();
 
     let put = |key: &str| PutRequest { key: key.to_owned().into(), ..Default::default() };

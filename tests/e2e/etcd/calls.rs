@@ -130,7 +130,7 @@ async fn an_empty_cluster_has_a_size() {
     let cluster = TestCluster::start(1).await;
     let mut maintenance = MaintenanceClient::connect(cluster.endpoints().remove(0)).await.unwrap();
     let status = maintenance.status(StatusRequest {}).await.unwrap().into_inner();
-    // etcdctl divides one by the other.
+    // etcdctl divides `db_size_in_use` by `db_size`, so neither may be 0.
     assert!(0 < status.db_size_in_use && status.db_size_in_use <= status.db_size, "{status:?}");
 }
 
@@ -220,7 +220,7 @@ async fn refusals_have_the_codes_and_texts_of_etcd() {
 }
 
 #[tokio::test]
-async fn leases_live_as_those_of_etcd() {
+async fn leases_behave_as_in_etcd() {
     let cluster = TestCluster::start(1).await;
     let mut calls = Calls::of(&cluster).await;
     assert_eq!(calls.grant(0, 0).await.unwrap().ttl, 2, "the shortest");

@@ -12,8 +12,8 @@ use ringfence_etcd::proto::etcdserverpb::{
 use ringfence_harness::{TestCluster, wait::within};
 use tonic::transport::Channel;
 
-/// Keys, and bytes of each value: half of what a member's answers to native clients may take at
-/// once.
+/// The number of keys, and the size of each value. Together they take half of a member's memory
+/// budget for responses to native clients.
 const KEYS: usize = 32;
 const VALUE_BYTES: usize = 1 << 20;
 
@@ -81,7 +81,7 @@ async fn a_list_in_parts_shows_one_revision() {
 }
 
 #[tokio::test]
-async fn keys_with_equal_values_stand_in_their_own_order() {
+async fn ties_in_a_sorted_range_are_in_key_order() {
     let cluster = TestCluster::start(1).await;
     cluster.level().await;
     let mut client = client(&cluster);

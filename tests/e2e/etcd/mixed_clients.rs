@@ -1,7 +1,7 @@
-//! Clients of both APIs want the same lock and lead the same election, while leaders are killed.
-//! There is one queue for all of them: no two owners overlap, and tokens only grow. A watch through
-//! etcd's API, which has to go on elsewhere each time, is told every event once, in order, with
-//! what the key was before.
+//! Native and etcd clients compete for the same lock and the same election while Raft leaders are
+//! killed. They all share one queue: no two owners overlap, and tokens only grow. An etcd watch
+//! resumes on another member after each kill, and still gets every event once, in order, with the
+//! key's previous value.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,7 +22,7 @@ use tonic::Status;
 
 /// The election in which all clients campaign.
 const ELECTION: &str = "elected";
-/// The number of lock turns that shows that the cluster works.
+/// The number of times that the lock must be taken and released to show that the cluster works.
 const TURNS: u64 = 12;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -50,13 +50,13 @@ async fn clients_of_both_apis_share_a_lock_and_an_election_while_leaders_are_kil
         load.progress(TURNS).await;
     }
     load.check(&cluster).await;
-    // This is the last write.
+    // This write's revision tells the watch where to stop.
     let last = Etcd::new(&endpoints).put("last", "").await.unwrap();
     stop.send(last).unwrap();
     within("the watch to deliver the last write", watch).await.unwrap();
 }
 
-/// A client of etcd's API, turn after turn.
+/// Runs an etcd client that takes and releases `name` in a loop.
 async fn work(id: ClientId, etcd: Etcd, way: Way, name: &'static str, shared: Arc<Shared>) {
     let mut turn = 0;
     while !shared.is_stopping() {
@@ -76,7 +76,8 @@ async fn work(id: ClientId, etcd: Etcd, way: Way, name: &'static str, shared: Ar
                     shared.completed();
                 }
             }
-            // Its claim may have been in the queue for a while.
+            // The call failed, but its claim may have been queued for a while, so its outcome is
+            // unknown.
             Err(_) => {
                 call.end(Ended::Unknown);
                 pause().await;
@@ -97,7 +98,7 @@ async fn own(id: ClientId, turn: u64, etcd: &Etcd, name: &str, held: Held, lease
         if !believes() {
             return false;
         }
-        // Only the lock guards the register.
+        // Only the lock's owners write the register; the election's leaders don't.
         if name == LOCK {
             let (key, value) = (REGISTER.to_owned(), format!("{id}-{turn}-{step}"));
             let action = Action::FencedPut { lock: name.to_owned(), token, key, value: value.clone() };
@@ -117,7 +118,7 @@ async fn own(id: ClientId, turn: u64, etcd: &Etcd, name: &str, held: Held, lease
     owned && released
 }
 
-/// A native candidate, term after term.
+/// Runs a native client that campaigns, leads and resigns in a loop.
 async fn lead(id: ClientId, client: Client, shared: Arc<Shared>) {
     while !shared.is_stopping() {
         let (lock, suffix) = (ELECTION.to_owned(), String::new());
@@ -182,7 +183,7 @@ async fn follow(
         for event in response.events {
             let kv = event.kv.expect("a key");
             let revision = kv.mod_revision.unsigned_abs();
-            // One revision may have several events, and comes whole.
+            // A revision may have several events, but they all come in one response.
             assert!(revision >= *next, "revision {revision} again, or too late: {next} is next");
             let before = event.prev_kv.map(|prev| prev.mod_revision);
             let is_put = kv.create_revision != 0;

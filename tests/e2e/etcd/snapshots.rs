@@ -1,4 +1,4 @@
-//! Snapshots in etcd's own format, and the way back to etcd.
+//! Snapshots in etcd's own format, restored into etcd and into Ringfence.
 
 use std::{
     fs::{self, File},
@@ -19,7 +19,7 @@ use ringfence_proto::v1::{LockMode, LockTryAcquireRequest};
 use serde_json::Value;
 use tonic::{Request, transport::Channel};
 
-/// Saves what `etcdctl snapshot save` gets.
+/// Saves a snapshot to `file`, as `etcdctl snapshot save` does.
 async fn save(cluster: &TestCluster, file: &Path) {
     let mut maintenance = MaintenanceClient::connect(cluster.endpoints().remove(0)).await.unwrap();
     let mut parts = maintenance.snapshot(SnapshotRequest {}).await.unwrap().into_inner();
@@ -92,7 +92,7 @@ async fn etcd_starts_from_our_snapshot_with_all_data_that_it_supports() {
 }
 
 #[tokio::test]
-async fn an_etcd_lets_nobody_in_by_an_old_password() {
+async fn old_passwords_do_not_work_in_an_etcd_restored_from_our_snapshot() {
     let Some(etcd) = Programs::find() else { return };
     let cluster = TestCluster::start(1).await;
     let place = tempfile::tempdir().unwrap();
@@ -117,7 +117,7 @@ async fn an_etcd_lets_nobody_in_by_an_old_password() {
 }
 
 #[tokio::test]
-async fn a_new_cluster_loses_nothing() {
+async fn restoring_our_etcd_snapshot_loses_nothing() {
     let cluster = used().await;
     let place = tempfile::tempdir().unwrap();
     let file = place.path().join("snapshot.db");
@@ -150,12 +150,12 @@ async fn a_new_cluster_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_cluster_begins_with_a_snapshot_of_an_etcd() {
+async fn a_snapshot_from_etcd_can_be_restored() {
     let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/golden/etcd-3.7.snapshot");
     let new = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
     let config = new.node(1).config().display().to_string();
     let file = Path::new(golden).display().to_string();
-    // A pipe, whose pages can't be read in the order of the keys.
+    // Restore from a pipe, in which the restore can't seek to read the pages in key order.
     let script =
         format!("cat {file} | {} restore - --config {config}", ringfence_harness::binaries::server().display());
     let done = tokio::process::Command::new("sh").args(["-c", &script]).output().await.unwrap();

@@ -1,4 +1,4 @@
-//! Watches through etcd's API: what its clients read out of the answers, one by one.
+//! Watches through etcd's API, checking each field of the responses that etcd's clients use.
 
 use std::collections::VecDeque;
 
@@ -85,7 +85,7 @@ fn all(start_revision: i64) -> WatchCreateRequest {
     WatchCreateRequest { key: bytes("w/"), range_end: bytes("w0"), start_revision, ..WatchCreateRequest::default() }
 }
 
-/// Type and key of each event, and the value before.
+/// Returns each event's type and key, and the length of its previous value.
 fn reported(response: &WatchResponse) -> Vec<(EventType, String, Option<usize>)> {
     let events = response.events.iter().map(|event| {
         let before = event.prev_kv.as_ref().map(|prev| prev.value.len());
@@ -129,7 +129,8 @@ async fn events_carry_previous_values_and_progress_follows_all_events() {
     stream.create(all(first + 2)).await;
     assert_eq!(reported(&stream.next().await), [(EventType::Put, "w/a".into(), None)]);
     stream.ask(RequestUnion::ProgressRequest(WatchProgressRequest {}));
-    // One of them begins in the future, and nothing can be said of all before.
+    // The third watch starts at a future revision, so the progress request can't be answered before
+    // more is written.
     let delete = DeleteRangeRequest { key: bytes("w/a"), ..DeleteRangeRequest::default() };
     stream.kv.delete_range(delete).await.unwrap();
     let deletion = (EventType::Delete, "w/a".to_owned());
@@ -183,7 +184,7 @@ async fn a_large_revision_comes_whole_unless_fragments_are_wanted() {
     let delete = DeleteRangeRequest { key: bytes("w/"), range_end: bytes("w0"), ..DeleteRangeRequest::default() };
     let deleted = stream.kv.delete_range(delete).await.unwrap().into_inner().header.unwrap().revision;
     stream.responses = {
-        // As etcd's own clients, which take any size.
+        // Accept messages of any size, as etcd's own clients do.
         let channel = stream.cluster.raw(1).channel;
         let (requests, receiver) = mpsc::unbounded_channel();
         stream.requests = requests;

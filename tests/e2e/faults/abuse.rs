@@ -20,7 +20,7 @@ use tonic::{Code, Status, codec};
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 #[tokio::test]
-async fn bytes_that_are_no_protocol() {
+async fn garbage_bytes_do_no_harm() {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
     node.put("k", "v").await.unwrap();
@@ -101,13 +101,13 @@ impl codec::Decoder for Verbatim {
     }
 }
 
-/// The number of unread watches, the number of writes that they miss, and each write's size: 1.6 GB
-/// in all if the server buffered every event for every watch.
+/// The number of unread watches, the number of writes that they miss, and each write's size.
+/// Buffering every event for every watch would take 1.6 GB.
 const WATCHES: usize = 40;
 const WRITES: usize = 640;
 const VALUE_BYTES: usize = 64 * 1024;
-/// The server's memory bound afterwards: it stores each version once, and each watch has a bounded
-/// buffer.
+/// The limit for the server's memory after those writes. It is much lower, because the server
+/// stores each version once and bounds each watch's buffer.
 const RESIDENT_BYTES_MAX: u64 = 600 << 20;
 
 #[tokio::test]
@@ -116,7 +116,7 @@ async fn watches_that_nobody_reads() {
     let mut node = cluster.raw(1);
     let mut unread = Vec::new();
     for _ in 0..WATCHES {
-        // Each on a connection of its own, so that none is held up by another's unread bytes.
+        // Give each watch its own connection, so that one watch's unread bytes don't block another.
         unread.push(watch(&mut cluster.raw(1)).await);
     }
     let (_reader_requests, mut reader) = watch(&mut cluster.raw(1)).await;
@@ -161,7 +161,7 @@ async fn watches_that_nobody_reads() {
 
 type Watching = (tokio::sync::mpsc::Sender<WatchRequest>, tonic::Streaming<WatchResponse>);
 
-/// A watch of everything under `w/`, of which the first answer was read.
+/// Opens a watch on the prefix `w/`, and reads its first response.
 async fn watch(node: &mut Raw) -> Watching {
     let (requests, receiver) = tokio::sync::mpsc::channel(1);
     let create = WatchCreate { watch_id: 1, key: bytes("w/"), prefix: true, ..Default::default() };

@@ -78,7 +78,8 @@ async fn readyz_says(cluster: &TestCluster, id: u64, words: &str) {
     .await;
 }
 
-/// Waits until a member's overview has a problem of this kind, and returns both.
+/// Waits until a member's overview has a problem of this kind. Returns the problem and the
+/// overview.
 async fn problem(cluster: &TestCluster, id: u64, kind: &str) -> (Value, Value) {
     until(kind, async || {
         let answer = http::ask(cluster.node(id).client_address(), "GET", "/v1/overview").await;
@@ -114,7 +115,8 @@ async fn a_follower_that_is_cut_off_sends_its_clients_away() {
     let refused = until("a refusal", async || etcd.range(needing_a_leader(stale())).await.err().ok_or("none")).await;
     assert_eq!(refused.message(), "etcdserver: no leader");
     assert_eq!(etcd.range(stale()).await.unwrap().into_inner().kvs[0].value, "v", "stale reads go on");
-    // Its calls still reach the leader, so this write would be done if the member passed it on.
+    // The follower's own calls still reach the leader, so this write would succeed if the follower
+    // forwarded it.
     assert_eq!(refusal(raw.put("k", "lost").await).1, "NO_LEADER");
     readyz_says(&cluster, follower, "no leader").await;
     assert_eq!(problem(&cluster, follower, "cut_off").await.0["node"], follower);
@@ -195,7 +197,7 @@ async fn a_member_that_was_removed_while_it_was_down_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_that_lost_most_disks_names_the_rescue() {
+async fn a_cluster_that_lost_most_disks_says_how_to_rescue_the_data() {
     let cluster = TestCluster::of(Cluster::builder().nodes(3)).await;
     cluster.kill_all().await.unwrap();
     for id in [1, 3] {

@@ -1,11 +1,11 @@
-//! Members that lose their disks and are started again under their old numbers, as Kubernetes does
-//! by itself. Nothing that was acknowledged is lost while a majority keeps its disks, and the
-//! members come back without help.
+//! Members that lose their disks and restart with their old ids, as happens in Kubernetes. No
+//! acknowledged write is lost while a majority keeps its disks, and the members recover without an
+//! operator.
 
 use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, cli::Cli, http, load::Load, wait::until};
 
-/// The number of lock turns that shows that the cluster works.
+/// The number of times that the lock must be taken and released to show that the cluster works.
 const TURNS: u64 = 10;
 
 /// Ends a member, and starts it again with an empty disk.
@@ -51,7 +51,7 @@ async fn the_lone_founder_of_a_grown_cluster_founds_no_second_one() {
         })
         .await;
     }
-    // The others are silent for a while, as they are until they miss their leader.
+    // Pause the other members, to imitate the time before they notice that their leader is gone.
     for id in [2, 3] {
         cluster.raw(id).get("k").await.unwrap();
     }
@@ -156,7 +156,7 @@ async fn the_operator_founds_a_cluster_without_a_member_that_comes_later() {
 }
 
 #[tokio::test]
-async fn an_empty_member_that_reaches_nobody_advises_no_founding() {
+async fn an_empty_member_that_reaches_nobody_does_not_suggest_found_without() {
     let cluster = TestCluster::prepare(Cluster::builder().nodes(3));
     cluster.node(1).spawn().unwrap();
     let reported = until("the others to be named", async || {

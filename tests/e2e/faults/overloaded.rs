@@ -16,7 +16,7 @@ async fn bear(kind: Kind) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_that_say_nothing() {
+async fn idle_connections() {
     bear(Kind::IdleConnections).await;
 }
 
@@ -41,7 +41,7 @@ async fn sessions_that_expire_together() {
 }
 
 #[tokio::test]
-async fn writers_who_never_end_are_refused_at_every_member_until_there_is_room() {
+async fn endless_writers_are_refused_at_every_member_while_the_state_is_full() {
     let most = 16 << 20;
     let cluster = TestCluster::of(Cluster::builder().nodes(3).setting("state_bytes_max", i64::from(most))).await;
     // Each writer uses a different member, so two of them write through a follower.

@@ -1,15 +1,17 @@
-//! Things break while clients work: they keep taking one lock and writing under its token, and a
-//! watcher watches. Afterwards every acknowledged write is there, no two owners overlapped, tokens
-//! only grew, the register never went back, the watch saw every event once and in order, and all
-//! members hold the same.
+//! Injects faults while clients keep taking one lock and writing a register under its token, and a
+//! watch follows the writes. Afterwards each test checks that:
+//!
+//! - no acknowledged write is lost, and all members have the same state;
+//! - no two owners overlapped, tokens only grew, and the register never went back;
+//! - the watch saw every event once and in order.
 
 use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, load::Load, raw::Raw, wait::until};
 use ringfence_proto::v1::SessionDescribeRequest;
 
-/// Clients that want the lock.
+/// The number of clients that compete for the lock.
 const CLIENTS: u32 = 4;
-/// The number of lock turns that shows that the cluster works.
+/// The number of times that the lock must be taken and released to show that the cluster works.
 const TURNS: u64 = 10;
 
 async fn working() -> (TestCluster, Load) {
@@ -61,8 +63,8 @@ async fn the_leader_is_paused_for_longer_than_a_session_lives() {
     cluster.node(paused).pause().await.unwrap();
     let other = cluster.ids().into_iter().find(|id| *id != paused).unwrap();
     let mut other = cluster.raw(other);
-    // A session that is opened after the pause began and that nobody renews: when it has expired,
-    // the pause was longer than its TTL.
+    // Use an unrenewed session as a timer. Once it has expired, the pause has lasted longer than
+    // its TTL.
     let observer = until("a session to be opened without the old leader", async || other.open(3000).await).await;
     expired(&mut other, observer).await;
     load.progress(TURNS).await;

@@ -10,7 +10,7 @@ use ringfence_cluster::{
 };
 use ringfence_harness::{TestCluster, cli::Cli, raw::refusal, wait::until};
 
-/// Runs a node with settings that are changed like this, on a disk of its own.
+/// Starts a node with the settings that `change` makes, and with a separate data directory.
 fn spawn(cluster: &TestCluster, id: u64, disk: &str, change: impl FnOnce(&mut NodeSettings)) {
     let node = cluster.node(id);
     let mut settings = node.settings().clone();
@@ -20,7 +20,8 @@ fn spawn(cluster: &TestCluster, id: u64, disk: &str, change: impl FnOnce(&mut No
     node.spawn().unwrap();
 }
 
-/// Waits until `cluster status` gives a reason with these words for a member that isn't reached.
+/// Waits until `cluster status` reports that member `id` is unreachable, with `words` in the
+/// reason.
 async fn reported(cli: &Cli, id: u64, words: &str) {
     until(words, async || {
         let status = cli.object(&["cluster", "status"]).await;
@@ -101,7 +102,8 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
     let own = (cluster.node(new).client_address().to_owned(), cluster.node(new).peer_address().to_owned());
     until("the new one to answer", async || cluster.raw(new).status().await).await;
     let local = |address: &str| address.replace("127.0.0.1", "LOCALHOST");
-    // After this the cluster appends no entries by itself.
+    // Wait for the feature level to be raised, after which the cluster appends no entries by
+    // itself.
     until("the feature level to be raised", async || {
         let status = cluster.raw(1).status().await.map_err(|status| format!("{status:?}"))?;
         if status.cluster_level == status.level { Ok(()) } else { Err(format!("{status:?}")) }
@@ -114,7 +116,8 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
         (peer.clone(), client.clone(), "node 1"),
         (own.0.clone(), local(&peer), "node 1"),
         (own.0.clone(), own.0.clone(), "each has its own"),
-        // Nobody has these, but who answers says that it isn't the one.
+        // The new node's two addresses are swapped. No member uses them, but the port that answers
+        // is the wrong one.
         (own.1.clone(), own.0.clone(), "client port"),
     ] {
         let arguments = ["cluster", "add", &new.to_string(), "--client", &client, "--peer", &peer];
@@ -122,7 +125,7 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
         let reported = String::from_utf8_lossy(&refused.stderr).into_owned();
         assert!(!refused.status.success() && reported.contains(why), "{client} {peer}: {reported}");
     }
-    // Somebody else's number.
+    // The addresses are right, but the node there has another id.
     let stranger = ringfence_proto::v1::ClusterAddLearnerRequest {
         node_id: 8,
         client_address: own.0.clone(),

@@ -19,7 +19,7 @@ async fn one_member() -> (TestCluster, String) {
     (cluster, address)
 }
 
-/// Sends one request: a method and a path, then further lines of its head.
+/// Sends one request. `request` has the method and the path, followed by any header lines.
 pub async fn send(address: &str, request: &str, body: &str) -> Answer {
     let (line, head) = request.split_once('\n').unwrap_or((request, ""));
     let host = if head.to_lowercase().contains("host:") { String::new() } else { format!("Host: {address}\r\n") };
@@ -95,7 +95,8 @@ pub async fn line(answer: &mut BufReader<TcpStream>, wanted: impl Fn(&str) -> bo
 #[tokio::test]
 async fn a_lock_lasts_as_long_as_its_request() {
     let (cluster, address) = one_member().await;
-    // Chunks have their length before them, in hex; a token of one digit follows it.
+    // The body is chunked. The first line of digits is a chunk's length, and the second is the
+    // token.
     let is_token = |line: &str| !line.is_empty() && line.bytes().all(|byte| byte.is_ascii_digit());
     let mut holder = open(&address, "POST /v1/locks/jobs/nightly/hold?ttl=3s").await;
     line(&mut holder, |line| line.is_empty()).await.expect("an answer");
@@ -138,8 +139,8 @@ async fn a_lock_lasts_as_long_as_its_request() {
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_behind_the_last_message() {
-    let (_world, address) = one_member().await;
+async fn a_watch_resumes_after_the_last_message() {
+    let (_cluster, address) = one_member().await;
     let mut events = open(&address, "GET /v1/kv/w/?watch").await;
     line(&mut events, |line| line.is_empty()).await.expect("an answer");
     send(&address, "PUT /v1/kv/w/a", "1").await;
@@ -161,7 +162,7 @@ async fn a_watch_goes_on_behind_the_last_message() {
     }
 }
 
-/// Each request with the status and the reason that it gets; none of them changes anything.
+/// Invalid requests, each with its body and the expected status and reason.
 const REFUSED: &[(&str, &str, u16, &str)] = &[
     ("GET /v1/kv/a/../b", "", 400, "INVALID_ARGUMENT"),
     ("PUT /v1/kv/%2e%2e/b", "x", 400, "INVALID_ARGUMENT"),
@@ -213,7 +214,8 @@ async fn invalid_requests_are_refused_and_change_nothing() {
     let endless = format!("100000\r\n{}\r\n", "x".repeat(1 << 20)).repeat(3);
     let endless = format!("PUT /v1/kv/a HTTP/1.1\r\nHost: {address}\r\nTransfer-Encoding: chunked\r\n\r\n{endless}");
     let answer = http::exchange(&address, endless.as_bytes()).await;
-    // The rest of the body may overtake the answer.
+    // The server may close the connection while the body is still being sent, so the 413 may be
+    // lost.
     assert!(answer.is_err() || answer.is_ok_and(|answer| answer.code == 413));
     assert_eq!(revision().await, before);
     assert_eq!(send(&address, "GET /v1/kv\nHost: ops.example.org", "").await.code, 200);
@@ -221,8 +223,8 @@ async fn invalid_requests_are_refused_and_change_nothing() {
 }
 
 #[tokio::test]
-async fn programs_may_use_any_name_or_none() {
-    let (_world, address) = one_member().await;
+async fn programs_may_use_any_host_name_or_none() {
+    let (_cluster, address) = one_member().await;
     for host in ["ringfence.default:7601", "ringfence_members", "", "http://ringfence:7601", "a,b"] {
         assert_eq!(send(&address, &format!("PUT /v1/kv/a\nHost: {host}"), "x").await.code, 200, "{host}");
         assert_eq!(send(&address, &format!("GET /health\nHost: {host}"), "").await.code, 200, "{host}");
@@ -235,7 +237,7 @@ async fn programs_may_use_any_name_or_none() {
 
 #[tokio::test]
 async fn a_value_comes_in_the_format_that_the_client_accepts() {
-    let (_world, address) = one_member().await;
+    let (_cluster, address) = one_member().await;
     let tag = header(&send(&address, "PUT /v1/kv/a", "blue").await, "etag");
     let read = async |accept: &str| send(&address, &format!("GET /v1/kv/a\n{accept}"), "").await;
     for accept in
@@ -262,8 +264,8 @@ async fn a_value_comes_in_the_format_that_the_client_accepts() {
 }
 
 #[tokio::test]
-async fn former_versions_of_etcds_api_say_what_to_use() {
-    let (_world, address) = one_member().await;
+async fn old_versions_of_etcds_api_say_what_to_use() {
+    let (_cluster, address) = one_member().await;
     for version in ["v2", "v3alpha", "v3beta"] {
         let answer = send(&address, &format!("POST /{version}/kv/range"), "{}").await;
         let reported = json(&answer)["message"].as_str().unwrap().contains("/v3/kv/range");
@@ -272,8 +274,8 @@ async fn former_versions_of_etcds_api_say_what_to_use() {
 }
 
 #[tokio::test]
-async fn the_page_is_served_and_runs_nothing_of_others() {
-    let (_world, address) = one_member().await;
+async fn the_page_is_served_and_allows_only_its_own_scripts() {
+    let (_cluster, address) = one_member().await;
     let page = send(&address, "GET /", "").await;
     assert_eq!((page.code, header(&page, "content-type").as_str()), (200, "text/html; charset=utf-8"));
     assert!(header(&page, "content-security-policy").contains("script-src 'self'"));

@@ -12,7 +12,7 @@ use crate::http::api::send;
 #[derive(Clone)]
 struct Api {
     address: String,
-    /// Further lines of each request's head.
+    /// Extra header lines for each request.
     head: String,
 }
 
@@ -93,7 +93,7 @@ async fn start(nodes: usize) -> (TestCluster, Api) {
 
 #[tokio::test]
 async fn operators_search_locks_sessions_and_keys() {
-    let (_world, api) = start(1).await;
+    let (_cluster, api) = start(1).await;
     api.claim("a/migrate", "mover+(process+7)+on+web-3", "dry+run").await;
     api.claim("b/invoices", "billing+on+web-4", "October").await;
     api.claim("b/invoices", "ledger+on+web-3", "").await;
@@ -146,7 +146,7 @@ async fn operators_search_locks_sessions_and_keys() {
 }
 
 #[tokio::test]
-async fn a_narrow_role_sees_its_part_and_nothing_else_also_without_a_leader() {
+async fn a_narrow_role_sees_only_its_part_even_without_a_leader() {
     let (cluster, nobody) = start(2).await;
     let home = tempfile::tempdir().unwrap();
     let (cli, file) = (Cli::of(&cluster).at_home(home.path()), home.path().join("password").display().to_string());
@@ -169,7 +169,7 @@ async fn a_narrow_role_sees_its_part_and_nothing_else_also_without_a_leader() {
         user.get_when("timeline", |timeline| timeline["now"]["waiting"] == waiting).await;
     }
 
-    // The member that the waiters don't use stays, so that no claim is withdrawn.
+    // Kill the member that the waiters use and keep the other one, so that no claim is withdrawn.
     let [gone, stays] = if nobody.address == cluster.node(1).client_address() { [1, 2] } else { [2, 1] };
     cluster.settle().await;
     cluster.node(gone).kill().await.unwrap();
@@ -250,7 +250,7 @@ async fn pages_read_only_the_pulse_of_other_members(own: &str, other: &str) {
 
 #[tokio::test]
 async fn a_forced_release_works_before_the_log_can_carry_its_reason() {
-    // A server in this process stands in for a version of level 2.
+    // An in-process server stands in for a release that supports only feature level 2.
     let cluster = TestCluster::prepare(Cluster::builder().nodes(1));
     let node = cluster.node(1);
     let [client, peer] = [node.client_address(), node.peer_address()].map(|address| address.parse().unwrap());

@@ -1,4 +1,5 @@
-//! Requests as old clients, proxies and load balancers send them, and answers as they need them.
+//! Requests as old clients, proxies and load balancers send them, and the responses that those
+//! need.
 
 use std::{
     path::Path,
@@ -22,17 +23,17 @@ use crate::http::api::{line, open, send};
 const AUTHORITIES: &[&str] = &[
     "127.0.0.1:7601",
     "",
-    // Of etcd's clients in Go, 3.4 and 3.5.0.
+    // Sent by etcd's Go clients 3.4 and 3.5.0.
     "http://127.0.0.1:7601",
     "#initially=[http://127.0.0.1:7601;http://127.0.0.1:7602]",
     "127.0.0.1:7601,127.0.0.1:7602",
-    // Of gRPC on a socket's path, and of Envoy in a mesh.
+    // Sent by gRPC over a Unix socket, and by Envoy in a service mesh.
     "/run/ringfence.sock",
     "outbound|7601||ringfence.default.svc.cluster.local",
     "größe:7601",
 ];
 
-/// A frame of HTTP/2.
+/// Encodes an HTTP/2 frame.
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
@@ -67,8 +68,8 @@ async fn a_call_is_answered_whatever_its_authority_is() {
             ("te", "trailers"),
         ];
         let first: Vec<u8> = fields.iter().flat_map(|(name, value)| field(name, value)).collect();
-        // The second request names all of its fields by their numbers in the table, the oldest
-        // first.
+        // The second request refers to all its header fields by their index in HPACK's dynamic
+        // table, oldest first.
         let second: Vec<u8> = (0..6).map(|number| 0x80 | (62 + 5 - number)).collect();
         let mut sent = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, b"")].concat();
         for (id, fields) in [(1, first), (3, second)] {
@@ -115,7 +116,7 @@ async fn reached(address: &str) {
 }
 
 #[tokio::test]
-async fn nginx_hands_on_tokens_and_changes_at_once() {
+async fn nginx_forwards_tokens_and_changes_without_delay() {
     let (cluster, port) = (TestCluster::start(1).await, ports::reserve_one().unwrap());
     let (member, address) = (cluster.node(1).client_address(), format!("127.0.0.1:{}", port.number()));
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|of| format!("{of}_temp_path .;")).concat();
@@ -147,7 +148,8 @@ async fn nginx_hands_on_tokens_and_changes_at_once() {
 async fn haproxy_finds_members_healthy_and_asks_them_by_any_name() {
     let (cluster, port) = (TestCluster::start(1).await, ports::reserve_one().unwrap());
     let (member, address) = (cluster.node(1).client_address(), format!("127.0.0.1:{}", port.number()));
-    // Its check is HTTP/1.0 without a host. The second half of the requests goes over HTTP/2.
+    // HAProxy's health check uses HTTP/1.0 without a `Host` header. The second half of the test's
+    // requests uses HTTP/2.
     let configuration = format!(
         "defaults\n mode http\n timeout connect 5s\n timeout client 60s\n timeout server 60s\n timeout check 60s\n\
          listen members\n bind {address}\n option httpchk GET /health\n http-request set-header Host ringfence.internal\n \

@@ -1,5 +1,5 @@
-//! The client's recipes against three real nodes: locks, latches, watchers, and what becomes of
-//! them when something ends.
+//! The client's recipes against three real nodes: locks, leader latches and watchers, including
+//! what happens when a session or a node ends.
 
 use std::{
     collections::BTreeSet,
@@ -153,12 +153,12 @@ async fn a_session_binds_keys_and_writes_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_is_renewed_when_that_is_asked_for() {
+async fn a_session_is_renewed_on_request() {
     let cluster = TestCluster::start(3).await;
     let client = cluster.client().await;
     let open = async |ttl| client.open_session(SessionOptions::new().ttl(ttl)).await.unwrap();
     let (session, other) = (open(Duration::from_secs(60)).await, open(Duration::from_secs(30)).await);
-    // Much longer than members gather renewals.
+    // Wait much longer than members batch renewals, so that a renewal visibly extends the sessions.
     tokio::time::sleep(Duration::from_secs(4)).await;
     let before = (session.remaining(), other.remaining());
     let renewed = tokio::join!(session.renew(), session.renew(), other.renew());
@@ -179,7 +179,7 @@ async fn a_session_is_renewed_when_that_is_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_goes_over_when_a_candidate_or_a_node_goes() {
+async fn leadership_survives_a_node_and_moves_when_its_session_ends() {
     let cluster = TestCluster::start(3).await;
     let client = cluster.client().await;
     let latch = |value: &str| client.latch("e").value(value).ttl(Duration::from_secs(30)).start();
@@ -357,7 +357,8 @@ async fn a_run_is_remembered_by_the_clusters_clock() {
         other => Err(other),
     })
     .await;
-    // A caller that slept through all of that doesn't take the run for one that never was.
+    // This caller has held its guard for longer than the job's mark was kept. It must get an error,
+    // rather than conclude that the job never ran.
     let late = once.begin(&guard).await;
     assert!(matches!(late, Err(Error::Timeout { .. })), "{late:?}");
     assert!(matches!(client.once("s").begin(&guard).await, Ok(OnceTurn::Ours(_))));

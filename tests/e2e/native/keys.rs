@@ -1,5 +1,5 @@
-//! Keys over raw gRPC, as kv.proto promises them: written, read in ranges, remembered, deleted,
-//! compacted, in transactions.
+//! Keys over raw gRPC, as kv.proto specifies them: puts, ranges, history, deletions, compaction and
+//! transactions.
 
 use ringfence_harness::{
     TestCluster,

@@ -16,10 +16,10 @@ use tokio::{
     net::TcpStream,
 };
 
-/// So long that no renewal enters the log during the test.
+/// A TTL so long that no renewal enters the log during the test.
 const TTL: Duration = Duration::from_secs(3600);
 
-/// The log entries with requests so far. The leader's ticks don't count.
+/// Counts the log entries that have carried requests so far. The leader's clock ticks don't count.
 async fn entries(cluster: &TestCluster) -> u64 {
     let metrics = http::ask(cluster.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
     metrics.lines().find_map(|line| line.strip_prefix("ringfence_entry_requests_count ")).unwrap().parse().unwrap()
@@ -34,8 +34,8 @@ async fn claims(cluster: &TestCluster, name: &str, number: u64) {
     .await;
 }
 
-/// The entries that `take` costs, which gets a new name each time. It is the least of several
-/// rounds, since a client repeats a call that a busy machine answers late.
+/// Returns how many log entries one call of `take` costs. It takes the minimum of several rounds,
+/// each with a new lock name, because a client retries a call that a busy machine answers late.
 async fn cost<T>(cluster: &TestCluster, kind: &str, take: impl AsyncFn(&str) -> T) -> u64 {
     let (mut least, mut held) = (u64::MAX, Vec::new());
     let names = Vec::from_iter((0..5).map(|round| format!("{kind}-{round}")));
@@ -45,7 +45,7 @@ async fn cost<T>(cluster: &TestCluster, kind: &str, take: impl AsyncFn(&str) -> 
         least = least.min(entries(cluster).await - before);
         claims(cluster, name, 1).await;
     }
-    // Releases would count for the next kind.
+    // Never release the locks, because those entries would count towards the next measurement.
     std::mem::forget(held);
     least
 }
@@ -115,7 +115,7 @@ async fn a_command_that_gets_no_lock_leaves_no_session() {
     let cli = Cli::of(&cluster);
     let (_owner, mut lines) = cli.start(&["lock", "acquire", "l", "--ttl", "1h"]);
     next(&mut lines).await;
-    // A busy machine may leave a session to its TTL, so one clean round is the proof.
+    // On a busy machine a session may be left to expire, so retry until one round leaves none.
     for (wait, reason) in [("0s", "LOCK_HELD"), ("100ms", "WAIT_TIMEOUT")] {
         until("a refusal that leaves no session", async || {
             let before = cli.objects(&["session", "list"]).await.len();

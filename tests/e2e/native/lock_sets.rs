@@ -14,7 +14,7 @@ use ringfence_harness::{
 use ringfence_proto::v1::{LockAcquireAllRequest, LockSetMember};
 use tonic::Code;
 
-/// So long that no busy machine lets a lease run out.
+/// A TTL so long that no lease expires, even on a busy machine.
 pub const TTL: Duration = Duration::from_secs(3600);
 
 /// Waits until a name has this many owners and waiters.
@@ -84,7 +84,7 @@ async fn a_waiting_set_keeps_its_places_when_its_member_is_killed() {
 }
 
 #[tokio::test]
-async fn a_set_that_is_not_granted_leaves_nothing_and_one_that_is_forced_keeps_the_rest() {
+async fn a_refused_set_leaves_no_claims_and_a_forced_release_keeps_the_rest() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client().await;
     let owner = client.lock("b").ttl(TTL).acquire().await.unwrap();

@@ -1,4 +1,4 @@
-//! Locks over raw gRPC, as lock.proto promises them: a queue in order, shared and counted owners,
+//! Locks over raw gRPC, as lock.proto specifies them: queue order, shared locks, semaphores, and
 //! waits that end.
 
 use ringfence_harness::{
@@ -9,7 +9,7 @@ use ringfence_harness::{
 use ringfence_proto::v1::*;
 use tonic::Code;
 
-/// Two sessions that nobody needs to renew.
+/// Opens two sessions whose TTL outlasts the test.
 async fn two(node: &mut Raw) -> (u64, u64) {
     (node.open(60_000).await.unwrap(), node.open(60_000).await.unwrap())
 }
@@ -67,7 +67,7 @@ async fn a_wait_that_is_over_leaves_nothing_behind() {
     assert_eq!(refused, (Code::DeadlineExceeded, "WAIT_TIMEOUT".into()));
     assert_eq!(node.queue("l").await.unwrap().waiting, 0);
 
-    // Cancelled by its client.
+    // The client cancels its wait.
     let mut lock = node.lock.clone();
     let waiting = tokio::spawn(async move { lock.acquire(acquire("l", bob)).await });
     queued(&mut node, "l", 1).await;

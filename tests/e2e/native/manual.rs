@@ -97,7 +97,8 @@ async fn the_shell_examples_run() {
     cluster.leader().await;
     let place = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(binaries::cli(), place.path().join("ringfence")).unwrap();
-    // A script that this process had written could still be open in a forked child, and not start.
+    // Let a shell write the scripts. If this process wrote them, a forked child could still hold
+    // one open, and running it would fail with ETXTBSY.
     let scripts = "for job in report.sh move.sh server; do echo 'echo $RINGFENCE_TOKENS' >$job; done";
     assert!(Command::new("sh").args(["-c", scripts]).current_dir(&place).status().await.unwrap().success());
     for job in ["report.sh", "move.sh", "server"] {

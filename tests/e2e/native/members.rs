@@ -1,4 +1,5 @@
-//! Members over raw gRPC: each takes any call, and says how it is; leadership goes over on request.
+//! Members over raw gRPC: every member accepts every call and reports its status, and leadership is
+//! transferred on request.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +24,7 @@ async fn any_member_takes_any_call() {
             assert!(node.owns(&key, claim.token).await.unwrap());
             node.session.describe(describe(session_id)).await.unwrap();
         }
-        // Renewed, released and closed through a member that had no part in it so far.
+        // Renew, release and close through a member that hasn't been involved so far.
         let other = &mut nodes[(writer + 1) % 3];
         let renewal = SessionRenewRequest { session_ids: vec![session_id], request: 1 };
         let mut answers = other.session.renew(tokio_stream::iter([renewal])).await.unwrap().into_inner();
@@ -36,7 +37,7 @@ async fn any_member_takes_any_call() {
 }
 
 #[tokio::test]
-async fn every_member_accounts_for_all() {
+async fn every_member_reports_the_status_of_all() {
     let cluster = TestCluster::start(3).await;
     let mut nodes: Vec<Raw> = cluster.ids().into_iter().map(|id| cluster.raw(id)).collect();
     let mut clusters = BTreeSet::new();

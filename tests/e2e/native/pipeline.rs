@@ -167,7 +167,7 @@ fn cancel(id: u64) -> PipelinedCall {
     call(id, Call::Cancel(PipelineCancel {}))
 }
 
-/// The wait for `l` with this suffix, as a call with this id.
+/// Builds a call that waits for the lock `l`. `id` is both the call's id and the claim's suffix.
 fn wait(id: u64, session_id: u64) -> PipelinedCall {
     call(id, Call::Acquire(LockAcquireRequest { suffix: bytes(&id.to_string()), ..acquire("l", session_id) }))
 }
@@ -186,7 +186,8 @@ async fn queued(node: &mut Raw, length: u64) {
     .await;
 }
 
-/// A node, a session that holds `l`, and one that can wait for it.
+/// Starts a node. Returns it with a claim that holds `l`, and a second session that can wait for
+/// `l`.
 async fn held() -> (TestCluster, Raw, Claim, u64) {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
@@ -207,7 +208,7 @@ async fn calls_of_one_message_are_all_answered_as_calls_by_themselves(way: Way) 
         assert_eq!(range.kvs[0].value, bytes(&id.to_string()));
         assert_eq!(range.kvs[0].mod_revision, answer.header.unwrap().revision);
     }
-    // Reads, while nobody writes.
+    // First the reads, while nothing changes.
     let prefix = RangeRequest { prefix: true, ..get("k/1") };
     let validate = LockValidateRequest { name: bytes("l"), token: held.token, ..Default::default() };
     calls.send([call(1, Call::Range(prefix.clone())), call(2, Call::Validate(validate.clone()))]).await;
@@ -216,7 +217,7 @@ async fn calls_of_one_message_are_all_answered_as_calls_by_themselves(way: Way) 
     let members = ClusterMembersRequest::default();
     let Answer::Members(reported) = calls.ask(3, Call::Members(members)).await else { panic!("members") };
     assert_eq!(reported, node.cluster.members(members).await.unwrap().into_inner());
-    // Writes, each of another kind.
+    // Then one write of each kind.
     let txn = TxnRequest { then: vec![then_put(put("t", "1"))], ..Default::default() };
     let Answer::Txn(done) = calls.ask(3, Call::Txn(txn)).await else { panic!("txn") };
     assert!(done.succeeded && done.responses.len() == 1);
@@ -236,8 +237,8 @@ async fn calls_of_one_message_are_all_answered_as_calls_by_themselves(way: Way) 
     node.lock.release(release("l", held.session_id, held.token)).await.unwrap();
     let Answer::Acquire(granted) = calls.answer(8).await else { panic!("acquire") };
     assert_eq!(granted.claim.unwrap().session_id, bob);
-    // A client that closes its side still gets its pending answers, and then the end. On a link the
-    // end of a side is that of the link.
+    // Over gRPC, a client that closes its sending side still gets its pending answers. A link can't
+    // be half closed, so skip the rest there.
     if let Way::Link = way {
         return;
     }
@@ -272,7 +273,7 @@ async fn a_refusal_is_that_of_the_call_by_itself(way: Way) {
     for (id, alone) in (0..).zip(alone) {
         let reported = status(calls.answer(id).await);
         assert_eq!((reported.code(), reported.message()), (alone.code(), alone.message()));
-        // Metadata has no order.
+        // Compare the decoded details, because the order of their encoded metadata may differ.
         let info =
             |status: &Status| status.get_details_error_info().map(|info| (info.domain, info.reason, info.metadata));
         assert!(info(&reported).is_some() && info(&reported) == info(&alone), "{reported:?} instead of {alone:?}");
@@ -322,7 +323,7 @@ async fn a_call_ends_when_its_time_is_over(way: Way) {
     calls.send([PipelinedCall { timeout_ms: 50, ..wait(1, bob) }]).await;
     assert_eq!(status(calls.answer(1).await).code(), Code::DeadlineExceeded);
     queued(&mut node, 0).await;
-    // A call that ends in time gets no notice.
+    // A call that finishes before its timeout gets its normal answer.
     calls.send([PipelinedCall { timeout_ms: 600_000, ..call(2, Call::Range(get("k"))) }]).await;
     assert!(matches!(calls.answer(2).await, Answer::Range(_)));
 }
@@ -384,7 +385,7 @@ async fn a_server_that_stops_says_so_and_refuses_what_comes_later(way: Way) {
 }
 
 #[tokio::test]
-async fn a_question_on_a_link_is_answered_at_once() {
+async fn a_ping_on_a_link_is_answered_at_once() {
     let (cluster, mut node, _, bob) = held().await;
     let mut calls = Calls::open(Way::Link, &cluster).await;
     calls.send([wait(1, bob)]).await;

@@ -35,7 +35,7 @@ async fn oversized_or_malformed_requests_are_not_even_proposed() {
     let open = SessionOpenRequest { ttl_ms: 1000, owner: "x".repeat(257), claim: None };
     invalid("an owner too long", node.session.open(open).await, "LIMIT_EXCEEDED");
 
-    // Larger than any message may be: it isn't even read.
+    // A request above the message size limit is refused without being read.
     for bytes in [4 << 20, 64 << 20] {
         let huge = node.kv.put(put("k", &"v".repeat(bytes))).await;
         refused("a message too large", huge, Code::ResourceExhausted, "REQUEST_TOO_LARGE");
@@ -136,12 +136,12 @@ async fn invalid_names_and_claims() {
 }
 
 #[tokio::test]
-async fn a_write_that_may_be_done_is_never_called_unavailable() {
+async fn a_write_with_an_unknown_outcome_is_never_reported_as_unavailable() {
     let cluster = TestCluster::start(3).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     cluster.node(leader).pause().await.unwrap();
-    // Asked for a stream, the response is there when it begins. From then on no gRPC library
-    // repeats the call, not even if its connection breaks.
+    // Call `Put` as a streaming method, to see the response begin before its outcome. Once a
+    // response has begun, no gRPC library retries the call, even if the connection breaks.
     let mut grpc = Grpc::new(cluster.raw(follower).channel);
     grpc.ready().await.unwrap();
     let key = Request::new(bytes::Bytes::from_static(b"\x0a\x01k"));

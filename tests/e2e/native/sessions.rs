@@ -13,7 +13,7 @@ async fn sessions_live_by_renewal_and_take_their_keys_along() {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
     let id = node.open(60_000).await.unwrap();
-    // It must outlive the syncs of its own opening and of the first put.
+    // The short TTL must still outlast two disk syncs: the session's opening and the first put.
     let short = node.open(3000).await.unwrap();
     for session_id in [short, id] {
         let key = format!("bound/{session_id}");

@@ -1,6 +1,5 @@
-//! What feature level 2 gives native clients: transactions in transactions, comparisons over
-//! ranges, sorted ranges, keys that change hands, and semaphores whose number changes while they
-//! are held.
+//! What feature level 2 gives native clients: nested transactions, comparisons over ranges, sorted
+//! ranges, moving a key to another session, and resizing a semaphore while it is held.
 
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ fn keys(range: &RangeResult) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn a_transaction_in_another_sees_what_was_before_both() {
+async fn a_nested_transaction_compares_the_state_before_the_outer_one() {
     let cluster = cluster().await;
     let kv = cluster.client().await.kv();
     let create = Txn::new()
@@ -42,7 +41,8 @@ async fn a_transaction_in_another_sees_what_was_before_both() {
     let (held, _, results) = inner(&again);
     assert!(!held && matches!(&results[..], [OpResult::Range(range)] if range.count == 1), "{results:?}");
 
-    // Both lists write the same key, and only one of them is done; the outer one writes it, too.
+    // A nested and an outer transaction may not write the same key. The two branches of one
+    // transaction may, since only one of them runs.
     let twice = Txn::new().then(Op::txn(Txn::new().then(Op::put("k", "1")))).then(Op::put("k", "2"));
     assert_eq!(kv.txn(twice).await.unwrap_err().kind(), "DUPLICATE_KEY");
     let either = Txn::new().then(Op::txn(Txn::new().then(Op::put("k", "1")).otherwise(Op::put("k", "2"))));
@@ -74,7 +74,7 @@ async fn ranges_are_sorted_and_filtered_and_begin_anywhere() {
 }
 
 #[tokio::test]
-async fn a_key_changes_hands_and_keeps_its_value() {
+async fn a_key_moves_to_another_session_and_keeps_its_value() {
     let cluster = cluster().await;
     let client = cluster.client().await;
     let (one, other) = (
@@ -121,7 +121,7 @@ async fn a_semaphore_grows_and_shrinks_while_it_is_held() {
     owning(1, 1).await;
     assert_eq!(cli.text(&["lock", "permits", "pool", "2"]).await, "up to 2 may hold pool\n");
     let second = second.await.unwrap().unwrap();
-    // A claim that names another number still joins.
+    // A claim with a different number of permits still joins the queue.
     let third = tokio::spawn(client.lock("pool").permits(7).ttl(Duration::from_secs(600)).acquire());
     owning(2, 1).await;
 

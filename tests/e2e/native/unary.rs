@@ -59,7 +59,7 @@ async fn a_cancelled_call_leaves_the_queue() {
     waiting(&cli, 0).await;
 }
 
-/// More than a connection had open at a time in former versions.
+/// More waiting calls than the usual limit of 2048 concurrent calls on one connection.
 const WAITERS: usize = 2100;
 
 #[tokio::test]
@@ -85,7 +85,7 @@ async fn waits_do_not_hold_back_the_calls_that_end_them() {
 
 #[tokio::test]
 async fn an_oversized_message_gets_the_error_of_its_api() {
-    let (_world, channel) = one_member().await;
+    let (_cluster, channel) = one_member().await;
     let value = Bytes::from(vec![0; 5 << 20]);
     let put = v1::PutRequest { key: "a".into(), value: value.clone(), ..Default::default() };
     let refused = v1::kv_client::KvClient::new(channel.clone()).put(put).await.unwrap_err();

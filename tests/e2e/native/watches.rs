@@ -1,5 +1,5 @@
-//! The watch stream over raw gRPC: from now, from the past, from a snapshot on; several on one
-//! stream; filters; progress; and the clear answers where a watch can't go on.
+//! The watch stream over raw gRPC: watches that start now, in the past or with a snapshot; several
+//! on one stream; filters; progress; and the errors when a watch can't continue.
 
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ impl Stream {
         }
     }
 
-    /// This many events of one watch, as revision, key and value (`None`: deleted).
+    /// Reads `count` events of one watch, each as revision, key and value (`None` for a deletion).
     async fn events(&mut self, watch_id: u64, count: usize) -> Vec<(u64, String, Option<String>)> {
         let mut events = Vec::new();
         while events.len() < count {
@@ -166,7 +166,7 @@ async fn a_snapshot_and_what_follows_it() {
 }
 
 #[tokio::test]
-async fn filters_and_the_version_before() {
+async fn filters_and_previous_versions() {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
     let mut stream = Stream::open(&mut node).await;
@@ -228,7 +228,7 @@ async fn a_watch_reports_why_it_cannot_run() {
     };
     assert_eq!(canceled.reason(), watch_canceled::Reason::Compacted);
     assert_eq!(canceled.compacted_revision, 3);
-    // The stream itself goes on, and the oldest revision that is left can be watched from.
+    // The stream stays open, and a watch from the oldest remaining revision works.
     stream.create(2, "w/", 4).await;
     stream.created(2).await;
     assert_eq!(stream.events(2, 1).await, [change(4, "w/a", "3")]);
@@ -357,7 +357,7 @@ async fn a_watch_without_parts_learns_that_a_revision_is_too_large() {
 }
 
 #[tokio::test]
-async fn former_versions_give_way_to_the_events_themselves() {
+async fn previous_versions_are_dropped_before_events_are() {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
     let mut stream = Stream::open(&mut node).await;
@@ -373,7 +373,7 @@ async fn former_versions_give_way_to_the_events_themselves() {
     assert_eq!(former, [true, false]);
 }
 
-/// More of them than have a link each, so that some are on gRPC.
+/// Opens more watchers than the client has links for, so that some of them use gRPC.
 #[tokio::test]
 async fn our_client_delivers_large_revisions_whole() {
     let cluster = TestCluster::start(1).await;
@@ -394,7 +394,7 @@ async fn our_client_delivers_large_revisions_whole() {
 }
 
 #[tokio::test]
-async fn calls_that_run_out_of_time_together_leave_the_watch_beside_them_alone() {
+async fn many_calls_that_time_out_together_do_not_break_a_watch() {
     const CALLS: usize = 500;
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);

@@ -1,4 +1,4 @@
-//! Access with real programs: roles are switched on, hold, and are switched off again.
+//! Access control with the real programs: it is turned on, enforced, and turned off again.
 
 use std::{path::Path, time::Duration};
 
@@ -12,14 +12,14 @@ use ringfence_harness::{
     wait::{until, within},
 };
 
-/// A command line with a home of its own, where its tokens are.
+/// Returns a CLI with its own home directory, where it keeps its tokens.
 fn person(cluster: &TestCluster, home: &Path, name: &str) -> Cli {
     let home = home.join(name);
     std::fs::create_dir_all(&home).unwrap();
     Cli::of(cluster).at_home(&home)
 }
 
-/// The bytes of all files below a directory.
+/// Appends the contents of all files below `directory` to `bytes`.
 fn gather(directory: &Path, bytes: &mut Vec<u8>) {
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
@@ -33,7 +33,7 @@ fn gather(directory: &Path, bytes: &mut Vec<u8>) {
 }
 
 #[tokio::test]
-async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_machine() {
+async fn roles_are_switched_on_enforced_and_switched_off_with_the_machine_token() {
     let cluster = TestCluster::start(3).await;
     let place = tempfile::tempdir().unwrap();
     let password = |name: &str, text: &str| {
@@ -54,7 +54,7 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
     let me = alice.object(&["whoami"]).await;
     assert_eq!((&me["principal"], &me["admin"], &me["enforced"]), (&"alice".into(), &true.into(), &true.into()));
 
-    // On each member at once, over gRPC and over links.
+    // Every member enforces the rules at once, over gRPC and over links.
     assert_eq!(nobody.fails(1, &["kv", "put", "app/a", "1"]).await["error"], "FORBIDDEN");
     for endpoint in cluster.endpoints() {
         let refused = Client::connect([endpoint]).await.unwrap().kv().put("app/a", "1").await;
@@ -81,7 +81,7 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
     }
     assert_eq!(alice.fails(1, &["user", "revoke", "alice", "admin"]).await["error"], "LOCKS_OUT");
 
-    // A session's id gives no right.
+    // Knowing a session's id gives no right to use the session.
     let (mut holder, mut lines) = alice.start(&["lock", "acquire", "app/held"]);
     let held = next(&mut lines).await;
     let session = held["session"].as_str().unwrap();
@@ -126,7 +126,7 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
     })
     .await;
 
-    // The machine token is the way back in.
+    // The machine token grants full access without a login, so an operator can't be locked out.
     let machine = cluster.node(1).data().join(".machine-token").display().to_string();
     let there = Cli::plain(cluster.node(1).client_address()).at_home(place.path());
     assert_eq!(there.object(&["whoami", "--credentials", &machine]).await["machine"], true);
@@ -135,7 +135,7 @@ async fn roles_are_switched_on_hold_and_are_switched_off_by_whoever_has_the_mach
 }
 
 #[tokio::test]
-async fn whoever_asks_for_more_than_each_may_is_refused_by_name_and_shown() {
+async fn a_user_over_its_quota_is_refused_and_reported() {
     let builder = Cluster::builder().nodes(1);
     let cluster = TestCluster::of(builder.setting("requests_per_second_each", 2).setting("watches_each", 1)).await;
     let address = cluster.node(1).client_address();
@@ -170,7 +170,8 @@ async fn at_the_key_limit_each_api_refuses_new_keys_and_accepts_other_writes() {
         alice.kv().put(key, "v").await.unwrap();
     }
 
-    // Each member counts for itself, soon after rules are enforced.
+    // Each member counts the keys separately, and starts only a little after access control is
+    // turned on.
     for id in cluster.ids() {
         let address = cluster.node(id).client_address();
         let head =
@@ -214,7 +215,8 @@ async fn a_token_of_a_former_cluster_locks_nobody_out_of_a_new_one() {
     std::fs::write(&password, "wonderland").unwrap();
     let switch_on = ["access", "on", "--admin", "alice", "--password-file", &password];
     person(&former, place.path(), "alice").text(&switch_on).await;
-    // As if the new cluster had taken over the address.
+    // Move the saved token to the new cluster's address, as if that cluster had taken over the old
+    // one's.
     let kept = |cluster: &TestCluster| {
         place.path().join("alice/.config/ringfence/tokens").join(cluster.node(1).client_address())
     };
@@ -229,7 +231,7 @@ async fn a_token_of_a_former_cluster_locks_nobody_out_of_a_new_one() {
 }
 
 #[tokio::test]
-async fn users_change_their_own_passwords_by_the_present_one() {
+async fn users_change_their_own_passwords_by_giving_the_current_one() {
     let cluster = TestCluster::start(1).await;
     let place = tempfile::tempdir().unwrap();
     let password = |name: &str| {
@@ -257,7 +259,7 @@ async fn users_change_their_own_passwords_by_the_present_one() {
 }
 
 #[tokio::test]
-async fn a_member_that_is_open_to_others_says_so_with_the_cure() {
+async fn an_unprotected_member_warns_and_says_how_to_protect_it() {
     let cluster = TestCluster::prepare(Cluster::builder().nodes(1));
     let config = std::fs::read_to_string(cluster.node(1).config()).unwrap();
     let own = format!("client_listen = \"{}\"", cluster.node(1).client_address());

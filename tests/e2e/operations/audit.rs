@@ -34,7 +34,7 @@ fn turns(path: &Path, lock: &str) -> BTreeMap<u64, [usize; 2]> {
 async fn each_turn_of_a_lock_is_logged_across_leader_changes() {
     const TURNS: usize = 6;
     let place = tempfile::tempdir().unwrap();
-    // Members on machines of their own have a file each.
+    // All members share one file here. On separate machines each would have its own.
     let log = place.path().join("audit.log");
     let cluster = TestCluster::of(TestCluster::steady(3).setting("audit_log", log.display().to_string())).await;
     let cli = Cli::of(&cluster);
@@ -52,7 +52,7 @@ async fn each_turn_of_a_lock_is_logged_across_leader_changes() {
         .await
     };
     assert!(reported("handed over").await.values().all(|turn| *turn == [1, 1]));
-    // A member answers before its line is written.
+    // A member may answer before it writes its audit line, so poll.
     let transfers = until("all transfers in the trail", async || {
         let transfers = lines(&log).iter().filter(|line| line["event"] == "leader.transferred").count();
         if transfers >= TURNS { Ok(transfers) } else { Err(transfers) }
@@ -101,7 +101,7 @@ async fn waits_losses_changes_and_refusals_are_logged_in_the_current_file() {
     first.kill().await.unwrap();
     second.kill().await.unwrap();
 
-    // Moved away, as logrotate does it.
+    // Rename the file, as logrotate does.
     std::fs::rename(&log, &old).unwrap();
     let password = place.path().join("password");
     std::fs::write(&password, "wonderland").unwrap();

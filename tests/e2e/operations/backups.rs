@@ -1,5 +1,5 @@
 //! A backup of a running cluster becomes a new cluster: it has every write acknowledged before the
-//! backup, gives out no token twice, and keeps all sessions.
+//! backup, repeats no fencing token, and keeps all sessions.
 
 use std::{
     fs,
@@ -46,7 +46,8 @@ fn place() -> (TempDir, PathBuf) {
     (directory, file)
 }
 
-/// One node of a new cluster, restored and not started.
+/// Restores `file` into the only node of a new cluster, without starting it. Returns the cluster
+/// and the restore's JSON report.
 async fn restored(file: &Path) -> (TestCluster, Value) {
     let cluster = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
     let config = path(cluster.node(1).config()).to_owned();
@@ -153,7 +154,7 @@ async fn a_restored_member_starts_with_the_settings_of_its_restore() {
     cluster.raw(1).put("k", "v").await.unwrap();
     let (_directory, file) = place();
     Cli::of(&cluster).text(&["backup", path(&file)]).await;
-    // Nobody is named as a founder, as in the example of `ringfenced restore --help`.
+    // Leave `members` out, as the example in `ringfenced restore --help` does.
     let new = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
     let config = new.node(1).config();
     let mut settings: toml::Table = fs::read_to_string(config).unwrap().parse().unwrap();

@@ -1,4 +1,4 @@
-//! Certificates that end soon, or can't be used.
+//! Certificates that expire soon, or can't be used.
 
 use std::{fs, path::Path, process::Command};
 
@@ -44,7 +44,7 @@ async fn a_certificate_that_expires_soon_is_reported_wherever_operators_look() {
     let found = troubles().await;
     assert!(found.contains("The certificate of node 1's peer port expires in 2 days"), "{found}");
 
-    // All is well once it was renewed, without a restart.
+    // The warning disappears once the certificate is renewed, without a restart.
     authority.sign("node", &LOCAL_NAMES, Use::Node, Validity::Days(90)).unwrap();
     until("the new certificate to be used", async || {
         let left = left().await;
@@ -76,7 +76,8 @@ fn openssl(directory: &Path, commands: &[&str]) -> bool {
     true
 }
 
-/// A certificate as a beginner makes it, and the words of the message that says what is wrong.
+/// A typical beginner's mistake in a certificate, and the words that the error message must
+/// contain.
 struct Attempt {
     name: &'static str,
     /// The extensions for `openssl x509 -req`.
@@ -130,7 +131,7 @@ async fn certificates_made_by_openssl_are_refused_with_what_they_lack() {
         assert_eq!(code, Some(2), "{said}");
         assert!(said.contains("peer_tls_cert") && words.iter().all(|word| said.contains(word)), "{name}: {said}");
     }
-    // The command line says the same of its own certificate, before it connects.
+    // The CLI reports the same problem with its own certificate, before it connects.
     let arguments = ["--cacert", &path("root.crt"), "--cert", &path("old.crt"), "--cert-key", &path("old.key")];
     let failure = Cli::plain("https://127.0.0.1:1").fails(2, &[&arguments[..], &["kv", "get", "k"]].concat()).await;
     let message = failure["message"].as_str().unwrap_or_default();

@@ -1,5 +1,5 @@
-//! `ringfenced check`: all of a data directory is looked at without a server, nothing in it is
-//! changed, and damage is named with its file and its place.
+//! `ringfenced check` reads a whole data directory without a server, changes nothing in it, and
+//! reports any damage with its file and position.
 
 use std::{
     collections::BTreeMap,
@@ -14,10 +14,10 @@ use ringfence_harness::{
     wait::{until, within},
 };
 
-/// A log entry that is found again in the database's file.
+/// A value that is easy to find in the database's file, so that a test can damage its log entry.
 const MARK: &str = "a-value-that-is-easy-to-find-in-a-file-0123456789";
 
-/// Runs `ringfenced check`, and gives its exit code and what it said.
+/// Runs `ringfenced check`, and returns its exit code and output.
 async fn check(directory: &Path) -> (Option<i32>, String) {
     let mut command = tokio::process::Command::new(binaries::server());
     let output = command.arg("check").arg(directory).kill_on_drop(true).output();
@@ -60,7 +60,7 @@ async fn stopped() -> TestCluster {
     cluster
 }
 
-/// Flips a bit of a file, and puts it back afterwards.
+/// Flips a bit in `file`, checks that the damage is reported, and restores the file.
 async fn with_damage(file: &Path, at: usize, directory: &Path) {
     let whole = fs::read(file).unwrap();
     let mut changed = whole.clone();
@@ -87,7 +87,8 @@ async fn damage_in_the_middle_of_a_long_log_is_named_by_the_check_the_server_and
     cluster.node(1).kill().await.unwrap();
     let (directory, new) = (cluster.node(1).data(), TestCluster::prepare(Cluster::builder().name("new").nodes(1)));
     let database = directory.join("log").join("db");
-    // sled skips the rest of each segment after such a page, and panics at the pages that it lacks.
+    // Overwrite a page in each segment. sled then skips the rest of the segment, and panics when it
+    // needs a page from there.
     let mut bytes = fs::read(&database).unwrap();
     bytes.chunks_exact_mut(2 << 20).for_each(|segment| segment[1 << 20..][..4096].fill(0xff));
     fs::write(&database, bytes).unwrap();
@@ -100,7 +101,7 @@ async fn damage_in_the_middle_of_a_long_log_is_named_by_the_check_the_server_and
 }
 
 #[tokio::test]
-async fn what_is_sound_stays_as_it_is_and_damage_is_named() {
+async fn the_check_changes_nothing_and_names_damage() {
     let cluster = stopped().await;
     let directory = cluster.node(1).data().to_owned();
     let before = all(&directory);
@@ -117,19 +118,19 @@ async fn what_is_sound_stays_as_it_is_and_damage_is_named() {
     for at in [0, 10, length / 2, length - 1] {
         with_damage(snapshot, at, &directory).await;
     }
-    // After all that the node starts with what it had.
+    // The checks have changed nothing, and the node starts with all its data.
     assert!(all(&directory) == before);
     cluster.revive(1).await;
     assert_eq!(cluster.raw(1).get("k19").await.unwrap().as_deref(), Some(MARK));
 }
 
 #[tokio::test]
-async fn a_directory_that_is_in_use_or_none_is_refused() {
+async fn a_directory_in_use_or_without_data_is_refused() {
     let cluster = TestCluster::start(1).await;
     let (code, said) = check(cluster.node(1).data()).await;
     assert_eq!(code, Some(3), "{said}");
     assert!(said.contains("in use"), "{said}");
-    // A new volume has something in it.
+    // A freshly formatted volume contains `lost+found`, and still counts as empty.
     let empty = tempfile::tempdir().unwrap();
     fs::create_dir(empty.path().join("lost+found")).unwrap();
     let file = empty.path().join(".file");
@@ -145,9 +146,9 @@ async fn a_directory_that_is_in_use_or_none_is_refused() {
 }
 
 #[tokio::test]
-async fn a_first_start_that_was_cut_off_is_sound() {
-    // What is there after each step of it. `tests/power` goes through what a power cut makes of
-    // them.
+async fn an_interrupted_first_start_is_not_damage() {
+    // The files that exist after each step of a first start. `tests/power` covers what a power cut
+    // does to their contents.
     let steps: [&[&str]; 3] = [&["lock"], &["lock", "log.new/conf"], &["lock", "log.new/db", "log.new/blobs/1"]];
     for step in steps {
         let directory = tempfile::tempdir().unwrap();

@@ -56,7 +56,8 @@ async fn the_server_takes_their_settings() {
     }
 }
 
-/// Runs the manifest's script with this number as the pod would, with `data` as its directory.
+/// Runs the Kubernetes manifest's script at index `number` as the pod would, with `data` as its
+/// data directory.
 async fn run_in_pod(number: usize, pod: &str, data: &Path, restore: &str) -> Output {
     let text = fs::read_to_string(file("kubernetes/ringfence.yaml")).unwrap();
     let script = text.split("            - |\n").nth(number + 1).unwrap();

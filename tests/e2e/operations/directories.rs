@@ -1,5 +1,5 @@
-//! Data directories as machines have them: new volumes with something in them, and owners who
-//! aren't root.
+//! Data directories as found on real machines: new volumes that aren't quite empty, and owners
+//! other than root.
 
 use std::{
     fs::{self, File, Permissions},
@@ -56,7 +56,7 @@ async fn a_restore_that_was_cut_off_starts_no_server() {
     let config = cluster.node(1).config().to_str().unwrap();
     let (code, said) = binaries::run_server(&["--config", config]).await;
     assert!(code == Some(3) && said.contains("cut off"), "{said}");
-    // It had written nothing yet.
+    // The interrupted restore had written no data yet, so a new restore may use the directory.
     let restored = restore(&cluster, BACKUP, Stdio::null()).await;
     assert!(restored.status.success(), "{restored:?}");
     fs::write(data.join("restoring"), "").unwrap();
@@ -76,7 +76,7 @@ fn owners(path: &Path, found: &mut Vec<(String, u32)>) {
 }
 
 #[tokio::test]
-async fn data_that_root_restored_serve_the_owner_of_the_directory() {
+async fn data_restored_by_root_belongs_to_the_owner_of_the_directory() {
     let cluster = new_cluster();
     let (data, home) = (cluster.node(1).data(), cluster.node(1).data().parent().unwrap());
     let is_root = rustix::process::geteuid().is_root();

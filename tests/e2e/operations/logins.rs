@@ -150,7 +150,7 @@ async fn a_user_is_told_when_its_token_ends() {
         let me = access.who_am_i(by(&token, v1::AccessWhoAmIRequest {})).await.unwrap().into_inner();
         assert_eq!(me.principal, "alice");
         let life = u64::try_from(life.as_millis()).unwrap();
-        // Tokens count in whole seconds.
+        // A token's expiry is rounded down to a whole second.
         let expected = before + life - 1000..=now_ms() + life;
         let reported = me.until_wall_ms.unwrap();
         assert!(expected.contains(&reported), "a life of {life_ms} ms: {reported}, not in {expected:?}");

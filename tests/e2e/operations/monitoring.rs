@@ -76,8 +76,8 @@ async fn a_member_that_starts_alone_is_not_ready() {
     without_a_leader(&cluster, 1).await;
 }
 
-/// Counters that go on after a restart.
-const LASTING: [&str; 7] = [
+/// The counters that don't start from 0 after a restart.
+const PERSISTENT_COUNTERS: [&str; 7] = [
     "ringfence_raft_term",
     "ringfence_raft_committed_index",
     "ringfence_raft_applied_index",
@@ -107,7 +107,7 @@ async fn a_restarted_member_is_ready_once_it_has_caught_up_and_its_counters_neve
     until("it to be ready", async || {
         let ask = async |path| http::ask(&address, "GET", path).await.map_err(|error| error.to_string());
         let figures = ask("/metrics").await?.body;
-        for name in LASTING {
+        for name in PERSISTENT_COUNTERS {
             let (was, is) = (sample(&before, name), sample(&figures, name));
             assert!(is.is_none() || is >= was, "{name} was {was:?} and is {is:?}");
         }
@@ -125,7 +125,8 @@ fn sample(text: &str, name: &str) -> Option<f64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
-/// The families of a text, each checked to be as Prometheus' text format says: help, type, samples.
+/// Returns the metric families in `text`. Checks that each follows Prometheus' text format: help,
+/// type, then samples.
 fn families(text: &str) -> BTreeSet<&str> {
     assert!(text.ends_with('\n'), "{text}");
     let mut names = BTreeSet::new();
@@ -193,7 +194,7 @@ async fn the_metrics_are_those_that_the_manual_names() {
     {
         assert_eq!((sample(&before.body, name), sample(&after.body, name)), (Some(was), Some(is)), "{name}");
     }
-    let (_world, figures) = busy().await;
+    let (_cluster, figures) = busy().await;
     assert_eq!(families(&figures), documented().iter().map(String::as_str).collect());
 }
 
@@ -213,8 +214,8 @@ fn named(text: &str) -> BTreeSet<&str> {
 }
 
 #[tokio::test]
-async fn the_dashboard_and_the_alerts_name_what_members_have() {
-    let (_world, figures) = busy().await;
+async fn the_dashboard_and_the_alerts_use_only_existing_metrics() {
+    let (_cluster, figures) = busy().await;
     let there = families(&figures);
     for file in ["dashboard.json", "alerts.yaml"] {
         let text = monitoring(file);
@@ -288,7 +289,7 @@ async fn a_member_without_a_leader_is_unhealthy_and_alive() {
         other => Err(other),
     })
     .await;
-    // A probe that restarts members that aren't alive must leave this one alone.
+    // A liveness probe must pass, so that it doesn't restart this member.
     assert_eq!(ask_etcd(&cluster, leader, "/health?serializable=true").await, healthy);
 }
 
@@ -366,8 +367,9 @@ async fn alerts_for_etcd_find_their_series_with_true_values() {
 }
 
 #[tokio::test]
-async fn slow_writes_are_logged_with_where_their_time_went() {
-    // Two followers could commit the write before the leader's own sync has a time.
+async fn slow_writes_are_logged_with_a_breakdown_of_their_time() {
+    // Use two members. With three, the followers could commit the write before the leader's own
+    // sync is done, and the log line would lack its duration.
     let cluster = TestCluster::of(TestCluster::steady(2).setting("slow_request_ms", 20)).await;
     let leader = cluster.leader().await;
     let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).map(|id| cluster.node(id)).collect();
@@ -429,7 +431,7 @@ async fn requests_are_counted_by_api_and_by_outcome() {
 }
 
 #[tokio::test]
-async fn it_answers_nothing_else() {
+async fn the_monitoring_port_serves_nothing_else() {
     let cluster = TestCluster::of(Cluster::builder().nodes(1).http()).await;
     let address = cluster.node(1).http_address().unwrap();
     for path in ["/", "/metrics/", "/v1/kv", "/livez/..", "/%00"] {

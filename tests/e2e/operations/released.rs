@@ -65,7 +65,8 @@ fn assert_same_keys(commit: &str, keys: &[Value]) {
     }
 }
 
-/// Checks the sample of level 1. New tokens must be greater than `revision`.
+/// Checks that the cluster has the data of the feature level 1 sample. New tokens must be greater
+/// than `revision`.
 async fn answers_with_the_same(cluster: &TestCluster, revision: u64) {
     let cli = Cli::of(cluster);
     let keys = cli.objects(&["kv", "list"]).await;
@@ -124,7 +125,7 @@ async fn node(zk: &mut Zk, path: &str) -> Value {
             "version": stat.version, "cversion": stat.cversion, "aversion": stat.aversion,
             "ephemeralOwner": stat.owner, "dataLength": stat.data_length, "numChildren": stat.children,
         },
-        // The sample has a digest's user without the hash.
+        // The sample lists only the user of a `digest` id, so drop the hash.
         "acl": acl.iter().map(|entry| json!([entry.perms, entry.scheme, entry.id.split(':').next()])).collect::<Vec<_>>(),
     })
 }

@@ -1,5 +1,5 @@
-//! A sole survivor's data become a new cluster, a restored cluster completes itself, and no restore
-//! repeats a token.
+//! Rescues by restore: a sole survivor's data become a new cluster, its other members join by
+//! themselves, and no restore repeats a token.
 
 use std::{fs, path::Path};
 
@@ -79,13 +79,13 @@ async fn a_sole_survivor_is_rescued_in_each_way() {
 }
 
 #[tokio::test]
-async fn a_directory_gives_its_snapshot_and_its_log_and_a_snapshot_only_itself() {
+async fn restoring_a_directory_replays_its_log_and_restoring_a_snapshot_does_not() {
     let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("snapshot_entries", 100)).await;
     let mut node = cluster.raw(1);
     while node.status().await.unwrap().snapshot_index == 0 {
         node.put("early", "v").await.unwrap();
     }
-    // Its entry is the log's last, which no mark calls committed yet.
+    // This write is the last log entry, and the disk doesn't yet record it as committed.
     node.put("late", "v").await.unwrap();
     cluster.node(1).kill().await.unwrap();
     let snapshot = fs::read_dir(cluster.node(1).data().join("snapshots")).unwrap().next().unwrap().unwrap().path();
@@ -142,7 +142,7 @@ async fn listed_members_become_voters_by_themselves_and_added_ones_do_not() {
     let learner = ClusterAddLearnerRequest { node_id: added, client_address, peer_address };
     cluster.raw(1).cluster.add_learner(learner).await.unwrap();
     until("the added member to catch up", async || cluster.raw(added).get("k").await).await;
-    // Another leader knows whom to promote, too.
+    // A new leader also knows which members to promote.
     until("member 2 to lead", async || {
         cluster.raw(1).cluster.transfer_leader(ClusterTransferLeaderRequest { node_id: 2 }).await
     })

@@ -15,9 +15,9 @@ use ringfence_harness::{
 use ringfence_proto::v1::*;
 use tonic::Code;
 
-/// Clients that want the lock.
+/// The number of clients that compete for the lock.
 const CLIENTS: u32 = 4;
-/// The number of lock turns that shows that the cluster works.
+/// The number of times that the lock must be taken and released to show that the cluster works.
 const TURNS: u64 = 10;
 
 fn learner(cluster: &TestCluster, id: u64) -> ClusterAddLearnerRequest {
@@ -63,7 +63,8 @@ async fn a_fourth_joins_and_two_of_the_founders_leave() {
     .await;
     load.progress(TURNS).await;
 
-    // Of four, three must agree: without one of the founders, the new one's vote counts.
+    // With four voters the quorum is three, so with one founder down, writes need the new member's
+    // vote.
     let dead = [1, 2, 3].into_iter().find(|id| *id != follower).unwrap();
     cluster.node(dead).kill().await.unwrap();
     load.progress(TURNS).await;
@@ -190,7 +191,7 @@ async fn lead(cluster: &TestCluster, cli: &Cli, id: u64) {
     .await;
 }
 
-/// A voter leaves, and then its process is stopped.
+/// Removes a voter from the cluster, and then stops its process.
 async fn leave(cluster: &mut TestCluster, cli: &Cli, id: u64) {
     let left = cli.objects(&["cluster", "remove", &id.to_string()]).await;
     assert!(left.iter().all(|member| member["id"] != id), "{left:?}");
@@ -235,8 +236,8 @@ async fn one_grows_to_five_and_shrinks_while_a_lock_is_held() {
     cli.text(&["cluster", "remove", &learner.to_string()]).await;
     cluster.retire(learner).await.unwrap();
 
-    // The first member stays, since the clients know no other. The leader goes, and then a
-    // follower.
+    // Keep member 1, since the clients know no other address. Remove each of the others while it
+    // leads.
     for _ in 0..2 {
         let leader = others(&cluster, &[1])[0];
         lead(&cluster, &cli, leader).await;
@@ -253,7 +254,7 @@ async fn one_grows_to_five_and_shrinks_while_a_lock_is_held() {
     load.check(&cluster).await;
 }
 
-/// Of three members, one hangs while another is to be removed.
+/// Tests removing one of three members while another is paused.
 async fn needs_all_that_is_left(cluster: &mut TestCluster, cli: &Cli, load: &Load) {
     let [hangs, leaves] = others(cluster, &[1])[..] else { panic!("three are left: {:?}", cluster.ids()) };
     cluster.node(hangs).pause().await.unwrap();
@@ -300,8 +301,8 @@ async fn changes_that_are_refused() {
     let after = node.cluster.members(ClusterMembersRequest::default()).await.unwrap().into_inner();
     assert_eq!(after.members, before.members, "nothing was changed");
 
-    // A voter may be promoted again. A member that was never seen may not: its vote could put the
-    // majority out of reach.
+    // Promoting a voter again is harmless. A learner that has never answered can't be promoted,
+    // since a quorum could then need its vote.
     node.cluster.promote(promote(2)).await.unwrap();
     let new = cluster.make_joining().unwrap();
     node.cluster.add_learner(learner(&cluster, new)).await.unwrap();

@@ -3,9 +3,9 @@
 use ringfence_cluster::{ClusterError, roll::roll};
 use ringfence_harness::{TestCluster, load::Load};
 
-/// Clients that want the lock.
+/// The number of clients that compete for the lock.
 const CLIENTS: u32 = 4;
-/// The number of lock turns that shows that the cluster works.
+/// The number of times that the lock must be taken and released to show that the cluster works.
 const TURNS: u64 = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -26,7 +26,7 @@ async fn each_node_is_restarted_once_and_the_leader_last() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_restarted_where_one_is_down() {
+async fn nothing_is_restarted_while_a_node_is_down() {
     let cluster = TestCluster::start(3).await;
     cluster.node(2).kill().await.unwrap();
     let before = [1, 3].map(|id| cluster.node(id).process());
@@ -36,10 +36,10 @@ async fn nothing_is_restarted_where_one_is_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn trouble_that_passes_is_waited_out() {
+async fn a_rolling_restart_waits_for_a_cluster_that_is_starting() {
     let cluster = TestCluster::start(3).await;
     cluster.kill_all().await.unwrap();
-    // They run, but don't answer yet and have no leader.
+    // The nodes are running, but don't answer yet and have no leader.
     cluster.nodes().iter().for_each(|node| node.spawn().unwrap());
     let mut restarted = 0;
     roll(&cluster, |_| restarted += 1).await.unwrap();

@@ -11,9 +11,9 @@ use std::{
 use ringfence_cluster::settings::{HTTP_LISTEN, NodeSettings};
 use ringfence_harness::{TestCluster, binaries, wait::until};
 
-/// The configuration is wrong.
+/// The exit code for an invalid configuration.
 const CONFIGURATION: i32 = 2;
-/// The configuration is right, and the server can't start with it here.
+/// The exit code when the configuration is valid, but the server can't start.
 const REFUSED: i32 = 3;
 
 /// Checks that a server with this configuration ends with this exit code and says all of these
@@ -27,7 +27,7 @@ async fn refuses(config: &Path, code: i32, words: &[&str]) {
     assert!(!said.contains("panicked"), "{said}");
 }
 
-/// A copy of the node's configuration, changed.
+/// Writes a changed copy of the node's configuration, and returns its path.
 fn changed(cluster: &TestCluster, id: u64, change: impl FnOnce(&mut NodeSettings)) -> PathBuf {
     let mut settings = cluster.node(id).settings().clone();
     change(&mut settings);
@@ -177,8 +177,8 @@ async fn a_snapshot_that_is_torn() {
     let whole = fs::read(newest).unwrap();
     fs::write(newest, &whole[..whole.len() / 2]).unwrap();
 
-    // Either an older snapshot and the log still have everything, or the server says what is torn.
-    // It never starts with less.
+    // The server must either recover everything from an older snapshot and the log, or refuse to
+    // start and name the torn file. It must never start with data missing.
     let (ended, said) = attempt_or_run(&cluster, written).await;
     if ended {
         assert!(said.contains(newest.to_str().unwrap()), "{said}");
@@ -192,7 +192,8 @@ async fn a_snapshot_that_is_torn() {
     }
 }
 
-/// Starts the node. Either it refuses to, and says why, or it has all keys.
+/// Starts the node. If it starts, checks that it has all `written` keys. Otherwise returns true and
+/// its error output.
 async fn attempt_or_run(cluster: &TestCluster, written: u64) -> (bool, String) {
     match cluster.start_node(1).await {
         Ok(()) => {

@@ -10,7 +10,7 @@ use ringfence_harness::{
 use ringfence_proto::v1::{watch_request::Request, watch_response::Response, *};
 use rustix::process::Signal;
 
-/// Opens a watch and gives both of its ends.
+/// Opens a watch, and returns its request sender and its response stream.
 async fn watch(
     cluster: &TestCluster,
     id: u64,
@@ -34,8 +34,8 @@ async fn a_server_with_open_streams_stops_and_keeps_its_data() {
     let held = node.try_lock("l", session_id).await.unwrap();
     let other = node.open(86_400_000).await.unwrap();
 
-    // Everything that can stay open stays open: watches, an observer, renewals, somebody who waits
-    // for a lock.
+    // Open one of each kind of long-running call: a watch, an election observer, a renewal stream
+    // and a lock wait.
     let (_requests, mut responses) = watch(&cluster, 1).await;
     let observe = ElectionObserveRequest { name: bytes("e") };
     let mut observed = node.election.observe(observe).await.unwrap().into_inner();

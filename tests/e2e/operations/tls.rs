@@ -42,12 +42,13 @@ async fn everything_works_with_tls_on_both_ports() {
     let held = cli.fails(74, &["lock", "run", "l", "--wait", "0s", "--", "true"]).await;
     assert_eq!(held["exit_code"], 74);
     guard.release().await.unwrap();
-    // What runs under the lock reaches the cluster, too, wherever it runs.
+    // A command that runs under the lock inherits the TLS settings, even in another working
+    // directory.
     let nested = format!("cd / && {} kv put t/b \"$RINGFENCE_TOKEN\"", binaries::cli().display());
     cli.text(&["lock", "run", "l", "--", "sh", "-c", &nested]).await;
     assert!(client.kv().get("t/b").await.unwrap().is_some());
 
-    // The others find each other without the leader, and it finds them again.
+    // The followers elect a new leader over TLS, and the old leader reconnects after its restart.
     let leader = cluster.leader().await;
     cluster.node(leader).kill().await.unwrap();
     // A write in flight to the killed leader may be lost.
@@ -58,7 +59,7 @@ async fn everything_works_with_tls_on_both_ports() {
     cluster.settle().await;
 }
 
-/// A client that gives up soon where nobody answers.
+/// Returns a client with a short deadline.
 fn impatient(endpoints: Vec<String>, options: TlsOptions) -> Client {
     Client::builder(endpoints).deadline(Duration::from_secs(20)).tls(options).build().unwrap()
 }
@@ -97,7 +98,8 @@ async fn clients_that_are_not_trusted_are_refused_and_told_why() {
     let watched = impatient(cluster.endpoints(), ca()).watch(WatchOptions::prefix("")).await;
     assert!(matches!(watched, Err(Error::Untrusted { .. })), "{watched:?}");
 
-    // Its own expired certificate is refused by the client itself; the server would do it, too.
+    // The client refuses its own expired certificate before it connects. The server would refuse
+    // it, too.
     let error = Client::builder(cluster.endpoints()).tls(ca().identity_files(&expired.cert, &expired.key)).build();
     let error = error.unwrap_err().to_string();
     assert!(error.contains("expired.pem expired at") && error.contains("renew it"), "{error}");
@@ -115,7 +117,7 @@ async fn clients_that_are_not_trusted_are_refused_and_told_why() {
 }
 
 #[tokio::test]
-async fn the_command_line_says_what_to_mend() {
+async fn the_command_line_says_what_to_fix() {
     let cluster = secured(1).await;
     let cli = Cli::of(&cluster);
     let other = tempfile::tempdir().unwrap();
@@ -149,7 +151,7 @@ async fn a_tls_client_reports_a_server_without_tls() {
     let client = impatient(cluster.endpoints(), TlsOptions::new().ca_file(authority.ca()));
     let reported = untrusted(&client).await;
     assert!(reported.contains("the server does not speak TLS at this port"), "{reported}");
-    // The server goes on.
+    // The failed handshake hasn't harmed the server.
     cluster.raw(1).put("k", "v").await.unwrap();
 }
 
@@ -179,7 +181,7 @@ async fn ask_peer(address: &str, group: Option<Group>, cluster_id: u64) -> Resul
 }
 
 #[tokio::test]
-async fn the_peer_port_answers_members_alone() {
+async fn the_peer_port_answers_only_members() {
     let cluster = secured(1).await;
     let address = cluster.node(1).peer_address().to_owned();
     let cluster_id = cluster.status(1).await.unwrap().header.unwrap().cluster_id;
@@ -189,7 +191,7 @@ async fn the_peer_port_answers_members_alone() {
     };
     let good = node(&cluster.certs());
     ask_peer(&address, Some(good.clone()), cluster_id).await.unwrap();
-    // A certificate of the cluster's is not enough: the cluster's id must be known, too.
+    // A valid member certificate isn't enough: the caller must also send the right cluster id.
     let refused = ask_peer(&address, Some(good.clone()), cluster_id + 1).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
     assert!(refused.message().contains("cluster"), "{refused:?}");
@@ -213,7 +215,7 @@ async fn the_peer_port_answers_members_alone() {
 }
 
 #[tokio::test]
-async fn certificates_that_can_t_be_used_stop_the_start() {
+async fn unusable_certificates_prevent_the_start() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).display().to_string();
     let certs = directory.path().join("certs");

@@ -14,7 +14,8 @@ async fn secured() -> TestCluster {
     TestCluster::of(Cluster::builder().nodes(3).tls()).await
 }
 
-/// A CA elsewhere, with a certificate for each of three nodes and for a client.
+/// Creates a second CA in a new directory, with a certificate for each of three nodes and for a
+/// client.
 fn another() -> (TempDir, Authority) {
     let place = tempfile::tempdir().unwrap();
     let authority = Authority::open(place.path()).unwrap();
@@ -22,19 +23,19 @@ fn another() -> (TempDir, Authority) {
     (place, authority)
 }
 
-/// Replaces a certificate as people do: one file, then the other.
+/// Replaces a certificate and its key one file at a time, as an operator would.
 fn replace(from: &Path, to: &Path, name: &str) {
     let (from, to) = (certs::of_name(from, name), certs::of_name(to, name));
     fs::copy(from.key, to.key).unwrap();
     fs::copy(from.cert, to.cert).unwrap();
 }
 
-/// A client on connections of its own to one node, with the certificates of a directory.
+/// Returns a new client for one node, with the certificates in `directory`.
 fn client_of(cluster: &TestCluster, id: u64, directory: &Path) -> Client {
     Client::builder([cluster.node(id).endpoint()]).tls(certs::client_options(directory)).build().unwrap()
 }
 
-/// The node serves this client by now.
+/// Waits until the node serves a client with the certificates in `directory`.
 async fn is_served(cluster: &TestCluster, id: u64, directory: &Path) {
     until("the node to serve the client", async || client_of(cluster, id, directory).kv().put("k", "v").await).await;
 }
@@ -46,7 +47,8 @@ async fn a_whole_cluster_moves_to_another_ca_without_a_restart() {
     let (place, _) = another();
     let old = fs::read_to_string(own.join("ca.pem")).unwrap();
     let new = fs::read_to_string(place.path().join("ca.pem")).unwrap();
-    // A client that lives through all of it. The old client's files are kept apart.
+    // This client stays connected throughout. Keep a copy of its old certificate files for later
+    // checks.
     let client = cluster.client().await;
     let kept = tempfile::tempdir().unwrap();
     for name in ["ca.pem", "client.pem", "client.key"] {
@@ -65,7 +67,7 @@ async fn a_whole_cluster_moves_to_another_ca_without_a_restart() {
         is_served(&cluster, id, place.path()).await;
     }
     replace(place.path(), &own, "client");
-    // Then the old CA goes.
+    // Finally, remove the old CA.
     fs::write(own.join("ca.pem"), &new).unwrap();
     for id in 1..=3 {
         until("the old certificate to be refused", async || {
@@ -95,7 +97,7 @@ async fn a_whole_cluster_moves_to_another_ca_without_a_restart() {
 }
 
 #[tokio::test]
-async fn a_broken_renewal_keeps_the_old_certificate_until_it_is_mended() {
+async fn a_broken_renewal_keeps_the_old_certificate_until_it_is_fixed() {
     let cluster = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
     let own = cluster.certs();
     let (place, _) = another();

@@ -1,5 +1,5 @@
-//! Traces as a collector gets them: real members send to a service that is generated from OTLP's
-//! protocol files.
+//! Traces as a collector receives them. Real members export to a gRPC service generated from OTLP's
+//! proto files.
 
 use std::{
     collections::BTreeMap,
@@ -75,7 +75,7 @@ impl Collector {
         format!("http://{address}")
     }
 
-    /// The spans of a trace, once one of them has this name and those below it are there.
+    /// Waits until the spans of `trace` satisfy `complete`, and returns them.
     async fn trace(&self, trace: &str, complete: impl Fn(&[ReceivedSpan]) -> bool) -> Vec<ReceivedSpan> {
         until("the spans of a trace", async || {
             let all = self.0.lock().unwrap().clone();
@@ -95,7 +95,7 @@ fn names(spans: &[ReceivedSpan]) -> Vec<String> {
     spans.iter().map(|reported| format!("{} of {}", reported.span.name, reported.member)).collect()
 }
 
-/// The only span of this name below another one.
+/// Returns the only child of the span `parent` that has this name.
 #[track_caller]
 fn below<'a>(spans: &'a [ReceivedSpan], parent: &[u8], name: &str) -> &'a ReceivedSpan {
     let mut found =
@@ -108,7 +108,7 @@ fn below<'a>(spans: &'a [ReceivedSpan], parent: &[u8], name: &str) -> &'a Receiv
 
 const CALLER: &str = "00f067aa0ba902b7";
 
-/// The header's value for a request of this trace.
+/// Returns the `traceparent` header for a request in this trace.
 fn header(trace: &str, sampled: bool) -> String {
     format!("00-{trace}-{CALLER}-0{}", u8::from(sampled))
 }
@@ -172,7 +172,7 @@ async fn client(cluster: &TestCluster, trace: &'static str) -> Client {
 }
 
 #[tokio::test]
-async fn a_wait_names_the_token_in_front_by_which_the_other_trace_is_found() {
+async fn a_wait_names_the_token_ahead_which_leads_to_the_holders_trace() {
     const HOLDS: &str = "0af7651916cd43dd8448eb211c80319c";
     const WAITS: &str = "0af7651916cd43dd8448eb211c80319d";
     let collector = Collector::default();
@@ -261,7 +261,7 @@ async fn traces_are_switched_off_and_an_unsupported_protocol_is_reported() {
         let builder = Cluster::builder().nodes(1).http().environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint);
         let cluster = TestCluster::of(builder.environment(name, value)).await;
         put(cluster.node(1).client_address(), &header(TRACE, true)).await;
-        // A span that neither counter includes was never created, so it can't arrive later.
+        // If neither counter includes a span, none was created, so none can arrive later.
         let figures = http::ask(cluster.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
         for outcome in ["sent", "dropped"] {
             let line = format!("ringfence_spans_total{{outcome=\"{outcome}\"}} 0\n");

@@ -1,5 +1,5 @@
-//! `ringfence gateway`, `service` and `upstream` as processes. The tests play both the client and
-//! the service, byte by byte.
+//! `ringfence gateway`, `service` and `upstream` as processes. The tests act as both the client and
+//! the service, over raw sockets.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};

@@ -1,4 +1,5 @@
-//! The gateway with dead addresses, early answers, silent sockets, outages and its own end.
+//! The gateway with dead addresses, early responses, silent sockets and outages, and during its own
+//! shutdown.
 
 use ringfence_harness::{
     TestCluster,

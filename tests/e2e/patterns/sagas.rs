@@ -1,4 +1,5 @@
-//! Runs do their steps in order, undo them in reverse, and exist once for each id.
+//! A saga's run does its steps in order and undoes them in reverse. There is only one run for each
+//! id.
 
 use std::time::Duration;
 
@@ -65,7 +66,8 @@ async fn a_run_continues_in_one_trace_after_its_worker_and_the_leader_died() {
     let _second = scene.work(saga(1, &STEPS)).await;
     scene.cluster.node(scene.cluster.leader().await).kill().await.unwrap();
     scene.cluster.leader().await;
-    // This saves the wait for its TTL. The tests of shards let sessions expire.
+    // Close the dead worker's session rather than wait for its TTL. The tests of shards cover
+    // expiry.
     let _ = scene.client.sessions().close(dead).await;
 
     assert_eq!((scene.outcome("1").await, scene.path("1")), (done(&STEPS), STEPS.join(" ")));

@@ -124,7 +124,7 @@ async fn ended_runs_are_trimmed_by_bytes_and_by_age() {
         assert_eq!(scene.outcome(&id).await, done(&[&notes, "ship"]));
     }
     worker.stop().await;
-    // By default they take a quarter of the state.
+    // By default, ended runs may take a quarter of the state's memory limit.
     for (limited, left) in [(saga(1, &["ship"]), 20), (saga(1, &["ship"]).keep_bytes(120_000), 2)] {
         let worker = scene.work(limited).await;
         ended_are(&scene, |count| count == left).await;

@@ -230,7 +230,7 @@ impl TraceService for Collector {
 }
 
 #[tokio::test]
-async fn stuck_runs_are_visible_everywhere_and_obey_together() {
+async fn stuck_runs_are_visible_everywhere_and_can_be_handled_in_bulk() {
     let service = StepService::start(None).await;
     let steps = format!("step = [{{ name = 'charge', run = 'http://{}/charge' }}]", service.address);
     let shop = Shop::with(&format!("format = 2\nname = '{NAME}'\nversion = 1\n{steps}")).await;

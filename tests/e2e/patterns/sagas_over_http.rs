@@ -47,7 +47,7 @@ impl Shop {
         shop
     }
 
-    /// Saves the definition as PowerShell does.
+    /// Saves the saga's definition as PowerShell does: in UTF-16, with a byte order mark and CRLF.
     pub fn save(&self, file: &str) {
         let text = format!("\u{feff}{}", file.replace('\n', "\r\n"));
         let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -180,7 +180,8 @@ async fn https_needs_a_trusted_certificate() {
     shop.shows("1", "error", "certificate").await;
     assert!(service.calls("1").is_empty());
 
-    // The TTL is longer than this test waits, so the worker must hand its runs on.
+    // The TTL is longer than this test waits, so the next worker gets the runs only if this one
+    // releases them.
     kill_process(Pid::from_raw(wary.id().unwrap().cast_signed()).unwrap(), Signal::TERM).unwrap();
     assert!(within("the worker to end", wary.wait()).await.unwrap().success());
     let _trusting = worker.env("SSL_CERT_FILE", ours.ca()).spawn().unwrap();

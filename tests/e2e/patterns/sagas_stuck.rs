@@ -1,4 +1,4 @@
-//! A stuck run names its cause, holds up no other, and obeys an operator.
+//! A stuck run reports its cause, blocks no other run, and follows an operator's commands.
 
 use std::time::Duration;
 
@@ -125,7 +125,8 @@ async fn only_the_run_that_kills_its_workers_is_stuck() {
         scene.start_into(id, "charge", Fault::Hang).await;
     }
     scene.start_into("poison", "charge", Fault::Kill).await;
-    // Three workers die before the run is a suspect, and three more while it is marked.
+    // After three workers have died, the run is marked as a suspect. Three more must die before it
+    // counts as stuck.
     for death in 1..=6 {
         within("the deadly step", scene.shop.kill.notified()).await;
         drop(worker);

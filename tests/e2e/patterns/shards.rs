@@ -18,7 +18,7 @@ use ringfence_harness::{
 use ringfence_patterns::{ShardWorker, Shards, ShardsInfo};
 use tokio::sync::{Mutex, mpsc, oneshot};
 
-/// Notices two owners at work on one share.
+/// Detects two owners that work on the same share at the same time.
 #[derive(Default)]
 struct Desks {
     busy: [Mutex<()>; 10],
@@ -33,7 +33,7 @@ fn worker(client: &Client, desks: &Arc<Desks>, ttl: u64) -> ShardWorker {
             let desk = desks.busy[share.number() as usize].try_lock();
             desks.overlaps.fetch_add(desk.is_err().into(), SeqCst);
             share.leaving().await;
-            // The next owner must wait for work that is slow to leave.
+            // Stop slowly, to check that the next owner waits for this work to end.
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     })

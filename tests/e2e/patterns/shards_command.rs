@@ -29,7 +29,8 @@ fn log(place: &Path, share: u32) -> String {
     fs::read_to_string(place.join(share.to_string())).unwrap_or_default()
 }
 
-/// Token, process, parent and number of shares of the share's running command.
+/// Returns the token, process id, parent's id and number of shares of the command that runs for
+/// `share`.
 fn running(place: &Path, share: u32) -> Option<[u32; 4]> {
     let log = log(place, share);
     let numbers = log.lines().last()?.strip_prefix("start ")?.split(' ').map(|word| word.parse().unwrap());

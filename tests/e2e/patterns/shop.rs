@@ -20,7 +20,7 @@ pub const STEPS: [&str; 3] = ["reserve", "charge", "ship"];
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Order {
-    /// Each step adds its name.
+    /// Each step appends its name here.
     pub notes: Vec<String>,
 }
 
@@ -30,7 +30,7 @@ pub enum Fault {
     Fail,
     Panic,
     Hang,
-    /// Asks the test to end the worker.
+    /// The step signals the test to kill the worker.
     Kill,
     Grow,
 }
@@ -83,7 +83,7 @@ pub fn undone(step: &str, why: &str) -> Outcome<Order> {
     Outcome::Undone { step: step.to_owned(), why: why.to_owned() }
 }
 
-/// A cluster and a shop.
+/// A test cluster with a client and the fake shop services.
 pub struct Scene {
     pub cluster: TestCluster,
     pub client: Client,
@@ -153,7 +153,8 @@ impl Scene {
         self.shop.calls.lock().unwrap().iter().filter(|step| step.id() == id).cloned().collect()
     }
 
-    /// The ends of the keys that a run was called with, without retries.
+    /// Returns the last segment of each idempotency key that the run's steps were called with,
+    /// without retries.
     pub fn path(&self, id: &str) -> String {
         let calls = self.calls(id);
         let mut keys: Vec<_> = calls.iter().filter_map(|step| step.key().rsplit('/').next()).collect();

@@ -20,9 +20,9 @@ use tokio_rustls::{
     },
 };
 
-/// As a status: the service never answers.
+/// A pseudo status that makes the service never answer.
 pub const SILENCE: &str = "";
-/// As a status: the service answers once the path has another status.
+/// A pseudo status that makes the service wait until the test sets another status for the path.
 pub const HELD: &str = "held";
 
 #[derive(Clone, Debug)]

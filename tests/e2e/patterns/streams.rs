@@ -125,7 +125,8 @@ async fn reactions_exist_once_while_consumers_and_the_leader_change() {
 async fn a_consumer_behind_compacted_history_reads_pages_and_then_watches() {
     let cluster = TestCluster::start(1).await;
     let (kv, stock) = (cluster.client().await.kv(), store(&cluster).await);
-    // More than a page of 3 MiB, which ends within an append. The keys sort against the revisions.
+    // Write more than one 3 MiB page, so that a page ends in the middle of an append. Write the
+    // streams in reverse key order, so that key order and revision order differ.
     for stream in ["d", "c", "b", "a"] {
         stock.append(stream, Expected::New, repeat_n(Event::new("Large", "1".repeat(65_000)), 15)).await.unwrap();
     }
@@ -172,7 +173,8 @@ async fn failing_events_are_parked_and_later_ones_continue() {
             }
         });
         assert_eq!(data_through(&stock, cause, 4).await, [4]);
-        // The first conflict counts as a lost race.
+        // The first version conflict is treated as a lost race, so it costs one extra call and no
+        // attempt.
         assert_eq!(calls.load(SeqCst), 10 + u32::from(cause == "version"));
         let parked = stock.parked(cause).await.unwrap();
         assert!(parked[0].why.contains(cause) && parked[1].why.contains("UTF-8"), "{parked:?}");

@@ -106,7 +106,8 @@ async fn an_instance_repairs_its_claim_and_a_vanished_one_is_a_last_resort() {
     eventually(Some(Health::Ready), health).await;
     client.locks().force_release(&lock, claim.token).await.unwrap();
     eventually(Some(Health::Ready), health).await;
-    // A registration drains only a claim whose answer it has seen.
+    // Wait until the registration knows its new claim, because it drains only a claim that it has
+    // seen confirmed.
     within("the new claim", a.published()).await.unwrap();
     a.close().await;
     eventually(["cut:1"], async || calls(&bank, 5, true).await.into_keys().collect::<Vec<_>>()).await;

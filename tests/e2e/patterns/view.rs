@@ -61,7 +61,8 @@ async fn a_watcher_gets_progress_when_it_asks() {
     for _ in 0..40 {
         watchers.push(client.watch(WatchOptions::key("quiet")).await.unwrap());
     }
-    // Regular reports come every five seconds, which is too slow for these rounds.
+    // The regular progress reports come only every five seconds, so these rounds finish in time
+    // only if requests for progress work.
     within("all rounds", async {
         for index in [0, 39].repeat(20) {
             let (watcher, written) = (&mut watchers[index], client.kv().put("elsewhere", "").await.unwrap());

@@ -6,9 +6,9 @@ use ringfence_harness::{TestCluster, cli::Cli, wait::until};
 
 use super::client::{CLOSED, Redis, begins, cluster};
 
-/// These need no login.
+/// The commands that need no login.
 const OPEN: &str = "auth hello quit reset sentinel";
-/// These need a role, and touch no key.
+/// The commands that need a role, but touch no key.
 const WITHOUT_KEYS: &str = "client cluster command config discard echo exec info multi ping punsubscribe role select \
     time unsubscribe unwatch";
 const READS: &str = "dbsize; exists s; expiretime s; get s; getrange s 0 1; hexists h a; hget h a; hgetall h; hkeys h; \
@@ -45,7 +45,7 @@ async fn logged_in(cluster: &TestCluster, user: &str) -> Redis {
 }
 
 #[tokio::test]
-async fn every_command_passes_the_roles() {
+async fn every_command_is_checked_against_the_roles() {
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("audit.log");
     let builder = cluster(1).setting("redis_flush", true).setting("audit_log", log.display().to_string());

@@ -1,4 +1,4 @@
-//! A minimal Redis client. It doesn't reconnect, so that tests decide that.
+//! A minimal Redis client. It never reconnects by itself, so that tests see each closed connection.
 
 use ringfence_cluster::Builder;
 use ringfence_harness::{
@@ -8,7 +8,7 @@ use ringfence_harness::{
 };
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 
-/// The text that stands for a closed connection.
+/// The reply that this client returns when the connection is closed.
 pub const CLOSED: &str = "closed";
 pub const NIL: &str = "$-1";
 
@@ -24,7 +24,7 @@ impl Redis {
     }
 
     pub async fn send_bytes(&mut self, bytes: &[u8]) {
-        // A closed connection shows in the reply.
+        // Ignore write errors: the next read reports a closed connection.
         let _ = self.0.write_all(bytes).await;
     }
 

@@ -1,4 +1,4 @@
-//! Bad input is stopped, and changes nothing.
+//! Bad input is refused, and changes nothing.
 
 use ringfence_harness::{TestCluster, wait::within};
 

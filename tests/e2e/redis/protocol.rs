@@ -5,7 +5,7 @@ use ringfence_harness::{TestCluster, http, wait::until};
 use super::client::{CLOSED, NIL, Redis, begins, cluster};
 
 #[tokio::test]
-async fn clients_learn_what_they_ask_first() {
+async fn the_commands_that_clients_send_on_connecting_work() {
     let cluster = TestCluster::of(cluster(1).http()).await;
     let mut redis = Redis::open(&cluster, 1).await;
     begins(&redis.ask("HELLO").await, "*14 server redis version 7.2.0 proto :2");
@@ -82,7 +82,8 @@ async fn scripts_messages_and_pushes_reach_other_members() {
     begins(&other.ask(&format!("EVALSHA {forged} 0")).await, "-NOSCRIPT");
 
     assert_eq!(other.ask("BLPOP empty 0.01").await, "*-1");
-    // The connection sends earlier replies only once it waits.
+    // The server flushes `PONG` only when `BLPOP` blocks, so this reply shows that the client is
+    // waiting.
     other.send("PING\r\nBLPOP empty list 0").await;
     assert_eq!(other.reply().await, "+PONG");
     assert_eq!([redis.ask("RPUSH list x").await, other.reply().await], [":1", "*2 list x"]);

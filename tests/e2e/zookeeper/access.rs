@@ -55,7 +55,8 @@ async fn the_acl_at_the_moment_of_a_change_decides_who_hears_of_it() {
     let (mut zk, mut watcher) = (Zk::open(&cluster, 1).await, Zk::open(&cluster, 1).await);
     let hidden = |path, flags| create_with(path, unreadable(), flags);
     watcher.all([watch_all(), Request::AddWatch { path: "/p".into(), mode: watch_mode::PERSISTENT }]).await;
-    // These share a log entry, so no state between them exists when the events are sent.
+    // These writes share one log entry, so the states between them no longer exist when the events
+    // are sent.
     zk.all([hidden("/p", PERSISTENT), create("/p/open", "", PERSISTENT), delete("/p/open"), delete("/p")]).await;
     zk.all([hidden("/h", PERSISTENT), set("/h", "1"), set_acl("/h", Acl::open()), set("/h", "2")]).await;
     assert_eq!(watcher.take_events().await, ["1 /p/open", "2 /p/open", "3 /h"]);
@@ -106,7 +107,7 @@ fn guarded() -> Vec<Request> {
 }
 
 #[tokio::test]
-async fn every_operation_passes_the_roles() {
+async fn every_operation_is_checked_against_the_roles() {
     const ONLY_ABOUT_THE_CONNECTION: [i32; 5] = [op::CLOSE_SESSION, op::PING, op::AUTH, op::SASL, op::WHO_AM_I];
     let is_known = |op: &i32| {
         let header = [[0; 4], op.to_be_bytes()].concat();
@@ -157,7 +158,7 @@ async fn acls_and_pipelined_writes_count_in_a_users_quota() {
 }
 
 #[tokio::test]
-async fn a_shared_acl_counts_for_each_node_in_the_bound_of_the_state() {
+async fn a_shared_acl_counts_once_per_node_towards_the_state_limit() {
     let cluster = TestCluster::of(cluster(1).setting("state_bytes_max", 1 << 20)).await;
     let mut zk = Zk::open(&cluster, 1).await;
     let large: Vec<_> = (0..200).flat_map(|user| acl(1, "sasl", &format!("{user}{}", "x".repeat(900)))).collect();

@@ -95,7 +95,8 @@ async fn a_long_pipeline_keeps_its_order() {
     let cluster = TestCluster::of(cluster(1)).await;
     let mut zk = Zk::open(&cluster, 1).await;
     zk.all([create("/q", "", PERSISTENT), create("/big", &"x".repeat(1_000_000), PERSISTENT)]).await;
-    // Reads of the parent stop the writes behind them, and reads of another node don't.
+    // In a pipeline, a read of the parent holds back the writes after it. A read of another node
+    // doesn't.
     let ten = || Request::Multi(vec![create("/q/", "", SEQUENTIAL); 10]);
     let list = Request::GetChildren { path: "/q".into(), watch: true };
     let round = || repeat_n([ten(), get("/", false)], 70).flatten().chain([list.clone()]);
@@ -122,7 +123,8 @@ async fn limits_refuse_or_delay_single_requests() {
     let mut zk = Zk::open(&cluster, 1).await;
     let large = "x".repeat(450_000);
     zk.all(["/1", "/2"].map(|path| create(path, &large[..300_000], PERSISTENT))).await;
-    // These share a group, so the last needs a new number after the refusal.
+    // These writes are sent as one group. After the second is refused, the third must be resent
+    // with a new sequence number.
     let writes = [create("/a", "", PERSISTENT), create("/b", &large, PERSISTENT), set("/a", "1")];
     assert_eq!(zk.codes(writes).await, [0, code::SYSTEM, 0]);
     logged(&cluster, "refused a ZooKeeper client's write: the state is full").await;

@@ -137,7 +137,7 @@ async fn a_certificate_names_the_client() {
 }
 
 #[tokio::test]
-async fn roles_bind_reads_writes_and_events() {
+async fn roles_restrict_reads_writes_and_events() {
     let cluster = TestCluster::of(cluster(1)).await;
     let (admin, password) = (Cli::of(&cluster).at_home(cluster.directory()), cluster.directory().join("password"));
     std::fs::write(&password, "wonderland").unwrap();

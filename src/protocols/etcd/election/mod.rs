@@ -38,8 +38,8 @@ impl election_server::Election for Election {
     async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Result<Response<pb::CampaignResponse>, Status> {
         let service = self.frontend.service(&request)?;
         let pb::CampaignRequest { name, lease, value } = request.into_inner();
-        // A candidate that campaigns again has a claim already. A new value replaces the old one
-        // while it waits.
+        // A candidate that campaigns again already has a claim. If the value has changed, update it
+        // now, even if the candidate still waits.
         let key = Bytes::from([&name[..], format!("/{lease:x}").as_bytes()].concat());
         if let Ok((found, _)) = service.look(&Range::new(Select::Span(Span::Key(key))))
             && let [KeyVersion { key, create_revision, session: Some(session), value: earlier, .. }] = &found.keys[..]

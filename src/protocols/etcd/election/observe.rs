@@ -43,7 +43,7 @@ pub async fn leader(service: &Service, name: &[u8]) -> Result<(Option<KeyVersion
 pub struct Observer {
     service: Service,
     name: Bytes,
-    /// The leaders to send before the next read.
+    /// The observed leaders that are still to be sent to the client, each with its revision.
     unsent: VecDeque<(KeyVersion, Revision)>,
     /// The watch on the leader's key, or on all candidates' keys while there is no leader.
     watched: Option<WatchStream>,

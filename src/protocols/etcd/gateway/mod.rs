@@ -115,7 +115,8 @@ async fn call(gateway: Gateway, method: &MethodDescriptor, request: Request) -> 
     Ok((head, Body::from_stream(body)).into_response())
 }
 
-/// The call's credentials and other metadata.
+/// Extracts gRPC metadata from the HTTP headers: `authorization`, and those with the `METADATA`
+/// prefix.
 fn metadata(headers: &HeaderMap) -> MetadataMap {
     let mut metadata = HeaderMap::new();
     for (name, value) in headers {

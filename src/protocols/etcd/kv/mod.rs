@@ -73,9 +73,9 @@ async fn read(service: &Service, range: Range, freshness: Freshness) -> Result<R
 
 #[cfg(not(madsim))]
 impl Kv {
-    /// Like the trait's `range`, but encodes a large response without blocking other tasks. The
-    /// table of unary calls gets this method, because inherent methods take precedence over trait
-    /// methods.
+    /// Serves `Range` like the trait's method, but encodes a large response without blocking other
+    /// tasks. The table of unary calls uses this method, because an inherent method shadows the
+    /// trait's.
     pub async fn range(
         &self,
         request: Request<pb::RangeRequest>,

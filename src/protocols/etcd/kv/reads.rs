@@ -6,10 +6,11 @@ use ringfence_core::{
 };
 use ringfence_service::authorization::{Guarded, Need};
 
-/// Like [`ReadTxn`], but ties in a sorted range are always in ascending key order.
+/// A [`ReadTxn`] whose sorted ranges always break ties in ascending key order.
 ///
-/// Up to feature level 2, the state reverses ties in a transaction's descending ranges, because its
-/// replies to log entries must not change.
+/// Up to feature level 2, a transaction in the state machine returns the ties of a descending range
+/// in reverse order. That can't be fixed there, because replies to existing log entries must not
+/// change.
 pub struct Reads(pub ReadTxn);
 
 impl Query for Reads {

@@ -38,8 +38,8 @@ pub fn span(key: Bytes, range_end: Bytes) -> Result<Span, Status> {
     })
 }
 
-/// Rewrites a range that covers exactly one prefix as that prefix, the form that the state and its
-/// users prefer.
+/// Turns a range that covers exactly the keys with one prefix into `Span::Prefix`, the form that
+/// the state and its callers prefer.
 pub fn as_prefix(span: Span) -> Span {
     match span {
         Span::Between { start, end } if Span::end_of_prefix(&start).as_ref() == Some(&end) => Span::Prefix(start),
@@ -136,8 +136,8 @@ fn takes_lock(put: &pb::PutRequest, compare: &[pb::Compare]) -> bool {
         && is_name(put.key.slice(..slash))
 }
 
-/// Whether this is a valid lock name. If not, its keys stay ordinary keys, on which etcd clients
-/// can still queue by themselves.
+/// Whether `name` is a valid lock name. Keys under an invalid name stay ordinary keys, and etcd's
+/// client-side lock recipe still works on them.
 fn is_name(name: Bytes) -> bool {
     Command::ForceRelease { name, token: 1, reason: String::new() }.check(LEVEL_ETCD).is_ok()
 }
@@ -159,8 +159,8 @@ pub fn txn(request: pb::TxnRequest) -> Result<Txn, Status> {
     txn_of(request, TXN_OPS_MAX)
 }
 
-/// Converts a transaction within `ops_max`. Nested transactions get that limit minus the length of
-/// the longest list.
+/// Converts a transaction whose lists may have up to `ops_max` entries each. The limit for a nested
+/// transaction is `ops_max` minus the length of this one's longest list.
 fn txn_of(request: pb::TxnRequest, ops_max: usize) -> Result<Txn, Status> {
     let pb::TxnRequest { compare, success, failure } = request;
     let longest = compare.len().max(success.len()).max(failure.len());
@@ -211,9 +211,9 @@ fn comparison(compare: pb::Compare) -> Result<Compare, Status> {
     Ok(Compare { span: span(compare.key, compare.range_end)?, relation, target, value_required: true })
 }
 
-/// Converts a numeric comparison. No stored number is negative, so a negative operand gives a
-/// constant result. That is expressed as a comparison with `u64::MAX`, which no stored number
-/// equals.
+/// Converts a numeric comparison. Stored numbers are never negative, so with a negative operand the
+/// comparison is always true or always false. It then becomes a comparison with `u64::MAX`, which
+/// no stored number equals.
 fn number_of(relation: Relation, operand: i64, target: fn(u64) -> Target) -> (Relation, Target) {
     match u64::try_from(operand) {
         Ok(operand) => (relation, target(operand)),

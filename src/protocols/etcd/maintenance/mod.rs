@@ -30,8 +30,8 @@ use crate::{
 pub struct Maintenance {
     frontend: Frontend,
     snapshots: Snapshots,
-    /// The alarms that clients raised on this member, each with the member that it concerns, or 0.
-    /// They can be listed, but have no effect.
+    /// The alarms that clients activated on this member, as pairs of member id (or 0) and alarm
+    /// type. They can be listed, but have no effect.
     alarms: Mutex<BTreeSet<(u64, i32)>>,
 }
 

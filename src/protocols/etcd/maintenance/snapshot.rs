@@ -30,11 +30,12 @@ const SNAPSHOTS_MAX: usize = 2;
 const CHUNK_BYTES: usize = 1 << 20;
 /// Maximum number of messages queued for a slow client.
 const CHUNKS_WAITING_MAX: usize = 2;
-/// How long a message may wait for the client, which keeps an old state in memory meanwhile.
+/// How long to wait for the client to accept a message. A stalled snapshot keeps an old copy of the
+/// state in memory.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a snapshot waits for a leader to confirm the state. Then it takes the local state, as
-/// etcd always does. Well below the 5 s that scripts usually allow etcdctl.
+/// How long a snapshot waits for a linearizable read before it falls back to the local state, which
+/// etcd always uses. Well below the 5 s timeout that scripts usually give etcdctl.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves snapshot requests.
@@ -107,7 +108,8 @@ async fn write(snapshot: &backup_etcd::Snapshot, mut sending: Sending) -> Result
 struct Sending {
     sender: mpsc::Sender<SnapshotResponse>,
     sent: usize,
-    /// Bytes of the database. The bytes after it are few, and aren't counted.
+    /// The size of the database part of the snapshot. `remaining_bytes` ignores the short trailer
+    /// after it.
     database: u64,
 }
 

@@ -45,7 +45,7 @@ use crate::{auth::Auth, errors, proto::etcdserverpb::auth_server::AuthServer};
 #[cfg(not(madsim))]
 const PACKAGES: [&str; 3] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."];
 
-/// Calls that wait for other clients, and streams that stay open.
+/// The paths of long-running calls: those that wait for other clients, and streams that stay open.
 #[cfg(not(madsim))]
 pub const LASTING: [&str; 5] = [
     "/v3lockpb.Lock/Lock",
@@ -81,7 +81,7 @@ pub fn calls(
 
 /// Adds all of etcd's services to these routes.
 pub fn add(routes: Routes, frontend: &Frontend) -> Routes {
-    // The simulation has no passwords.
+    // The simulation has no passwords, so it leaves out the `Auth` service.
     #[cfg(not(madsim))]
     let routes =
         routes.add_service(AuthServer::new(Auth::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX));
@@ -105,7 +105,8 @@ pub fn add(routes: Routes, frontend: &Frontend) -> Routes {
         ))
 }
 
-/// Returns the service unchanged: the real transport cancels handlers whose caller has gone.
+/// Returns the service unchanged. The real transport already cancels a handler when its caller
+/// disconnects.
 #[cfg(not(madsim))]
 fn served<S>(service: S) -> S {
     service

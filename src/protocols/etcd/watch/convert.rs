@@ -11,9 +11,10 @@ use crate::{
     proto::mvccpb::{self, event::EventType},
 };
 
-/// Converts a watch's key range; `None` if it is empty.
+/// Converts a watch's key range, or returns `None` if it is empty.
 ///
-/// Most ranges are prefixes. Registered as a prefix, a watch costs nothing when other keys change.
+/// A range that covers one prefix becomes `Span::Prefix`, because a prefix watch costs nothing when
+/// other keys change.
 pub fn span(key: Bytes, end: Bytes) -> Option<Span> {
     let key = if key.is_empty() { Bytes::from_static(&[0]) } else { key };
     match kv::span(key, end).ok()? {
@@ -28,8 +29,9 @@ pub struct Wording;
 impl watch::Wording for Wording {
     /// The size of a fragment: etcd's request limit.
     const PART_BYTES: usize = 3 << 19;
-    /// Kubernetes API servers end a watch that lacks a key's previous value. So this limit is high,
-    /// and only stops a deletion that would take a large part of the member's memory.
+    /// The limit for the previous values in one revision. It is high, because Kubernetes API
+    /// servers end a watch whose event lacks the previous value. It only stops a deletion whose
+    /// events would take a large part of the member's memory.
     const PREV_BYTES_MAX: usize = 256 << 20;
     const PREV_BYTES_IN_PARTS_MAX: usize = usize::MAX;
 

@@ -1,8 +1,8 @@
 //! `etcdserverpb.Watch`.
 //!
 //! Clients put all their watches on one stream. When it breaks, they resume on another member, from
-//! the last event or from the revision in the last header. So a header never names a revision whose
-//! events its watch hasn't all received.
+//! the last event or from the revision in the last header. So a header may name a revision only
+//! after all of the watch's events up to that revision were sent.
 
 mod convert;
 mod watches;

@@ -22,13 +22,15 @@ use crate::{
     },
 };
 
-/// Maximum number of watches on one stream. etcd's libraries put all of a program's watches on one.
+/// Maximum number of watches on one stream. It is high, because etcd's libraries put all of a
+/// program's watches on one stream.
 const WATCHES_MAX: usize = 100_000;
 
 /// The interval of progress notifications, for a watch that asked for them and got no events.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
-/// The pause before a stream fails. The Go client reopens it at once, so the member sets the pace.
+/// The delay before a stream fails with a temporary error. The Go client reopens the stream at
+/// once, and would otherwise spin.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// Why a watch can't be created.
@@ -48,7 +50,8 @@ impl From<&str> for Refused {
 impl From<Status> for Refused {
     fn from(status: Status) -> Self {
         if status.code() == Code::Unavailable {
-            // Change the text: the Go client gives up its watches after etcd's own "no leader".
+            // Reword the message, because the Go client closes its watches for good when it sees
+            // etcd's exact "no leader".
             Self::ForNow(Status::unavailable(format!("the watch can't begin now: {}", status.message())))
         } else {
             status.message().into()
@@ -82,11 +85,12 @@ pub struct Watches {
     next_id: i64,
     /// The client sent a progress request that hasn't been answered yet.
     all_asked: bool,
-    /// The watches that are due a progress notification, if they have caught up with this member.
+    /// The ids of watches that get a progress notification, provided that they have caught up with
+    /// this member.
     due: Vec<u64>,
     /// The time of the next progress check.
     progress_at: Instant,
-    /// The caller's credentials no longer allow these watches.
+    /// The access rules changed, and the caller's credentials no longer allow one of its watches.
     rules_changed: bool,
 }
 
@@ -103,8 +107,8 @@ impl Watches {
     pub async fn next(&mut self) -> Option<Result<pb::WatchResponse, Status>> {
         loop {
             if self.rules_changed {
-                // Clients then log in again and resume. Those that are still forbidden get that
-                // error.
+                // `UNAVAILABLE` makes clients log in again and resume their watches. A watch that
+                // is still forbidden is refused then.
                 return Some(Err(errors::own(Code::Unavailable, "the access rules have changed: watch again")));
             }
             if let Some(response) = self.progress() {
@@ -151,7 +155,8 @@ impl Watches {
         }
     }
 
-    /// Returns a due progress notification, at a revision up to which all events were sent.
+    /// Returns the next progress notification that is due, if any. It names a revision up to which
+    /// all events were sent.
     fn progress(&mut self) -> Option<pb::WatchResponse> {
         if self.all_asked
             && let Some(revision) = self.open.all_sent()
@@ -239,7 +244,7 @@ impl Watches {
         Some(self.next_id - 1)
     }
 
-    /// Returns the response of the next watch in turn.
+    /// Takes the next update, serving the watches round-robin, and converts it to a response.
     async fn take(&mut self) -> Option<pb::WatchResponse> {
         let (number, update) = self.open.take().await?;
         match update {
@@ -256,13 +261,13 @@ impl Watches {
         Some(pb::WatchResponse { events, fragment: more, ..self.response(number.cast_signed(), revision) })
     }
 
-    /// Ends a watch that can't continue. A watch that lacks only the compacted revision itself
-    /// resumes instead, because etcd still delivers that revision.
+    /// Handles a watch that the service has ended. If the oldest revision that it needs is exactly
+    /// the compacted one, the watch resumes instead, because etcd still delivers that revision.
     async fn over(&mut self, number: u64, end: End, open: Open<Progress>) -> Option<pb::WatchResponse> {
         let canceled = pb::WatchResponse { canceled: true, ..self.response_now(number.cast_signed()) };
         let (End::Compacted { compacted } | End::Slow { compacted }) = end else {
-            // Revisions of any size are delivered, so the only other cause is that the rules now
-            // forbid the watch.
+            // etcd watches have no size limit for a revision, so a watch that wasn't compacted can
+            // only have ended because the access rules now forbid it.
             self.rules_changed = true;
             return None;
         };

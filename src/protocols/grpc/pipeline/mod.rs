@@ -79,7 +79,8 @@ impl Pipeline {
             #[cfg(madsim)]
             let requests = transport::noted("/ringfence.v1.Pipeline/Open", requests);
             Calls::new(self.services.clone(), requests.boxed()).map(|answer| {
-                // This is the last message; no open call gets an answer.
+                // An error ends the link: send it as the last message. Calls that are still open
+                // get no answer.
                 let end = |why: Status| PipelineResponse { end: Some(in_message(&why)), ..PipelineResponse::default() };
                 answer.unwrap_or_else(end)
             })
@@ -127,8 +128,8 @@ impl Services {
 
     async fn answer(&self, call: Option<Call>) -> Answer {
         let Some(call) = call else {
-            // An unknown call from a newer client. Redirect it to gRPC, which reports whether it
-            // exists.
+            // The call is unknown here, so it comes from a newer client. Tell the client to send it
+            // over plain gRPC, which reports whether the method exists.
             return Answer::Alone(v1::PipelineAlone {});
         };
         match call {
@@ -149,8 +150,9 @@ impl Services {
     }
 }
 
-/// Converts a service's answer. A large answer is redirected to gRPC, because it would hold up all
-/// calls that share the stream.
+/// Converts a service's result to a pipeline answer. In place of a large response, it tells the
+/// client to repeat the call over plain gRPC, so that the response doesn't hold up the other calls
+/// on this stream.
 fn said<T>(result: Result<Response<T>, Status>, answer: fn(T) -> Answer) -> Answer {
     match result {
         Ok(response) if response.extensions().get::<AnswerPermit>().is_some() => Answer::Alone(v1::PipelineAlone {}),
@@ -172,16 +174,16 @@ fn in_message(status: &Status) -> v1::PipelinedStatus {
     }
 }
 
-/// A call with its id, until it is answered.
+/// A running call, which resolves to its answer and can be cancelled.
 type Open = Abortable<BoxFuture<'static, PipelinedAnswer>>;
 
 /// The client's messages.
 type Requests = BoxStream<'static, Result<v1::PipelineRequest, Status>>;
 
-/// The calls of one stream; a stream of their answers.
+/// Runs the calls of one client stream, and yields their answers as a `Stream`.
 pub struct Calls {
     services: Arc<Services>,
-    /// `None` once the client has closed its side.
+    /// The client's messages; `None` once it has closed its side.
     requests: Option<Requests>,
     /// The calls of the last message that haven't started yet.
     next: vec::IntoIter<PipelinedCall>,
@@ -189,7 +191,7 @@ pub struct Calls {
     unanswered: OpenCalls,
     stops: BoxFuture<'static, ()>,
     closing: bool,
-    /// The last message was full, so the stream yields to other tasks first.
+    /// The last message was full, so the next poll first yields to other tasks.
     rests: bool,
 }
 
@@ -248,8 +250,9 @@ impl Calls {
             Some(span) => self.services.in_trace(span.trace()),
             None => self.services.clone(),
         };
-        // Refuse the call instead of leaving it unread, because a cancellation may follow it.
-        // Cancelled calls don't count, although they are dropped only at their next poll.
+        // Over the limit, refuse the call rather than stop reading: a cancellation may be queued
+        // behind it. Cancelled calls don't count towards the limit, although they are dropped only
+        // at their next poll.
         let refused = match self.unanswered.len() {
             _ if self.closing => Some(stopping()),
             CALLS_MAX.. => Some(overloaded("calls of this stream", RETRY_AFTER_MS)),
@@ -281,7 +284,7 @@ impl Calls {
     /// Starts the calls that have arrived, and polls the open ones. Returns true if the message is
     /// full.
     fn turn(&mut self, context: &mut Context<'_>, response: &mut PipelineResponse) -> Result<bool, Status> {
-        // Read the clock only twice a turn, however many calls there are.
+        // Read the clock at most twice per turn, however many calls there are.
         let (mut begun, now) = (0, Instant::now());
         while begun < CALLS_PER_TURN
             && let Poll::Ready(Some(call)) = self.poll_call(context)?

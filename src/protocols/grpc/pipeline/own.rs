@@ -1,7 +1,7 @@
-//! Detaches calls from the message that they arrived in.
+//! Copies a call's bytes out of the message that it arrived in.
 //!
-//! Decoded byte fields are slices of the message. A queued write counts only its own few bytes, but
-//! would keep the whole message in memory long after its other calls were answered.
+//! Decoded byte fields are slices of the whole message. A queued write is charged only for its own
+//! few bytes, but its slices would keep the whole message in memory.
 
 use bytes::Bytes;
 use ringfence_proto::v1::{

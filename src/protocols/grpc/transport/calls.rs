@@ -1,4 +1,4 @@
-//! Calls of gRPC, from their headers to the last byte of the answer.
+//! Handles each gRPC call on the client port, from its headers to the last byte of its response.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use tower::Service as _;
 use super::{deadline, early, health, reflection, refusals, router, unary};
 use crate::cluster::Cluster;
 
-/// Calls that wait for other clients, and streams that stay open.
+/// The paths of long-running calls: those that wait for other clients, and streams that stay open.
 pub const LASTING: [&str; 9] = [
     "/ringfence.v1.Lock/Acquire",
     "/ringfence.v1.Lock/AcquireAll",

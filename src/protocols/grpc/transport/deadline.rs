@@ -13,7 +13,8 @@ const TIMEOUT: &str = "grpc-timeout";
 /// Maximum number of digits in a timeout.
 const DIGITS_MAX: usize = 8;
 
-/// Returns the answer, or DEADLINE_EXCEEDED after `time`.
+/// Awaits `answer` for at most `time`. On a timeout, returns what `refuse` makes of
+/// DEADLINE_EXCEEDED.
 pub async fn within<T>(time: Option<Duration>, answer: impl Future<Output = T>, refuse: impl FnOnce(Status) -> T) -> T {
     let Some(time) = time else { return answer.await };
     timeout(time, answer).await.unwrap_or_else(|_| refuse(deadline_exceeded()))
@@ -49,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_a_number_and_its_unit() {
+    fn a_timeout_is_a_number_and_a_unit() {
         assert_eq!(of("2H"), Some(Duration::from_secs(7200)));
         assert_eq!(of("3M"), Some(Duration::from_secs(180)));
         assert_eq!(of("99999999S"), Some(Duration::from_secs(99_999_999)));
@@ -67,7 +68,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_handler_ends_with_its_time() {
+    async fn a_handler_is_cancelled_at_its_deadline() {
         let never = std::future::pending::<Result<(), Status>>();
         let status = within(Some(Duration::from_secs(5)), never, Err).await.unwrap_err();
         assert_eq!(status.code(), tonic::Code::DeadlineExceeded);

@@ -1,6 +1,6 @@
-//! Sends large answers in pieces, so that the connection buffers only as much as the client has
-//! room for. Aborts an answer that isn't read for a while, so that stalled clients can't use up the
-//! [budget](ringfence_service::reader::LongReads).
+//! Sends large responses in pieces, so that the connection buffers no more than the client is ready
+//! to receive. Aborts a response that isn't read for a while, so that stalled clients can't use up
+//! the [memory budget](ringfence_service::reader::LongReads).
 
 use std::{
     pin::Pin,
@@ -17,12 +17,13 @@ use ringfence_service::reader::AnswerPermit;
 use tokio::{task::JoinSet, time::sleep};
 use tonic::{Status, body::Body};
 
-/// Bytes that are handed over at a time.
+/// The size of the pieces in which a response is passed to the connection.
 const PIECE_BYTES: usize = 64 << 10;
-/// How long a large answer may go unread.
+/// How long a client may read nothing of a large response before the response is aborted.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Sends an answer in pieces if it counts against the budget; leaves others unchanged.
+/// Arranges for a response to be sent in pieces if it counts against the memory budget. Returns
+/// other responses unchanged.
 pub fn deliver(answer: Answer) -> Answer {
     let mut response = match answer {
         Answer::Unary(Ok(message)) if message.extensions.get::<AnswerPermit>().is_some() => message.into(),
@@ -35,7 +36,7 @@ pub fn deliver(answer: Answer) -> Answer {
     })
 }
 
-/// The undelivered part.
+/// The part of a response that hasn't been sent yet.
 struct Outgoing {
     /// The remaining body, which is sent after `rest`.
     body: Body,
@@ -46,8 +47,8 @@ struct Outgoing {
 }
 
 impl Outgoing {
-    /// Returns the number of pieces taken. If it is still `seen`, drops the answer and returns
-    /// `None`.
+    /// Returns the number of pieces sent so far. If that is still `seen`, the client has stalled:
+    /// drops the response and returns `None`.
     fn check_progress(&mut self, seen: u64) -> Option<u64> {
         if self.taken > seen {
             return Some(self.taken);
@@ -62,7 +63,7 @@ impl Outgoing {
 /// The body of a large answer.
 struct Delivery {
     outgoing: Arc<Mutex<Outgoing>>,
-    /// The task that checks the progress. Dropping this ends it.
+    /// The task that checks whether the client is still reading. Dropping the set aborts it.
     _watcher: JoinSet<()>,
 }
 
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_comes_in_pieces_and_whole() {
+    async fn a_large_response_arrives_complete_and_in_pieces() {
         let held = LongReads::default().hold(BYTES).unwrap().unwrap();
         let mut delivery = delivery(held);
         let mut got = Vec::new();

@@ -1,5 +1,6 @@
-//! Responses that begin before their outcome is known: those to [writes](Underway) that must not be
-//! sent twice.
+//! Sends a response's headers as soon as its [write is under way](Underway), before the outcome is
+//! known. gRPC libraries never retry a call whose response has begun, so the write isn't sent
+//! twice.
 
 use std::{future::poll_fn, task::Poll};
 
@@ -10,7 +11,8 @@ use ringfence_service::underway::Underway;
 /// Returns the answer, or starts the response early once the write is under way.
 pub async fn begin(underway: Underway, mut outcome: BoxFuture<'static, Outcome>) -> Answer {
     let ended = poll_fn(|context| match outcome.as_mut().poll(context) {
-        // The handler sets the mark, and has just been polled.
+        // No waker is needed for the marker: only the handler sets it, and the handler was just
+        // polled.
         Poll::Pending if underway.has_begun() => Poll::Ready(None),
         ended => ended.map(Some),
     });

@@ -1,8 +1,8 @@
 //! gRPC's health service: SERVING as long as this member is [ready](Readiness), so that it can
 //! serve writes and linearizable reads.
 //!
-//! All services are served or none is, so that they share one status. For an unknown name, `Check`
-//! returns NOT_FOUND and `Watch` keeps its stream open, as the protocol requires.
+//! A member serves either all services or none, so they share one status. For an unknown name,
+//! `Check` returns NOT_FOUND and `Watch` keeps its stream open, as the protocol requires.
 
 use std::pin::Pin;
 
@@ -38,7 +38,8 @@ const NAMES: [&str; 12] = [
 
 /// Answers health checks.
 pub struct Reports {
-    /// The sender is dropped when the server stops, which ends the streams.
+    /// The current status. Its sender is dropped when the server stops, which ends all `Watch`
+    /// streams.
     status: watch::Receiver<ServingStatus>,
 }
 
@@ -77,7 +78,8 @@ impl Health for Reports {
     async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
         let name = request.into_inner().service;
         if !NAMES.contains(&&*name) {
-            // Leave the name out: its length is unbounded, and a status goes into headers.
+            // Don't quote the name: it may have any length, and a status must fit into the response
+            // headers.
             return Err(Status::not_found("no service of this name is served here"));
         }
         Ok(Response::new(response(*self.status.borrow())))

@@ -19,8 +19,7 @@ use crate::{
     watch::Watch,
 };
 
-/// Serves a link for its caller, from the first byte to the last. `closing` ends only a link whose
-/// kind isn't agreed yet.
+/// Serves a client's link, from its handshake until it ends. `closing` aborts only the handshake.
 pub async fn serve(service: Service, cluster: Cluster, mut connection: Connection, closing: Stopping) {
     let agreed = tokio::select! {
         biased;
@@ -42,7 +41,7 @@ pub async fn serve(service: Service, cluster: Cluster, mut connection: Connectio
     }
 }
 
-/// Sets socket limits for clients that don't read, or are gone.
+/// Sets the socket options that limit the cost of a client that stops reading or disappears.
 fn prepare(stream: &TcpStream, kind: Kind) -> io::Result<()> {
     if kind != Kind::Watches {
         return watch_over(stream, KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT);

@@ -1,4 +1,5 @@
-//! gRPC services for the caller of each request, whose [`Service`] the server has attached.
+//! Builds gRPC services per request, from the caller's [`Service`] that the server has attached to
+//! the request.
 
 use std::task::{Context, Poll};
 
@@ -6,7 +7,8 @@ use http::Request;
 use ringfence_service::Service;
 use tonic::{body::Body, server::NamedService};
 
-/// Builds a gRPC service for each request whose caller is identified.
+/// Wraps a gRPC service, and builds a new instance of it for each request with an identified
+/// caller.
 #[derive(Clone)]
 pub struct PerCaller<S, M> {
     make: M,
@@ -15,7 +17,7 @@ pub struct PerCaller<S, M> {
 }
 
 impl<S, M: Fn(Service) -> S> PerCaller<S, M> {
-    /// `make` builds the gRPC service from a caller's service.
+    /// Creates the wrapper. `make` builds the gRPC service from a caller's `Service`.
     pub fn new(service: &Service, make: M) -> Self {
         Self { nobody: make(service.clone()), make }
     }

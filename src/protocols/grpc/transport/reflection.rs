@@ -32,7 +32,8 @@ pub fn add(routes: Routes) -> Routes {
     [present::SERVICE_NAME, former::SERVICE_NAME].into_iter().fold(routes.into_axum_router(), add).into()
 }
 
-/// Builds both versions. Unreadable descriptors are a build error, and disable only reflection.
+/// Builds both versions of the service. If the compiled-in descriptors can't be decoded, only
+/// reflection is disabled.
 fn reflection() -> Routes {
     let present = builder().build_v1();
     let former = builder().build_v1alpha();

@@ -6,13 +6,13 @@ use tonic::{Status, body::Body};
 
 use crate::errors::{is_too_large, request_too_large};
 
-/// Adds the reason to the error for an oversized request. Request streams do that where they are
-/// read.
+/// Replaces the transport's error for an oversized request with `REQUEST_TOO_LARGE`. Handlers of
+/// request streams do the same themselves.
 pub fn explain(status: Status) -> Status {
     if is_too_large(&status) { request_too_large(MESSAGE_BYTES_MAX) } else { status }
 }
 
-/// As `explain`, for the status in a response.
+/// Applies `explain` to the status of an HTTP response.
 pub fn explained(response: Response<Body>) -> Response<Body> {
     match response.extensions().get::<Status>() {
         Some(status) if is_too_large(status) => explain(status.clone()).into_http(),

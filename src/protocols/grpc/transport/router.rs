@@ -1,4 +1,4 @@
-//! The services of `ringfence.v1`.
+//! Builds the router with the services of `ringfence.v1`.
 
 #[cfg(madsim)]
 use ringfence_listen::attended::Attended;
@@ -33,8 +33,8 @@ fn begin() -> Server {
     Server::builder()
 }
 
-/// Adds the services that the simulation lacks. Its connections carry messages, so a pipeline would
-/// save nothing.
+/// Adds the services that don't run in simulation. Simulated connections carry messages instead of
+/// bytes, so a pipeline would save nothing there.
 #[cfg(not(madsim))]
 pub fn add_real(routes: Routes, service: &Service, cluster: Cluster) -> Routes {
     let pipeline = move |service: Service| {
@@ -45,7 +45,7 @@ pub fn add_real(routes: Routes, service: &Service, cluster: Cluster) -> Routes {
     routes.add_service(served(service, pipeline)).add_service(served(service, access))
 }
 
-/// All services that are the same in simulation, by their names.
+/// Returns a router with the services that run both on a real port and in simulation.
 pub fn routes(service: &Service, cluster: Cluster) -> Routes {
     let cluster = move |service| ClusterServer::new(cluster.clone().asked(service));
     begin()
@@ -73,7 +73,8 @@ fn served<S, M: Fn(Service) -> S>(service: &Service, make: M) -> PerCaller<S, M>
     PerCaller::new(service, make)
 }
 
-/// All simulated gRPC callers are anonymous.
+/// Builds the service once, for the anonymous user, because simulated gRPC callers have no
+/// credentials.
 #[cfg(madsim)]
 fn served<S>(service: &Service, make: impl Fn(Service) -> S) -> Attended<S> {
     Attended { service: make(service.clone()), late: crate::errors::deadline_exceeded }

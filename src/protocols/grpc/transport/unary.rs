@@ -1,4 +1,4 @@
-//! The unary calls that clients make all the time.
+//! The table of frequent unary calls.
 
 use ringfence_listen::http::unary::Unary;
 use ringfence_proto::v1::{

@@ -94,8 +94,8 @@ impl Watch {
         let served = ringfence_link::answer(wire, rules, |requests| {
             #[cfg(madsim)]
             let requests = crate::transport::noted("/ringfence.v1.Watch/Watch", requests);
-            // Send whole revisions: a client on a link accepts much larger messages than one on
-            // gRPC, and may be too old to ask for fragments.
+            // Send each revision in one message. A client on a link accepts much larger messages
+            // than a gRPC client, and may be too old to ask for fragments.
             let answers = self.respond(requests.boxed(), Delivery::Whole(usize::MAX));
             // On a link, an error just ends the stream.
             answers.scan((), |(), said| std::future::ready(said.ok()))
@@ -119,11 +119,13 @@ fn with_gaps(responses: Responses) -> impl futures::Stream<Item = Sent> {
     })
 }
 
-/// How long a member that takes no part in the cluster keeps a stream open. It has no quorum, but
-/// the client learns the cause only from the refusal of its first watch.
+/// How long a member that isn't participating in the cluster keeps a new stream open. It would
+/// otherwise close the stream at once for lack of a quorum, before the client's first watch gets
+/// the refusal that names the real cause.
 const REFUSAL_TIME: Duration = Duration::from_secs(2);
 
-/// A stream's responses, until this member can't serve it any more.
+/// Yields a stream's responses until this member stops or loses its quorum, and then the final
+/// messages.
 struct ResponseStream {
     session: Session,
     /// Resolves when this member stops or loses its quorum.
@@ -182,7 +184,7 @@ struct Session {
     /// `None` once the client has closed its side.
     requests: Option<Requests>,
     open: Turns<GrpcWording, Progress>,
-    /// The watches that haven't answered a progress request yet.
+    /// The ids of watches whose progress request hasn't been answered yet.
     owed: Vec<u64>,
     /// The delivery for watches that don't ask for fragments.
     delivery: Delivery,
@@ -194,9 +196,10 @@ impl Session {
         Self { service, requests: Some(requests), open, owed: Vec::new(), delivery }
     }
 
-    /// Waits for the next request, event or timer, and returns its message if it has one. Breaks
-    /// with a status if the request stream fails, and without one if it has ended and no watch is
-    /// open.
+    /// Waits for the next request, event or timer, and returns the message to send, if any.
+    ///
+    /// Returns `Break` when the stream is over: with a status if the request stream failed, and
+    /// with `None` if the client has closed its side and no watch is open.
     async fn next(&mut self) -> ControlFlow<Option<Status>, Option<v1::WatchResponse>> {
         if let Some(answer) = self.owed_progress() {
             return ControlFlow::Continue(Some(answer));
@@ -246,7 +249,7 @@ impl Session {
                 self.owed = self.open.iter().map(|(id, _)| id).collect();
                 None
             }
-            // A request that a newer client knows and this member doesn't.
+            // The request is of a kind that only a newer version knows.
             None => Some(self.answer(0, Answer::Canceled(canceled(Reason::Invalid, "the request is not known", 0)))),
         }
     }
@@ -271,7 +274,7 @@ impl Session {
             error => canceled(Reason::Unavailable, errors::status(error).message(), create.start_revision),
         })?;
         let start_revision = opened.next_revision();
-        // Injected bug: reports the current revision to a watch that hasn't received its history
+        // Planted mistake: reports the current revision to a watch that hasn't received its history
         // yet.
         #[cfg(madsim)]
         ringfence_probes::plant!(ProgressAhead => self.owed.push(create.watch_id));
@@ -313,7 +316,7 @@ impl Session {
         Ok((filter, Duration::from_millis(interval_ms)))
     }
 
-    /// The message of the watch whose turn it is.
+    /// Takes the next update, serving the watches round-robin, and converts it to a message.
     async fn step(&mut self) -> Option<v1::WatchResponse> {
         let (id, update) = self.open.take().await?;
         let answer = match update {
@@ -328,8 +331,8 @@ impl Session {
         Some(self.answer(id, answer))
     }
 
-    /// Returns a requested progress message that can be sent now. A watch that can't send one sends
-    /// events or a snapshot instead.
+    /// Returns the next progress message that the client has asked for. Skips watches that aren't
+    /// caught up, because they send events or a snapshot instead.
     fn owed_progress(&mut self) -> Option<v1::WatchResponse> {
         while let Some(id) = self.owed.pop() {
             if let Some(answer) = self.progress(id) {

@@ -1,4 +1,4 @@
-//! Revisions of any size, as messages that clients take.
+//! Tests how revisions of any size are split into messages that clients accept.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ impl Fixture {
 
     /// Creates `keys` keys with these key and value lengths, and deletes them in one revision.
     fn delete(&self, keys: usize, length: usize, value: usize) -> Revision {
-        // As many at once as a transaction may write.
+        // Write as many keys per transaction as its limits allow.
         let together = (2 * MIB / (length + value)).clamp(1, 100);
         for first in (0..keys).step_by(together) {
             let last = keys.min(first + together);
@@ -49,7 +49,7 @@ impl Fixture {
         Watching::begin(&self.hub, filter, Begin::At(from), &Mailbox::default(), 1)
     }
 
-    /// All messages from a revision on.
+    /// Returns all messages of a watch that starts at revision `from`.
     fn messages(&self, from: Revision, prev_kv: bool, delivery: Delivery) -> Result<Vec<v1::WatchEvents>, TooLarge> {
         let (mut watching, mut backlog, mut messages) = (self.watch(from, prev_kv), Backlog::default(), Vec::new());
         loop {
@@ -82,7 +82,7 @@ fn former_versions(messages: &[v1::WatchEvents]) -> usize {
 }
 
 #[test]
-fn parts_are_whole_together_and_say_whether_more_follows() {
+fn parts_contain_all_events_and_say_whether_more_follow() {
     for seed in 0..20 {
         let (mut rng, fixture) = (SmallRng::seed_from_u64(seed), Fixture::new());
         let mut made = Vec::new();
@@ -107,7 +107,7 @@ fn parts_are_whole_together_and_say_whether_more_follows() {
 }
 
 #[test]
-fn a_whole_revision_leaves_out_former_versions_that_do_not_fit() {
+fn a_whole_revision_omits_previous_versions_that_do_not_fit() {
     let fixture = Fixture::new();
     fixture.apply(vec![put("a", MIB), put("b", MIB)]);
     let second = fixture.apply(vec![put("a", MIB), put("b", MIB)]);
@@ -118,7 +118,7 @@ fn a_whole_revision_leaves_out_former_versions_that_do_not_fit() {
 }
 
 #[test]
-fn keys_that_fit_into_no_message_come_in_parts_alone() {
+fn a_revision_too_large_for_one_message_needs_parts() {
     let fixture = Fixture::new();
     let deleted = fixture.delete(1500, 3000, 100);
     assert_eq!(fixture.messages(deleted, false, WHOLE), Err(TooLarge(deleted)));
@@ -127,7 +127,7 @@ fn keys_that_fit_into_no_message_come_in_parts_alone() {
 }
 
 #[test]
-fn former_versions_of_one_revision_have_a_bound() {
+fn the_previous_versions_in_one_revision_are_limited() {
     let fixture = Fixture::new();
     let deleted = fixture.delete(80, 3, MIB);
     let service = fixture.messages(deleted, true, Delivery::InParts).unwrap();

@@ -8,10 +8,10 @@ use ringfence_service::watch::{Delivery, Wording};
 
 use crate::convert;
 
-/// A message's overhead beside its events.
+/// The bytes of a message that are reserved for everything but its events.
 const HEADER_BYTES: usize = 1 << 10;
 
-/// Whole revisions, up to the default message limit of gRPC clients.
+/// Delivers each revision in one message, up to the default message limit of gRPC clients.
 pub const WHOLE: Delivery = Delivery::Whole(MESSAGE_BYTES_MAX - HEADER_BYTES);
 
 /// Encodes events for `ringfence.v1`.

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_takes_what_it_names() {
+    fn only_the_listed_media_types_are_accepted() {
         let takes = |accept: &str, kind| {
             let headers = HeaderMap::from_iter([(ACCEPT, accept.parse().unwrap())]);
             accepts(&headers, kind)

@@ -18,7 +18,7 @@ use crate::{
     shapes::{KeyName, Prefix},
 };
 
-/// The lifetime of a sign-in token: one work shift.
+/// The lifetime of a sign-in token: long enough for a work shift.
 const TOKEN_LIFE: Duration = Duration::from_secs(12 * 3600);
 /// The only route whose body is JSON.
 pub const LOGIN_PATH: &str = "/v1/login";
@@ -54,28 +54,29 @@ pub struct Login {
 
 #[derive(Serialize, JsonSchema)]
 struct SignedIn {
-    /// For the header `Authorization: Bearer TOKEN`.
+    /// The token to send in the header `Authorization: Bearer TOKEN`.
     token: String,
     until_wall_ms: u64,
 }
 
 #[derive(Serialize, JsonSchema)]
 struct Caller {
-    /// Empty for an anonymous caller.
+    /// The caller's user name; empty for an anonymous caller.
     principal: String,
     roles: Vec<String>,
-    /// Its roles let it administer the cluster.
+    /// Whether the caller's roles let it administer the cluster.
     admin: bool,
-    /// It has the machine's token, and may do everything here.
+    /// Whether the caller has this member's machine token, which allows everything on this member.
     machine: bool,
-    /// Roles are on.
+    /// Whether access control is on.
     enforced: bool,
-    /// When the caller's token ends, in milliseconds since 1970; null without a token that ends.
+    /// When the caller's token expires, in milliseconds since 1970. Null if the caller has no token
+    /// that expires.
     until_wall_ms: Option<u64>,
     may: Rights,
 }
 
-/// The caller's effective rights: all of them while roles are off.
+/// The caller's effective rights. While access control is off, it has all rights.
 #[derive(Serialize, JsonSchema)]
 struct Rights {
     admin: bool,
@@ -84,7 +85,7 @@ struct Rights {
     lock: Vec<Granted>,
 }
 
-/// A prefix, one key, or a range without its end.
+/// The keys that a right covers: a prefix, one key, or a range that excludes its end.
 #[derive(Serialize, JsonSchema)]
 #[serde(untagged)]
 enum Granted {

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::Problem;
 
-/// The timeout for receiving a body: enough for the largest one over a modem.
+/// The timeout for receiving a request body. It allows for the largest body over a very slow link.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The default number of entries in a response.
@@ -58,9 +58,9 @@ pub struct Ask {
     pub frontend: Frontend,
     /// The service, for this request's caller.
     pub service: Service,
-    /// The path and the parameters as they were written.
+    /// The request's path and query string, not decoded.
     pub uri: (String, String),
-    /// The name in the path, or empty if the route has none.
+    /// The key or other name in the path; empty if the route has none.
     pub name: Bytes,
     /// The query parameters.
     pub params: Params,
@@ -73,7 +73,7 @@ pub struct Ask {
 }
 
 impl Ask {
-    /// How fresh the answer must be.
+    /// Returns the read consistency that the parameters `stale` and `min_revision` ask for.
     pub fn freshness(&self) -> Freshness {
         match self.params.number(&MIN_REVISION) {
             Some(revision) => Freshness::AtLeast(revision),
@@ -82,7 +82,7 @@ impl Ask {
         }
     }
 
-    /// The most entries that the answer may have.
+    /// Returns the maximum number of entries in the response.
     pub fn limit(&self) -> usize {
         self.params.number(&LIMIT).unwrap_or(PAGE) as usize
     }
@@ -141,7 +141,7 @@ impl Ask {
         response
     }
 
-    /// The URL of the next page.
+    /// Returns the URL of the page that follows the entry `after`.
     pub fn next_page(&self, after: &[u8]) -> String {
         let (path, query) = &self.uri;
         let others = query.split('&').filter(|part| !part.is_empty() && !part.starts_with("after="));
@@ -149,7 +149,8 @@ impl Ask {
         format!("{path}?{}", others.chain([after.as_str()]).collect::<Vec<_>>().join("&"))
     }
 
-    /// The default description of a session that this request opens.
+    /// Describes the client by its user agent and address, as the default description of its
+    /// session.
     pub fn describe_client(&self) -> String {
         let agent = self.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or("HTTP");
         let place = self.peer.map(|peer| format!(" at {}", peer.ip())).unwrap_or_default();

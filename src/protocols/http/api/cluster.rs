@@ -68,11 +68,11 @@ struct Leads {
 
 #[derive(Serialize, JsonSchema)]
 struct Pulse {
-    /// The answering member.
+    /// The id of the member that answers.
     node: u64,
     leader: Option<u64>,
     members: usize,
-    /// The members that answered the last poll.
+    /// The number of members that answered the last status poll.
     up: usize,
 }
 

@@ -4,9 +4,9 @@
 //! position (`17.1`). A client that reconnects with the last id resumes right after it, with
 //! nothing lost or duplicated.
 //!
-//! `EventSource` reconnects after a stream ends, but never after a status other than 200. So each
-//! stream begins with the id that leads to its first change, and without a leader a stream begins
-//! and ends at once.
+//! `EventSource` reconnects after a stream ends, but never after a status other than 200. So a
+//! member without a leader answers with a 200 stream that ends at once. Each stream starts with an
+//! id, so that a client that reconnects before its first event misses nothing.
 
 use std::{collections::VecDeque, convert::Infallible, fmt::Write, time::Duration};
 
@@ -76,7 +76,8 @@ enum Subject {
 pub async fn watch(ask: Ask, span: Span) -> Answer {
     let own = ask.frontend.members.own_status();
     let (begin, sent) = beginning(&ask)?;
-    // Changes made before the client reconnects must not be lost.
+    // If the watch can't start now, give the client the current revision to resume from, so that it
+    // doesn't miss the changes made before it reconnects.
     let seen = (begin == Begin::Next && own.caught_up()).then_some(own.revision);
     open(ask, span, begin, sent).await.or_else(|problem| come_back(problem, seen))
 }
@@ -101,7 +102,7 @@ async fn open(ask: Ask, span: Span, mut begin: Begin, mut sent: usize) -> Answer
         Begin::Next => (watch.watching.next_revision() - 1).to_string(),
         Begin::At(revision) if sent > 0 => format!("{revision}.{sent}"),
         Begin::At(revision) => (revision - 1).to_string(),
-        // A client that reconnects before the snapshot is complete starts over.
+        // Send no id, so that a client that reconnects before the snapshot is complete starts over.
         Begin::Snapshot => String::new(),
     };
     let feed = Feed { watch, snapshot: 0, sent };
@@ -109,8 +110,8 @@ async fn open(ask: Ask, span: Span, mut begin: Begin, mut sent: usize) -> Answer
     Ok(respond(stream::iter([beginning_with(&first)]).chain(messages.take_until(ask.service.leaving()))))
 }
 
-/// An id without a message. It has no space after `id:`, because line-based clients recognize
-/// messages by `id: `.
+/// Formats an event id without a message. It omits the space after `id:`, because clients that
+/// parse lines take `id: ` for the start of a message.
 fn beginning_with(id: &str) -> Bytes {
     format!("id:{id}\n\n").into()
 }
@@ -151,13 +152,13 @@ fn beginning(ask: &Ask) -> Result<(Begin, usize), Problem> {
     Ok((begin, 0))
 }
 
-/// A stream of events.
+/// Builds the response for a stream of server-sent events.
 pub fn respond(messages: impl Stream<Item = Bytes> + Send + 'static) -> Response {
     let body = Body::from_stream(messages.map(Ok::<_, Infallible>));
     ([(CONTENT_TYPE, "text/event-stream"), (CACHE_CONTROL, "no-store")], body).into_response()
 }
 
-/// A message, with its id.
+/// Appends a server-sent event with this id and JSON data to `text`.
 pub fn message(text: &mut String, id: &dyn std::fmt::Display, data: &impl Serialize) {
     // Neither call can fail: all JSON keys are strings, and the output is a `String`.
     let _ = writeln!(text, "id: {id}\ndata: {}\n", serde_json::to_string(data).unwrap_or_default());
@@ -168,7 +169,8 @@ struct Feed {
     watch: WatchStream,
     /// The revision of the snapshot that is being sent.
     snapshot: u64,
-    /// The number of the first revision's events that an earlier stream sent.
+    /// How many events of the first revision to skip, because the client got them before it
+    /// reconnected.
     sent: usize,
 }
 

@@ -2,11 +2,12 @@
 //! have only `curl`.
 //!
 //! The request opens a session of its own, waits for its claim, and is answered with the fencing
-//! token on a line. The line comes again each third of the TTL, after a renewal of the session. So
-//! a client that stops reading loses its claim. When the claim is lost, the answer breaks off,
-//! which every client notices.
+//! token on a line. Every third of the TTL, the server renews the session and repeats the line. So
+//! a client that stops reading loses its claim. When the claim is lost, the server aborts the
+//! response, which every client notices.
 //!
-//! A set's line has one token for each name. The line `yield` asks a leader to close the request.
+//! For a set of locks, the line has one token for each lock. The line `yield` asks a leader to
+//! close the request.
 
 use std::{io, time::Duration};
 
@@ -30,7 +31,7 @@ use super::{
 };
 use crate::Problem;
 
-/// The TTL, unless another is given.
+/// The default TTL of the request's session.
 const TTL_DEFAULT: Duration = Duration::from_secs(10);
 
 pub const TTL: Param =
@@ -59,7 +60,7 @@ pub const YIELD_AFTER: Param = Param::new(
     Kind::Time,
 );
 
-/// How the claim shares its name.
+/// Returns the lock mode that the parameters `shared` and `permits` ask for.
 pub fn mode(ask: &Ask) -> Result<Mode, Problem> {
     match (ask.params.flag(&SHARED), ask.params.number(&PERMITS)) {
         (true, Some(_)) => Err(Problem::invalid("shared and permits don't go together")),
@@ -69,7 +70,7 @@ pub fn mode(ask: &Ask) -> Result<Mode, Problem> {
     }
 }
 
-/// A claim on the name in the path, with the body as its value.
+/// Builds a claim on the name in the path, with the body as its value. Also returns the wait limit.
 pub async fn claim(ask: &mut Ask, session: SessionId) -> Result<(Claim, Option<Duration>), Problem> {
     let wait = ask.params.time(&WAIT);
     let only_if_free = wait == Some(Duration::ZERO);
@@ -82,11 +83,11 @@ pub async fn claim(ask: &mut Ask, session: SessionId) -> Result<(Claim, Option<D
         attempt: ATTEMPT_DRAWN | rand::random::<u64>(),
         only_if_free,
     };
-    // A claim that doesn't wait is refused at once, with the holder's name.
+    // `wait=0` needs no timeout: the state refuses such a claim at once, and names the holder.
     Ok((claim, wait.filter(|_| !only_if_free)))
 }
 
-/// The TTL in milliseconds and the owner of the session that a request describes.
+/// Returns the TTL in milliseconds and the owner's description for the request's session.
 pub fn session(ask: &Ask) -> Result<(u64, String), Problem> {
     let ttl = ask.params.time(&TTL).unwrap_or(TTL_DEFAULT);
     let owner = match ask.params.text(&OWNER) {
@@ -96,10 +97,11 @@ pub fn session(ask: &Ask) -> Result<(u64, String), Problem> {
     Ok((u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX), owner))
 }
 
-/// The claims of a hold: `first`, and those that `and` and `and_shared` add.
+/// Returns all claims of the request: `first`, and those that the parameters `and` and `and_shared`
+/// add.
 fn claims(ask: &Ask, first: Claim) -> Vec<Claim> {
     let priority = ask.params.number(&PRIORITY).and_then(|priority| u16::try_from(priority).ok());
-    // The session is new, so this is the first attempt. Sets and priorities need its number.
+    // Lock sets and priorities need a numbered attempt. The session is new, so this is attempt 1.
     let first = Claim { suffix: priority.map(priority_suffix).unwrap_or_default().into(), attempt: 1, ..first };
     let other = |(param, name)| {
         let mode = if param == AND.name { Mode::Exclusive } else { Mode::Shared };
@@ -108,7 +110,7 @@ fn claims(ask: &Ask, first: Claim) -> Vec<Claim> {
     [first.clone()].into_iter().chain(ask.params.texts(&[&AND, &AND_SHARED]).map(other)).collect()
 }
 
-/// Claims, waits, and holds.
+/// Takes the locks, waiting if necessary, and holds them while the response is open.
 pub async fn hold(mut ask: Ask) -> Answer {
     let max_hold = ask.params.time(&MAX_HOLD);
     if max_hold == Some(Duration::ZERO) {
@@ -130,7 +132,8 @@ pub async fn hold(mut ask: Ask) -> Answer {
     };
     let lines = stream::iter([line(&hold)]).chain(stream::unfold(Some(hold), move |hold| async move {
         let Some(mut hold) = hold else {
-            // The last line reaches the client only if it is sent before the error.
+            // Yield, so that the last line is flushed to the client before the error aborts the
+            // response.
             tokio::task::yield_now().await;
             return Some((Err(io::Error::other("lost")), None));
         };

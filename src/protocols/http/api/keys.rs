@@ -152,7 +152,7 @@ struct Versions {
     revision: u64,
 }
 
-/// A key, or what it was.
+/// A key's current state, or its versions.
 #[derive(Serialize, JsonSchema)]
 #[serde(untagged)]
 enum Found {
@@ -164,7 +164,7 @@ enum Found {
 #[derive(Serialize, JsonSchema)]
 struct Keys {
     keys: Vec<Key>,
-    /// Where the next page is; null on the last one.
+    /// The URL of the next page; null on the last page.
     next: Option<String>,
     revision: u64,
 }
@@ -178,7 +178,7 @@ struct Written {
 
 #[derive(Serialize, JsonSchema)]
 struct Deleted {
-    /// How many.
+    /// The number of deleted keys.
     deleted: u64,
     revision: u64,
 }
@@ -203,7 +203,8 @@ async fn get(ask: Ask) -> Answer {
     let is_text = std::str::from_utf8(&key.value).is_ok();
     let fitting = if is_text { &[TEXT, BYTES][..] } else { &[BYTES] };
     let accepted = fitting.iter().copied().find(|kind| accepts(&ask.headers, kind));
-    // Caches store both forms, and tell them apart by `Vary` and their ETags.
+    // The same URL serves the raw value and JSON. Caches tell the two apart by `Vary` and by their
+    // ETags.
     let varies = [(VARY, HeaderValue::from_name(ACCEPT))];
     if accepted.is_none() && accepts(&ask.headers, JSON) {
         let read = Found::Key(Read { key: key.into(), revision: header.revision });
@@ -222,7 +223,8 @@ async fn history(ask: Ask) -> Answer {
     ask.found(&Found::Versions(Versions { versions, more: answer.more, revision: header.revision }))
 }
 
-/// The prefix that the path means, including the last slash, which the route has stripped.
+/// Returns the key prefix that the request selects. It restores the trailing slash that the route
+/// has stripped.
 fn prefix(ask: &Ask) -> Bytes {
     match ask.name.is_empty() {
         true => ask.params.text(&BEGINS).unwrap_or_default(),
@@ -304,7 +306,7 @@ fn precondition_failed(why: &str) -> Problem {
     Problem::new(StatusCode::PRECONDITION_FAILED, "PRECONDITION_FAILED", why)
 }
 
-/// The conditions of a write.
+/// Converts the request's conditional headers and its `holds` parameter to comparisons.
 fn conditions(ask: &Ask) -> Result<Vec<Compare>, Problem> {
     let mut conditions = Vec::new();
     for (header, absent, same) in
@@ -336,13 +338,13 @@ fn conditions(ask: &Ask) -> Result<Vec<Compare>, Problem> {
     Ok(conditions)
 }
 
-/// A key's ETag: the revision of its last change. Its version wouldn't do, since that restarts
-/// after a deletion.
+/// Formats a key's ETag, which is the revision of its last change. The key's version wouldn't do,
+/// since it restarts at 1 after a deletion.
 fn tag(revision: u64, of: &str) -> String {
     format!("\"{revision}{of}\"")
 }
 
-/// A tag of a key, as clients send it back.
+/// A parsed `If-Match` or `If-None-Match` value.
 #[derive(Debug, PartialEq, Eq)]
 enum Tag {
     /// `*`, which matches any value.
@@ -369,7 +371,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_begins_above_the_last_one_and_ends_with_its_prefix() {
+    fn a_page_starts_after_the_previous_one_and_ends_with_its_prefix() {
         let bytes = Bytes::from_static;
         let between = |start, end| Span::Between { start: bytes(start), end: bytes(end) };
         assert_eq!(above(bytes(b"a/"), None), Span::Prefix(bytes(b"a/")));

@@ -98,11 +98,11 @@ pub const ROUTES: &[Route] = &[
     },
 ];
 
-/// A page of names.
+/// A page of locks.
 #[derive(Serialize, JsonSchema)]
 struct Locks {
     locks: Vec<Lock>,
-    /// Where the next page is; null on the last one.
+    /// The URL of the next page; null on the last page.
     next: Option<String>,
     revision: u64,
 }
@@ -113,11 +113,11 @@ struct Shown {
     #[serde(flatten)]
     name: Name,
     owners: Vec<Claim>,
-    /// In the order in which they will get it.
+    /// The waiters, in the order in which they will get the lock.
     waiters: Vec<Claim>,
-    /// How many own it in all.
+    /// The total number of owners.
     owning: u64,
-    /// How many wait in all.
+    /// The total number of waiters.
     waiting: u64,
     revision: u64,
 }
@@ -182,7 +182,7 @@ async fn force_release(ask: Ask) -> Answer {
     reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
     let release = |reason| ask.service.write(ForceRelease(ask.name.clone(), token, reason), None);
     let released = match release(reason).await {
-        // During an upgrade the replicated log can't carry the reason yet.
+        // Until all members are upgraded, the log can't carry a reason, so release without one.
         Err(ServiceError::Refused(Refusal::LevelTooLow { .. })) => release(String::new()).await?,
         released => released?,
     };

@@ -56,7 +56,7 @@ impl Frontend {
         Self { service, members, overview, description: &DESCRIPTION }
     }
 
-    /// The API and the page.
+    /// Returns the routes of the API and of the operators' page.
     pub fn routes(&self) -> Router {
         Router::new().route("/v1/{*path}", any(respond)).with_state(self.clone()).merge(page::routes())
     }
@@ -78,10 +78,10 @@ fn all() -> impl Iterator<Item = &'static Route> {
     .flatten()
 }
 
-/// Reads the route, name and parameters from a request's first line.
+/// Reads the route, name and parameters from a request's method and URI.
 ///
 /// # Errors
-/// The problem with that line.
+/// If no route matches, or the name or a parameter is invalid.
 pub fn read(method: &Method, uri: &Uri) -> Result<(&'static Route, Bytes, Params), Problem> {
     let (route, name) = route::find(all(), method, uri.path())?;
     Ok((route, path::name(name)?, Params::read(uri.query().unwrap_or_default(), route.params)?))
@@ -94,7 +94,7 @@ async fn respond(State(frontend): State<Frontend>, request: Request) -> Response
         Ok((route, name, params)) => {
             let ask = ask(frontend, name, params, request, body);
             let mut response = (route.handler)(ask).await.unwrap_or_else(IntoResponse::into_response);
-            // The metrics read the route from the response.
+            // Attach the route, so that the metrics middleware can label the request with it.
             response.extensions_mut().insert(route);
             response
         }

@@ -1,4 +1,4 @@
-//! The API's description, made from its routes.
+//! Generates the OpenAPI document from the routes.
 
 use axum::http::Method;
 use schemars::{SchemaGenerator, generate::SchemaSettings};
@@ -34,7 +34,7 @@ async fn describe(ask: Ask) -> Answer {
     ask.found(&**ask.frontend.description)
 }
 
-/// Describes these routes.
+/// Builds the OpenAPI document for these routes.
 pub fn description(routes: impl Iterator<Item = &'static Route>) -> Value {
     let settings = SchemaSettings::draft2020_12().with(|settings| {
         settings.definitions_path = "/components/schemas".into();
@@ -78,7 +78,7 @@ pub fn description(routes: impl Iterator<Item = &'static Route>) -> Value {
     })
 }
 
-/// The possible responses.
+/// Describes the content types and schemas of a route's successful response.
 fn content(route: &Route, generator: &mut SchemaGenerator) -> Value {
     let text = json!({"schema": {"type": "string"}});
     let mut content = match &route.gives {

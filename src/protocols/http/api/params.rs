@@ -61,11 +61,11 @@ pub enum Kind {
     LockNames,
     /// One of these words, in any case.
     Choice(&'static [&'static str]),
-    /// `500ms`, `10s`, `1m30s`; a bare number is seconds.
+    /// A duration such as `500ms`, `10s` or `1m30s`. A bare number means seconds.
     Time,
     /// A session's id in hex, as responses show it.
     Session,
-    /// `NAME=TOKEN`.
+    /// A lock and its fencing token, as `NAME=TOKEN`.
     Holds,
     /// In a header: a key's `ETag`, or `*`.
     Tag,
@@ -179,7 +179,7 @@ impl Params {
         if let Some(Given::Choice(word)) = self.get(param) { Some(word) } else { None }
     }
 
-    /// A time, if it is given.
+    /// A duration, if it is given.
     pub fn time(&self, param: &Param) -> Option<Duration> {
         if let Some(Given::Time(time)) = self.get(param) { Some(*time) } else { None }
     }

@@ -21,8 +21,9 @@ pub enum Plus {
     IsSpace,
 }
 
-/// Matches a path against a template, and returns the part in braces. That is empty if the template
-/// has no braces, and `None` if the path doesn't match.
+/// Matches a path against a template, and returns the part of the path that fills the template's
+/// braces. Returns an empty string if the template has no braces, and `None` if the path doesn't
+/// match.
 pub fn fit<'a>(template: &str, path: &'a str) -> Option<&'a str> {
     let Some((before, after)) = around(template) else {
         let bare = path.strip_suffix('/').unwrap_or(path);
@@ -45,7 +46,7 @@ fn around(template: &str) -> Option<(&str, &str)> {
 /// Decodes the name in a path.
 ///
 /// # Errors
-/// An invalid spelling, with advice on how to write it.
+/// If the name has a `.` or `..` segment, or invalid percent-encoding.
 pub fn name(raw: &str) -> Result<Bytes, Problem> {
     for part in raw.split('/') {
         let part = decode(part, Plus::IsPlus)?;
@@ -80,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_fit_templates_whatever_slashes_names_have() {
+    fn templates_match_names_that_contain_slashes() {
         assert_eq!(fit("/v1/kv/{key}", "/v1/kv/a/b%2Fc"), Some("a/b%2Fc"));
         assert_eq!(fit("/v1/kv/{prefix}/", "/v1/kv/a/b/"), Some("a/b"));
         assert_eq!(fit("/v1/locks/{name}/hold", "/v1/locks/jobs/nightly/hold"), Some("jobs/nightly"));

@@ -37,7 +37,7 @@ pub enum Gives {
     Lines,
 }
 
-/// The schema of a shape.
+/// Returns the JSON Schema of `T`.
 pub fn schema<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
     generator.subschema_for::<T>()
 }

@@ -1,4 +1,4 @@
-//! Sessions, for clients that renew them themselves.
+//! Routes for sessions. HTTP clients must renew their sessions themselves.
 
 use axum::http::Method;
 use ringfence_core::{SessionId, query::Sessions as Page};
@@ -79,7 +79,7 @@ pub const ROUTES: &[Route] = &[
 #[derive(Serialize, JsonSchema)]
 struct Sessions {
     sessions: Vec<Session>,
-    /// Where the next page is; null on the last one.
+    /// The URL of the next page; null on the last page.
     next: Option<String>,
     revision: u64,
 }
@@ -95,7 +95,7 @@ struct Shown {
 #[derive(Serialize, JsonSchema)]
 struct Closed {
     session: String,
-    /// Keys and claims that went with it.
+    /// The number of keys and claims that were deleted with the session.
     deleted: u64,
 }
 

@@ -1,5 +1,5 @@
-//! Signals for sagas: `/v1/signals/SAGA/RUN/STEP`. The patterns have the same rules, in their
-//! `signals.rs`.
+//! Signals for sagas: `/v1/signals/SAGA/RUN/STEP`. The patterns crate applies the same rules in its
+//! `saga/signals.rs`.
 
 use axum::http::{Method, StatusCode};
 use bytes::Bytes;
@@ -21,9 +21,10 @@ use crate::{
     sagas::{MARK, Run, run_key, signal_key},
 };
 
-/// The limit for the result of a step.
+/// Maximum size of a signal's data, which becomes the step's result.
 const DATA_BYTES_MAX: usize = 64 << 10;
-/// A run that changes during each of these attempts is about to wait or end.
+/// How often to try writing a signal while its run keeps changing. A busy run soon waits or ends,
+/// so this is rarely reached.
 const ATTEMPTS: usize = 100;
 
 pub const ROUTES: &[Route] = &[Route {
@@ -37,10 +38,10 @@ pub const ROUTES: &[Route] = &[Route {
     handler: |ask| Box::pin(send(ask)),
 }];
 
-/// A signal that is stored.
+/// The response when a signal is stored.
 #[derive(Serialize, JsonSchema)]
 struct Signalled {
-    /// False if the run had this signal already. The first one counts.
+    /// False if the run already had this signal. The earlier signal then stays.
     new: bool,
 }
 
@@ -74,7 +75,8 @@ async fn get(ask: &Ask, key: impl Into<Bytes>) -> Result<Option<KeyVersion>, Pro
 async fn open_run(ask: &Ask, saga: &str, id: &str, step: &str) -> Result<KeyVersion, Problem> {
     let conflict = |reason, state: &str| Problem::new(StatusCode::CONFLICT, reason, format!("the run {id:?} {state}"));
     let missing = |reason, detail: String| Problem::new(StatusCode::NOT_FOUND, reason, detail);
-    // Read the keys in the order in which a run moves through them, so that it isn't missed.
+    // A run moves from `new/` to its open record to `done/`. Read the keys in that order, so that a
+    // run that moves meanwhile isn't missed.
     let request = get(ask, format!("{saga}{MARK}new/{id}")).await?;
     let Some(stored) = get(ask, run_key(saga, id)).await? else {
         if get(ask, format!("{saga}{MARK}done/{id}")).await?.is_some() {
@@ -97,7 +99,8 @@ async fn open_run(ask: &Ask, saga: &str, id: &str, step: &str) -> Result<KeyVers
     }
 }
 
-/// Checks the body here, because the worker that reads it can't answer its sender.
+/// Validates a signal's JSON body. That must happen here, because the worker that reads it later
+/// can't report an error to the sender.
 fn data(body: &[u8]) -> Result<Bytes, Problem> {
     let text = ringfence_input::text(body).map_err(|why| Problem::invalid(format!("the body {why}")))?;
     let text = Some(text.trim()).filter(|text| !text.is_empty()).unwrap_or("null");

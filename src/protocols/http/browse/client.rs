@@ -49,7 +49,7 @@ fn split_process(text: &str) -> Option<(&str, u32)> {
     Some((rest.strip_suffix(" (process")?, process.parse().ok()?))
 }
 
-/// The client behind a session, by its own description.
+/// The client that owns a session, parsed from the session's description.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Client {
     session: String,

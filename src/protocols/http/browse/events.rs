@@ -17,15 +17,16 @@ use crate::shapes::Name;
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct RecentEvents {
     events: Vec<RecentEvent>,
-    /// Older events follow.
+    /// Whether there are older events.
     more: bool,
 }
 
 #[derive(Debug, Default, Serialize, JsonSchema)]
 struct RecentEvent {
     wall_ms: u64,
-    /// `leader`; `member_` and `down`, `stopped`, `up`, `restarted`, `added` or `removed`; for
-    /// locks `forced`, `removed` (a waiter, by force) or `expired`.
+    /// The kind of event. For members: `leader`, `member_down`, `member_stopped`, `member_up`,
+    /// `member_restarted`, `member_added` or `member_removed`. For locks: `forced`, `removed` (a
+    /// waiter, by force) or `expired`.
     kind: &'static str,
     /// The event in words.
     text: String,
@@ -48,7 +49,8 @@ impl RecentEvents {
         let leaders = roster.takeovers.values().map(|takeover| (takeover.wall_ms, Source::Leader(takeover)));
         let locks = visible.incidents().map(|hold| (hold.ended_wall_ms, Source::Lock(hold)));
         let mut all: Vec<_> = members.chain(leaders).chain(locks).collect();
-        // The sort is stable, so events of one millisecond come newest first, too.
+        // Reverse before the stable sort, so that events of the same millisecond also come newest
+        // first.
         all.reverse();
         all.sort_by_key(|(wall_ms, _)| Reverse(*wall_ms));
         let events = all.iter().skip(offset).take(limit).map(|(_, source)| match source {

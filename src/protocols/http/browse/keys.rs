@@ -10,7 +10,8 @@ use super::search::{Needle, preview};
 use crate::shapes::{KeyName, Prefix};
 
 const PREVIEW_BYTES: usize = 80;
-/// Counting a folder's keys stops here, so that a listing doesn't visit the whole tree.
+/// Maximum number of keys that are counted per folder, so that a listing doesn't visit the whole
+/// tree.
 const COUNTED_MAX: usize = 1000;
 
 /// One page of a folder.
@@ -27,11 +28,12 @@ pub struct Listing {
 struct Folder {
     #[serde(flatten)]
     prefix: Prefix,
-    /// The keys at any depth, up to 1000.
+    /// The number of keys in the folder at any depth, counted up to 1000.
     keys: usize,
-    /// The folder has more keys than that.
+    /// Whether the folder has more keys than were counted.
     more: bool,
-    /// The last write to one of its keys; null if it has more than were counted.
+    /// The time of the last write to any of the folder's keys. Null if the folder has more keys
+    /// than were counted.
     modified_wall_ms: Option<u64>,
 }
 
@@ -94,13 +96,15 @@ impl Level {
         (listing, None)
     }
 
-    /// The folder of this level that contains a key, with its slash.
+    /// Returns the direct subfolder that contains `key`, with its trailing slash, if the key is in
+    /// one.
     fn folder_of<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
         let slash = key.strip_prefix(&self.prefix[..])?.iter().position(|byte| *byte == b'/')?;
         Some(&key[..=self.prefix.len() + slash])
     }
 
-    /// The keys that follow an entry.
+    /// Returns the span of keys after the entry `last`. If that is a folder, the span skips all its
+    /// keys.
     fn rest(&self, last: Option<&[u8]>) -> Option<Span> {
         let start = match last.map(|last| (last, self.folder_of(last))) {
             Some((_, Some(folder))) => Span::end_of_prefix(folder)?,

@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::{client::Client, search::preview};
 use crate::shapes::{Name, mode_name};
 
-/// Bytes of a claim's value that are shown and searched.
+/// How many bytes of a claim's value are shown and searched.
 pub const NOTE_BYTES: usize = 200;
 
 /// A holder or a waiter.
@@ -50,9 +50,9 @@ impl From<&ClaimView> for ClaimRow {
 struct LockHead {
     #[serde(flatten)]
     name: Name,
-    /// A client has campaigned for this name.
+    /// Whether a client has campaigned for this name, which makes it an election.
     election: bool,
-    /// Null unless it is a semaphore.
+    /// The number of permits; null unless the lock is a semaphore.
     permits: Option<u32>,
     owning: u64,
     waiting: u64,
@@ -75,7 +75,7 @@ impl LockHead {
 pub struct LockRow {
     #[serde(flatten)]
     head: LockHead,
-    /// The arrival of the first waiter.
+    /// When the first waiter joined the queue.
     waiting_since_wall_ms: Option<u64>,
     /// The oldest holder.
     pub holder: ClaimRow,
@@ -92,18 +92,18 @@ impl LockRow {
     }
 }
 
-/// A lock with its queue and its past.
+/// A lock with its queue and its history.
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(rename = "LockStory")]
 pub struct LockDetails {
     #[serde(flatten)]
     head: LockHead,
     holders: Vec<Holder>,
-    /// In the order in which they will get the lock.
+    /// The waiters, in the order in which they will get the lock.
     waiters: Vec<ClaimRow>,
-    /// The median of the holds in `history`.
+    /// The median duration of the holds in `history`.
     usual_hold_ms: Option<u64>,
-    /// Holds that ended earlier may be missing.
+    /// The time from which `history` is complete. Holds that ended earlier may be missing.
     history_since_wall_ms: u64,
     /// The last 100 holds that have ended, newest first.
     history: Vec<PastHold>,
@@ -115,7 +115,7 @@ pub struct LockDetails {
 struct Holder {
     #[serde(flatten)]
     claim: ClaimRow,
-    /// Null if the caller may not see the session.
+    /// The holder's lease; null if the caller may not see its session.
     lease: Option<Lease>,
 }
 
@@ -123,7 +123,7 @@ struct Holder {
 struct Lease {
     ttl_ms: u64,
     renewed_ms_ago: u64,
-    /// The locks that the session holds.
+    /// The number of locks that the session holds.
     locks: usize,
 }
 
@@ -135,7 +135,7 @@ struct PastHold {
     claimed_wall_ms: u64,
     from_wall_ms: u64,
     to_wall_ms: u64,
-    /// `released`, `forced`, `expired`, or `closed` with its session.
+    /// How the hold ended: `released`, `forced`, `expired`, or `closed` with its session.
     ended: &'static str,
     /// The user who forced the release or closed the session.
     by: Option<String>,

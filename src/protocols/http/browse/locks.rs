@@ -46,16 +46,16 @@ pub struct LockSearch {
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct FoundLocks {
     pub locks: Vec<LockRow>,
-    /// All locks that the caller may see.
+    /// The number of all locks that the caller may see.
     total: usize,
-    /// The locks that pass all filters.
+    /// The number of locks that pass all filters.
     found: usize,
     counts: KindCounts,
     /// The busiest hosts among holders and waiters, ignoring the filter `host`.
     hosts: Vec<HostCount>,
 }
 
-/// The locks that pass all filters but `only`.
+/// The number of locks of each kind that pass all filters except `only`.
 #[derive(Debug, Default, Serialize, JsonSchema)]
 struct KindCounts {
     all: usize,
@@ -142,7 +142,7 @@ pub fn waiting_since_wall_ms(queue: QueueRef<'_>) -> Option<u64> {
     (queue.waiting() > 0).then(|| queue.claims().nth(queue.owning()))?.map(|claim| claim.claimed_wall_ms)
 }
 
-/// Parses each session's description once, since a session may have thousands of claims.
+/// A cache of parsed session descriptions, since one session may have thousands of claims.
 struct Clients<'a> {
     visible: &'a Visible,
     known: BTreeMap<u64, Described<'a>>,
@@ -166,7 +166,7 @@ pub struct HostRow {
     waits: usize,
 }
 
-/// Finds hosts by name. The shortest come first, so an exact match leads.
+/// Finds hosts by name. The shortest names come first, so an exact match is at the top.
 pub fn hosts(visible: &Visible, needle: &Needle, limit: usize) -> Vec<HostRow> {
     let of_sessions = visible.sessions().filter_map(|session| Described::parse(session.owner).host);
     let mut found: BTreeMap<_, (usize, usize)> =

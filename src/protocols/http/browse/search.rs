@@ -6,7 +6,7 @@ use ringfence_core::SessionId;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// Hosts that a list offers as filters.
+/// Maximum number of hosts that a list offers as filters.
 const HOSTS_MAX: usize = 20;
 
 /// Text to find anywhere, in any case. Empty text matches everything.
@@ -29,14 +29,16 @@ impl Needle {
         !text.is_ascii() && lowercase(&String::from_utf8_lossy(text)).contains(&self.0)
     }
 
-    /// Whether the text is a prefix of a session's id. Fewer than six digits would match by chance.
+    /// Whether the text is the start of a session's id in hex. It needs at least six digits, since
+    /// fewer would match by chance.
     pub fn begins(&self, session: SessionId) -> bool {
         let digits = self.0.len();
         (6..=16).contains(&digits) && u64::from_str_radix(&self.0, 16) == Ok(session.0 >> (64 - 4 * digits))
     }
 }
 
-/// Converts letter by letter, so that the result doesn't depend on a letter's place in its word.
+/// Lowercases each letter separately. `str::to_lowercase` treats a word's final sigma differently,
+/// which would break substring matches.
 fn lowercase(text: &str) -> String {
     text.chars().flat_map(char::to_lowercase).collect()
 }
@@ -56,7 +58,7 @@ impl Search {
         self.host.as_ref().is_some_and(|wanted| wanted.eq_ignore_ascii_case(host))
     }
 
-    /// Sorts only as much as the page needs.
+    /// Returns the requested page of the rows in this order. Sorts only as much as the page needs.
     pub fn page<T>(&self, mut rows: Vec<T>, order: impl Fn(&T, &T) -> Ordering) -> impl Iterator<Item = T> {
         let end = self.offset.saturating_add(self.limit);
         if end < rows.len() {
@@ -68,14 +70,14 @@ impl Search {
     }
 }
 
-/// A host, and the number of rows that its filter would leave.
+/// A host, and the number of rows that remain when the list is filtered by it.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct HostCount {
     host: String,
     count: usize,
 }
 
-/// The hosts with the most rows, ties by name.
+/// Returns the hosts with the most rows. Ties are sorted by name.
 pub fn busiest(counts: BTreeMap<&str, usize>) -> Vec<HostCount> {
     let mut hosts: Vec<_> = counts.into_iter().collect();
     hosts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));

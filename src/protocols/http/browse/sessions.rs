@@ -13,16 +13,16 @@ use super::{
 };
 use crate::shapes::Name;
 
-/// Locks that a session's row names.
+/// Maximum number of locks that a session's row lists.
 const LOCKS_NAMED: usize = 5;
 
-/// One page of the sessions that were found, by host and program.
+/// One page of the sessions that were found, sorted by host and program.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct FoundSessions {
     pub sessions: Vec<SessionRow>,
-    /// All sessions that the caller may see.
+    /// The number of all sessions that the caller may see.
     total: usize,
-    /// The sessions that pass all filters.
+    /// The number of sessions that pass all filters.
     found: usize,
     /// The busiest hosts, ignoring the filter `host`.
     hosts: Vec<HostCount>,
@@ -36,14 +36,14 @@ pub struct SessionRow {
     ttl_ms: u64,
     renewed_ms_ago: u64,
     opened_wall_ms: u64,
-    /// The locks that it holds.
+    /// The number of locks that the session holds.
     holds: usize,
-    /// The locks that it waits for.
+    /// The number of locks that the session waits for.
     waits: usize,
-    /// Its keys, without claims.
+    /// The number of keys bound to the session, not counting claims.
     keys: usize,
     may_close: bool,
-    /// Its first five claims.
+    /// The session's first five claims.
     locks: Vec<SessionLock>,
 }
 
@@ -51,7 +51,7 @@ pub struct SessionRow {
 struct SessionLock {
     #[serde(flatten)]
     name: Name,
-    /// False: it waits.
+    /// True if the session holds the lock, false if it waits for it.
     holds: bool,
 }
 

@@ -16,17 +16,17 @@ const LAST_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Maximum age of a sample that counts as current.
 const NOW_MS: u64 = 60_000;
 
-/// The recent past, as the answering member saw it.
+/// The cluster's recent history, as the answering member recorded it.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Timeline {
     from_wall_ms: u64,
     to_wall_ms: u64,
-    /// The answering member's start. It has no earlier samples.
+    /// When the answering member started. It has no samples from before then.
     started_wall_ms: u64,
     step_ms: u64,
-    /// Oldest first.
+    /// The samples, oldest first.
     samples: Vec<Sample>,
-    /// The last ten seconds.
+    /// The latest sample, which covers ten seconds.
     now: Option<Sample>,
     members: Vec<MemberLine>,
     /// The last 100 changes of leader, newest first.
@@ -38,14 +38,15 @@ pub struct Timeline {
 struct Sample {
     /// The end of the step.
     wall_ms: u64,
-    /// Revisions a second.
+    /// Writes per second, counted as new revisions.
     writes: f64,
-    /// Reads a second.
+    /// Reads per second.
     reads: f64,
-    /// From a log entry's proposal until the leader has applied it; null without entries.
+    /// The 99th percentile of the time from proposing a log entry until the leader has applied it.
+    /// Null if there were no entries.
     write_p99_ms: Option<f64>,
     sync_p99_ms: Option<f64>,
-    /// Claims that waited for locks which the caller may see.
+    /// The number of waiting claims, on the locks that the caller may see.
     waiting: Option<u64>,
 }
 
@@ -79,9 +80,11 @@ struct LeaderChange {
     reason: &'static str,
     /// The reason in words.
     why: String,
-    /// From the previous leader's last message until the new leader had a quorum.
+    /// The time without a leader: from the previous leader's last message until the new leader had
+    /// a quorum.
     pause_ms: Option<u64>,
-    /// The start of the next change's pause; null for the newest leader.
+    /// When this leadership ended, which is the start of the next change's pause. Null for the
+    /// newest leader.
     until_wall_ms: Option<u64>,
 }
 

@@ -22,8 +22,8 @@ use crate::browse::lock::LockRow;
 /// A member lags if it is more than this many entries behind. A busy cluster commits as many in a
 /// second.
 const LAG_ENTRIES: u64 = 10_000;
-/// A disk with less free space is nearly full. This much still holds a snapshot and the log's next
-/// part.
+/// A disk with less free space is reported as nearly full. This much is still enough for a snapshot
+/// and for the log to grow.
 const DISK_FREE_BYTES: u64 = 1 << 30;
 /// A certificate should be renewed two weeks before it expires.
 const CERTIFICATE_NEAR_MS: u64 = 14 * DAY_MS;
@@ -44,7 +44,7 @@ pub struct Finding {
     pub lock: Option<LockRow>,
 }
 
-/// The time at which each present trouble was first seen.
+/// Remembers when each current problem was first seen.
 #[derive(Default)]
 pub struct Onsets(BTreeMap<(Kind, Severity, Option<u64>), u64>);
 
@@ -58,7 +58,7 @@ impl Onsets {
         self.0.get(&(trouble.kind, trouble.severity, trouble.node)).copied().unwrap_or_else(wall_ms)
     }
 
-    /// Adds the start and the cause to a trouble.
+    /// Turns a `Trouble` into a `Finding`, by adding its start time and its cause.
     pub fn explain(&self, trouble: &Trouble, statuses: &[MemberStatus], roster: &Roster, led_wall_ms: u64) -> Finding {
         let Trouble { severity, what: title, advice: detail, kind, node, since_wall_ms } = trouble.clone();
         let since_wall_ms = since_wall_ms.unwrap_or_else(|| self.of(trouble));

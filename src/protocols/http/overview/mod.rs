@@ -43,7 +43,8 @@ use crate::{
 
 /// The time for which a view is reused.
 const VIEW_MAX_AGE: Duration = Duration::from_secs(2);
-/// The waits are reused for this multiple of the time that their search took: 2 % of one processor.
+/// The list of waits is cached for this multiple of the time that it took to compute. That limits
+/// its cost to 2 % of one CPU.
 const WAITS_SHARE: u32 = 50;
 /// The time between two checks for a leader.
 const TICK: Duration = Duration::from_secs(1);
@@ -59,13 +60,14 @@ const WAITS: usize = 100;
 pub struct View {
     /// The time of this view, by this member's clock.
     taken_wall_ms: u64,
-    /// The last time with a leader. The data may be that old.
+    /// When this member last had a leader. The data may be that old.
     led_wall_ms: u64,
     /// The start of the present leader's term.
     leader_since_wall_ms: Option<u64>,
-    /// This member's data ends with its process.
+    /// Whether this member's data is deleted when its process exits.
     temporary: bool,
-    /// Worst first, with the stuck queues and runs that the caller may see.
+    /// The current problems, worst first. They include the stuck queues and saga runs that the
+    /// caller may see.
     problems: Vec<Finding>,
     nodes: Vec<Node>,
     counts: Counts,
@@ -89,7 +91,7 @@ struct Wait {
     since_wall_ms: u64,
 }
 
-/// Changes and log entries in each of the last steps, oldest first.
+/// The number of changes and of log entries in each recent interval, oldest first.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 struct Rates {
     step_ms: u64,
@@ -169,8 +171,8 @@ impl Overview {
 
     /// The newest view, with the counts and waits that this caller may see.
     pub async fn view(&self, caller: &Service) -> View {
-        // A member that takes no part in the cluster has an empty or wrong state, so show nothing
-        // from it.
+        // A member that isn't participating in the cluster has an empty or wrong state, so show
+        // nothing from that state.
         if !self.members.own_status().waits_for.is_empty() {
             let mut view = self.newest(&mut *self.last.lock().await).await;
             view.problems.sort_by_key(|problem| (problem.severity, problem.kind));

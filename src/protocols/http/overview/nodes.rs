@@ -1,4 +1,4 @@
-//! Each member's present state: its fresh status, joined with its recorded past.
+//! Each member's current state, combined from its latest status and its recorded history.
 
 use ringfence_proto::v1::MemberStatus;
 use ringfence_service::{
@@ -16,11 +16,11 @@ pub struct Node {
     id: u64,
     /// `leads`, `up`, `stopped` (cleanly) or `down`.
     state: &'static str,
-    /// The start of this state, once it is recorded.
+    /// When the member entered this state; null until that is recorded.
     since_wall_ms: Option<u64>,
-    /// The URL of its page, without a scheme.
+    /// The URL of the member's web page, without a scheme.
     page: Option<String>,
-    /// Committed log entries that it hasn't applied.
+    /// The number of committed log entries that the member hasn't applied yet.
     behind_entries: Option<u64>,
     sync_p99_ms: Option<f64>,
     disk_total_bytes: Option<u64>,

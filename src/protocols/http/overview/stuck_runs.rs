@@ -11,7 +11,8 @@ use super::{
 };
 use crate::sagas::{MARK, Run, signal_key};
 
-/// Sagas with a worker are found by their locks. The search for the others ends after so many keys.
+/// Maximum number of keys to scan for sagas. The limit affects only sagas without a worker, since
+/// the others are found by their workers' locks.
 const SEARCHED_MAX: usize = 200_000;
 const FINDINGS_MAX: usize = 10;
 
@@ -66,7 +67,9 @@ fn finding(visible: &Visible, saga: &str) -> Option<Finding> {
     })
 }
 
-/// Saves decoding most records. Workers write these two fields before any data of the run.
+/// A quick check that a run isn't stuck and that a worker of its version is alive, which saves
+/// decoding most records. It relies on workers writing `version` and `stuck` before any of the
+/// run's data.
 fn is_plainly_fine(record: &[u8], living: &BTreeSet<u32>) -> bool {
     let fields = || {
         let (version, rest) = str::from_utf8(record).ok()?.strip_prefix("{\"version\":")?.split_once(',')?;

@@ -21,27 +21,29 @@ use crate::browse::{lock::LockRow, locks::waiting_since_wall_ms};
 
 /// Maximum number of queues in a summary, and of findings about them.
 const QUEUES: usize = 10;
-/// The longest waits that are compared with their lock's history.
+/// How many of the longest waits are compared with their lock's history, to find stuck queues.
 const EXAMINED_MAX: usize = 100;
-/// A queue is stuck once its first waiter has waited this long, and this many usual holds.
+/// A queue counts as stuck when its first waiter has waited both `STUCK_MS` and `STUCK_HOLDS` times
+/// the lock's usual hold time.
 const STUCK_MS: u64 = 10 * 60 * 1000;
 const STUCK_HOLDS: u64 = 10;
-/// A summary is reused for this multiple of the time that it took to compute: 2 % of one processor.
+/// A summary is cached for this multiple of the time that it took to compute. That limits its cost
+/// to 2 % of one CPU.
 const REUSE_FACTOR: u32 = 50;
 const REUSE_MAX: Duration = Duration::from_secs(10);
-/// Callers with different rights whose summaries are cached.
+/// Maximum number of cached summaries. Callers with the same rights share one.
 const CACHED_MAX: usize = 64;
 
-/// The things that the caller may see.
+/// The numbers of locks, sessions and keys that the caller may see.
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]
 pub struct Counts {
-    /// Elections included.
+    /// The number of locks, including elections.
     locks: usize,
     elections: usize,
     sessions: usize,
-    /// Without claims.
+    /// The number of keys, not counting claims.
     keys: usize,
-    /// Claims that wait for locks, without the candidates of elections.
+    /// The number of claims that wait for locks, not counting candidates in elections.
     waiting: usize,
 }
 

@@ -14,7 +14,7 @@ pub struct Trouble {
     pub kind: Kind,
     #[serde(skip)]
     pub node: Option<u64>,
-    /// Its start, if the member reports that.
+    /// When the problem began, if the member reports that.
     #[serde(skip)]
     pub since_wall_ms: Option<u64>,
 }
@@ -28,11 +28,11 @@ impl Trouble {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// Clients wait or fail.
+    /// Clients are waiting or failing now.
     Critical,
-    /// They will, if something else happens.
+    /// Clients are fine now, but another failure would affect them.
     Warning,
-    /// Worth knowing.
+    /// For information only.
     Notice,
 }
 

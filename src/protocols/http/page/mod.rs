@@ -25,7 +25,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use self::files::FILES;
 use crate::problem;
 
-/// Allows only this member's own files, and no inline script or style.
+/// The page's content security policy. It allows only this member's own files, and no inline script
+/// or style.
 const POLICY: HeaderValue = HeaderValue::from_static(
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; font-src 'self'; connect-src 'self'; \
      base-uri 'none'; form-action 'none'; frame-ancestors 'none'",

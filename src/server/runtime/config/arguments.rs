@@ -11,10 +11,10 @@ use ringfence_input::typed;
 
 use super::{error::ConfigError, keys::KEYS, source::Values};
 
-/// Maximum size of a configuration file. A larger file must be something else.
+/// Maximum size of a configuration file. A larger file was surely named by mistake.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// The flag that names the file.
+/// Defines the flag `--config`.
 pub fn config_arg() -> Arg {
     Arg::new("config")
         .long("config")

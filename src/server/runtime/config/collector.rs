@@ -10,7 +10,7 @@ const PORT: u16 = 4317;
 /// omit the scheme and the port.
 ///
 /// # Errors
-/// The problem, worded to follow the setting's name.
+/// A message that continues after the setting's name, such as `is "x"; it must be …`.
 pub fn endpoint(text: &str) -> Result<String, String> {
     let text = text.trim();
     let (scheme, host) = text.split_once("://").unwrap_or(("http", text));
@@ -125,7 +125,8 @@ pub fn resource(
     (resource, ignored)
 }
 
-/// Pairs in which commas and equals signs are written as `%2C` and `%3D`.
+/// Parses comma-separated `key=value` pairs. Commas and equals signs within them are
+/// percent-encoded.
 fn attributes(text: &str) -> Option<Vec<(String, String)>> {
     let pairs = text.split(',').map(str::trim).filter(|pair| !pair.is_empty());
     let read = pairs.map(|pair| {
@@ -136,7 +137,7 @@ fn attributes(text: &str) -> Option<Vec<(String, String)>> {
     read.collect()
 }
 
-/// Text in which `%` and two hexadecimal digits stand for a byte.
+/// Decodes percent-encoded text.
 fn decoded(text: &str) -> Option<String> {
     let mut parts = text.split('%');
     let mut bytes = parts.next()?.as_bytes().to_vec();
@@ -153,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_taken_as_people_write_it() {
+    fn common_spellings_of_an_address_are_accepted() {
         for (text, meant) in [
             ("http://127.0.0.1:4317", "http://127.0.0.1:4317"),
             ("collector:14317", "http://collector:14317"),
@@ -241,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn the_name_of_the_service_goes_before_that_among_its_attributes() {
+    fn otel_service_name_overrides_the_resource_attribute() {
         let named = |environment: &[(&str, &str)]| {
             let defaults = [("service.name", "ringfence"), ("service.version", "1")];
             let (resource, ignored) = resource(&defaults, |name| {

@@ -11,8 +11,8 @@ use std::{
 
 /// The prefix of the directories' names.
 const PREFIX: &str = "ringfence-dev-";
-/// The prefix until the lock is held, so that no unlocked directory of a live process has its final
-/// name.
+/// The prefix of a new directory until its lock is held. It keeps another starting server from
+/// removing the directory as abandoned.
 const UNLOCKED: &str = "ringfence-new-";
 /// The file that is locked.
 const OWNER: &str = "owner";
@@ -89,7 +89,8 @@ mod tests {
         names
     }
 
-    /// A directory as it is left by a process that was killed: a dead process holds no lock.
+    /// Creates a directory like one that a killed process leaves: its owner file exists, but isn't
+    /// locked.
     fn left_behind(parent: &Path, name: &str) {
         fs::create_dir_all(parent.join(name).join("log")).unwrap();
         fs::write(parent.join(name).join(OWNER), "").unwrap();
@@ -113,7 +114,7 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         left_behind(parent.path(), "ringfence-dev-killed");
         left_behind(parent.path(), "something-else");
-        // Not one of ours, whatever its name says.
+        // This directory has our prefix but no owner file, so it must stay.
         fs::create_dir(parent.path().join("ringfence-dev-foreign")).unwrap();
         let elsewhere = tempfile::tempdir().unwrap();
         left_behind(elsewhere.path(), "linked");

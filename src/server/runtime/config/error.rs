@@ -37,17 +37,17 @@ pub struct Problems {
 }
 
 impl Problems {
-    /// Notes a problem with a key's value, at the place where it was given.
+    /// Records a problem with a key's value, together with the value's origin.
     pub fn at(&mut self, origin: &Origin, key: &str, what: impl fmt::Display) {
         self.found.push(format!("{origin}: {key} {what}"));
     }
 
-    /// Notes a problem that has no place of its own.
+    /// Records a problem that isn't tied to the origin of one value.
     pub fn general(&mut self, what: impl Into<String>) {
         self.found.push(what.into());
     }
 
-    /// Nothing was found so far.
+    /// Whether no problem has been recorded.
     pub fn is_empty(&self) -> bool {
         self.found.is_empty()
     }

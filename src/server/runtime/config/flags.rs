@@ -15,8 +15,7 @@ use super::{
     source::{Value, Values},
 };
 
-/// Where `--dev` listens for clients, unless told otherwise: the first of the local cluster's
-/// ports.
+/// The default client address of `--dev`. It is also the first port of the local cluster.
 pub const DEV_CLIENT_LISTEN: &str = "127.0.0.1:7601";
 
 const AFTER_HELP: &str = "\
@@ -36,7 +35,7 @@ Exit codes:
   3  the server can't start: unusable data directory or port, damaged data, or another member's data
   4  the server can't go on: the disk failed while it ran";
 
-/// The command line.
+/// Defines the server's command line.
 pub fn command() -> Command {
     let command = Command::new("ringfenced")
         .version(env!("CARGO_PKG_VERSION"))
@@ -87,7 +86,7 @@ pub struct Loaded {
 /// Loads the settings from the command line, the environment and the file.
 ///
 /// # Errors
-/// See [`ConfigError`]; a file that can't be read is one.
+/// A [`ConfigError`] if the file can't be read, or the configuration is invalid.
 pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> Result<Loaded, ConfigError> {
     let mut values = Values::default();
     let dev = matches.get_flag("dev");
@@ -114,7 +113,8 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
     }
     let mut settings = Settings::from_values(&values)?;
     if temporary.is_some() {
-        // No existing cluster can know this member.
+        // A member with fresh temporary data can't belong to an existing cluster, so don't wait for
+        // one.
         settings.node.listens_before_founding = Duration::ZERO;
     }
     Ok(Loaded { settings, values, temporary, chosen })

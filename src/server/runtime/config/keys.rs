@@ -1,13 +1,13 @@
-//! The keys: one table from which the file, the flags, the environment, the help and the
-//! documentation's test all come.
+//! The table of configuration keys. It defines the file's keys, the flags, the environment
+//! variables and the help, and a test checks the documentation against it.
 
 /// A key of the configuration.
 #[derive(Debug)]
 pub struct Key {
-    /// The name in the file. The flag is `--` and the name with dashes, the variable `RINGFENCE_`
-    /// and the name in capitals.
+    /// The key's name in the file. The flag is the name with dashes, and the environment variable
+    /// is `RINGFENCE_` plus the name in capitals.
     pub name: &'static str,
-    /// How a value looks, for the help.
+    /// The placeholder for the value in the help, such as `FILE`.
     pub form: &'static str,
     /// The key's help text, in one sentence.
     pub help: &'static str,
@@ -21,12 +21,12 @@ impl Key {
         self.old_name.map(|name| key(name, self.form, self.help))
     }
 
-    /// The flag, without the dashes before it.
+    /// Returns the flag's name, without the leading `--`.
     pub fn flag(&self) -> String {
         self.name.replace('_', "-")
     }
 
-    /// The environment's variable.
+    /// Returns the name of the key's environment variable.
     pub fn variable(&self) -> String {
         format!("RINGFENCE_{}", self.name.to_ascii_uppercase())
     }
@@ -162,7 +162,7 @@ pub const KEYS: &[Key] = &[
     key("log_level", "LEVEL", "error, warn, info, debug, trace, or directives such as info,ringfence_server=debug"),
 ];
 
-/// The key of this name.
+/// Finds a key by its current or its old name.
 pub fn find(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == name || key.old_name == Some(name))
 }
@@ -175,7 +175,7 @@ pub fn misspelt_variable(name: &str) -> Option<String> {
     meant.filter(|variable| variable != name)
 }
 
-/// The key whose name is most like this one, if one is like it at all.
+/// Returns the name of the most similar key, if one is similar enough to suggest.
 pub fn nearest(name: &str) -> Option<&'static str> {
     let like = name.to_ascii_lowercase().replace('-', "_");
     KEYS.iter()
@@ -185,7 +185,7 @@ pub fn nearest(name: &str) -> Option<&'static str> {
         .map(|(_, known)| known)
 }
 
-/// Levenshtein's distance, in bytes: names are ASCII.
+/// Computes the Levenshtein distance, in bytes, since key names are ASCII.
 fn distance(left: &str, right: &str) -> usize {
     let mut row: Vec<usize> = (0..=right.len()).collect();
     for (i, a) in left.bytes().enumerate() {

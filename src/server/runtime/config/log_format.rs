@@ -1,6 +1,6 @@
 //! The values of the setting `log_format`.
 
-/// Form of the logs.
+/// The format of the logs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LogFormat {
     /// Human-readable lines.

@@ -16,10 +16,10 @@ use super::{
     source::{Value, Values},
 };
 
-/// The least jump: a minute of 20 000 changes a second. A smaller one could repeat tokens that the
-/// old cluster gave out after the backup.
+/// The minimum revision jump: about a minute at 20 000 changes a second. A smaller jump could
+/// repeat tokens that the old cluster gave out after the backup.
 pub const REVISION_JUMP_MIN: u64 = 1_000_000;
-/// The largest jump. It leaves room for another one.
+/// The maximum revision jump. It leaves enough revisions for another restore.
 const REVISION_JUMP_MAX: u64 = 1 << 61;
 
 /// The hidden flag that tells the checking process where to copy the log.
@@ -121,16 +121,16 @@ fn json() -> Arg {
     Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print one JSON object")
 }
 
-/// The settings of the member that is restored: as for a start of the server, but `members` need
-/// not be given.
+/// Loads the settings of the member to restore. They are the server's settings, except that
+/// `members` is optional.
 ///
 /// # Errors
 /// See [`ConfigError`].
 pub fn load_restore(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> Result<Settings, ConfigError> {
     let given = arguments::given(Values::default(), matches, variable)?;
     let mut values = Values::default();
-    // Skip the TLS keys: a restore opens no connections, and only the server may be able to read
-    // the files, as with systemd's credentials.
+    // Skip the TLS keys. A restore opens no connections, and the files may be readable only by the
+    // running service, as systemd's credentials are.
     for key in KEYS.iter().filter(|key| !key.name.contains("_tls_")) {
         if let Some((value, origin)) = given.get(key.name) {
             values.set(key.name, value.clone(), origin.clone());
@@ -161,7 +161,8 @@ fn found_alone(values: &mut Values) {
     let peer = or(word("peer_address"), word("peer_listen"));
     let node_id = word("node_id");
     if [&client, &peer, &node_id].iter().any(|word| word.is_empty()) {
-        // Validation reports the missing key under its own name.
+        // Leave `members` unset, so that validation reports the missing key rather than a malformed
+        // list.
         return;
     }
     values.set("members", Value::Word(format!("{node_id}={client}/{peer}")), Origin::Default);

@@ -11,12 +11,12 @@ pub enum Origin {
     Environment(String),
     /// In a file, on this line.
     File {
-        /// The file, as it was named.
+        /// The file's path, as the user gave it.
         path: String,
         /// The line number, from 1.
         line: usize,
     },
-    /// By `--dev`.
+    /// As a default of `--dev`.
     Dev,
     /// Not given, so the default applies.
     Default,

@@ -21,11 +21,12 @@ const HISTORY_BYTES: u64 = 64 << 20;
 /// healthy disk or network takes.
 const SLOW_REQUEST_MS: u64 = 1000;
 
-/// A lone founder waits for this many election timeouts. It may have led a grown cluster until it
-/// lost its disk, and the others need time to notice that, elect a leader and connect again.
+/// A lone founder with an empty disk waits for this many election timeouts before it founds a
+/// cluster. It may have led a larger cluster before it lost its disk, and the other members need
+/// time to elect a new leader and contact it.
 const FOUNDING_WAIT_ELECTIONS: u64 = 6;
 
-/// All that a server must know. `docs/configuration.md` describes the keys.
+/// A server's complete configuration. `docs/configuration.md` describes the keys.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The cluster's name.
@@ -34,13 +35,13 @@ pub struct Settings {
     pub node: NodeSettings,
     /// Where to listen for clients.
     pub client_listen: SocketAddr,
-    /// The client port has TLS, with these files. Ignored in simulation.
+    /// The client port's TLS files, if it uses TLS. Ignored in simulation.
     pub client_tls: Option<TlsFiles>,
     /// The issuer whose tokens are accepted, besides the cluster's own. Ignored in simulation.
     pub jwt: Option<JwtSettings>,
     /// The address for health checks and metrics over HTTP.
     pub metrics_listen: Option<SocketAddr>,
-    /// Names under which browsers find this member, beside those of all members.
+    /// Host names that browsers may use for this member, in addition to the members' own names.
     pub http_names: Vec<String>,
     /// Origins whose pages may use the HTTP API.
     pub http_origins: Vec<String>,
@@ -48,26 +49,26 @@ pub struct Settings {
     pub zookeeper: ringfence_zookeeper::Settings,
     /// The ports and options for Redis' clients.
     pub redis: ringfence_redis::Settings,
-    /// Wait to be added to a cluster that runs.
+    /// Whether to wait to be added to a running cluster, instead of founding one.
     pub join: bool,
     /// The founding members. The list is ignored, and may be empty, if `join` is set or the data
     /// already belong to a cluster.
     pub members: Vec<Member>,
-    /// Bytes of memory that history takes.
+    /// Maximum size of the history of old key versions, in bytes.
     pub history_bytes: u64,
-    /// Bytes of memory that the state may take; `None`: what this member's memory allows.
+    /// Maximum memory for the state, in bytes. `None` derives the limit from this member's memory.
     pub state_bytes_max: Option<u64>,
     /// This member's per-caller limits.
     pub most_each: Most,
     /// Where the audit trail is written. Ignored in simulation.
     pub audit_log: Option<AuditLog>,
-    /// Writes and reads that take longer are logged; 0: none. Ignored in simulation.
+    /// Writes and reads that take longer are logged; 0 turns that off. Ignored in simulation.
     pub slow_request_ms: u64,
     /// The collector that traces are sent to. The `ringfenced` binary sets up the exporter.
     pub otlp_endpoint: Option<String>,
-    /// Traces started per second for requests that belong to none. Ignored in simulation.
+    /// Traces to start per second for requests without a trace id. Ignored in simulation.
     pub traces_per_second: u32,
-    /// Form of the logs.
+    /// The format of the logs.
     pub log_format: LogFormat,
     /// The log filter: a level or directives.
     pub log_level: String,
@@ -132,7 +133,8 @@ impl Settings {
         settings.ok_or_else(|| ConfigError::new("the configuration is incomplete"))
     }
 
-    /// Reads all values, so that all problems are found; `None` if a required one isn't there.
+    /// Reads every value, even after an error, so that all problems are reported. Returns `None` if
+    /// a required value is missing or invalid.
     fn read(reader: &mut Reader<'_>) -> Option<Self> {
         let cluster = required(reader, "cluster", "a name, the same on all members", Reader::cluster);
         let node_id = required(reader, "node_id", "a whole number that is unique to this member", |reader| {
@@ -223,7 +225,7 @@ impl Settings {
             super::jwt::check(self.jwt.as_ref(), reader);
         }
         let (min, max) = (self.node.election_timeout_ms_min, self.node.election_timeout_ms_max);
-        // One heartbeat may be lost and one late without an election.
+        // Allow for one lost and one late heartbeat before a follower starts an election.
         let least = self.node.heartbeat_ms.saturating_mul(3);
         if min < least {
             let what = format!(
@@ -232,7 +234,8 @@ impl Settings {
             );
             reader.bad("election_timeout_ms_min", what);
         }
-        // Equal time-outs would let the members split their votes again and again.
+        // Without a range to pick timeouts from, the members would split their votes again and
+        // again.
         if max <= min {
             reader
                 .bad("election_timeout_ms_max", format!("is {max}; it must be above election_timeout_ms_min ({min})"));
@@ -308,8 +311,8 @@ impl Settings {
 
     fn not_a_member(&self, reader: &mut Reader<'_>) {
         if self.members.is_empty() {
-            // The list is only for founding. A member with a snapshot knows its cluster, and a
-            // restored member has one from the start.
+            // `members` is needed only to found a cluster. A member with a snapshot already knows
+            // its cluster, and a restored member has a snapshot from the start.
             if self.has_snapshot() {
                 return;
             }
@@ -333,7 +336,7 @@ impl Settings {
 
     /// The id of the cluster with this name: a hash of it, never 0.
     pub fn cluster_id_of(name: &str) -> u64 {
-        // FNV-1a: fixed for ever, since data directories carry it.
+        // The hash is FNV-1a. It must never change, because data directories store the id.
         let hash = name
             .bytes()
             .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));

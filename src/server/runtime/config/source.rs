@@ -22,23 +22,23 @@ use super::{
 /// A value as it was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
-    /// On the command line or in the environment, where everything is a word.
+    /// A value from the command line or the environment, where all values are untyped strings.
     Word(String),
     /// A string in a file.
     Text(String),
-    /// A number in a file, in its digits.
+    /// An integer in a file, as its decimal digits.
     Number(String),
     /// `true` or `false` in a file.
     Bool(bool),
-    /// A list in a file: what each element holds, with its line.
+    /// A list of tables in a file, each with its line number.
     List(Vec<(BTreeMap<String, Value>, usize)>),
-    /// Something else in a file, named by its type.
+    /// Any other TOML value, as the name of its type.
     Other(&'static str),
     /// A word or a string that could mean several things.
     Unclear {
-        /// As it was typed.
+        /// The value as it was typed.
         typed: String,
-        /// Why, and what to write instead.
+        /// Why the value is ambiguous, and what to write instead.
         why: Unclear,
     },
 }

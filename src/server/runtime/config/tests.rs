@@ -30,20 +30,20 @@ fn read(text: &str) -> Result<Settings, ConfigError> {
     Settings::from_values(&values)
 }
 
-/// The only problem that a text has.
+/// Parses `text`, and returns its only problem.
 fn problem(text: &str) -> String {
     let error = read(text).expect_err(text);
     assert_eq!(error.problems().len(), 1, "{error}");
     error.to_string()
 }
 
-/// The only problem after a line of the good file was replaced.
+/// Replaces `line` in the valid file, and returns the only problem.
 fn after(line: &str, instead: &str) -> String {
     assert!(GOOD.contains(line), "{line}");
     problem(&GOOD.replacen(line, instead, 1))
 }
 
-/// The only problem after a line was put before the good file.
+/// Prepends `line` to the valid file, and returns the only problem.
 fn with(line: &str) -> String {
     problem(&format!("{line}\n{GOOD}"))
 }
@@ -137,7 +137,7 @@ fn addresses_are_checked() {
 }
 
 #[test]
-fn an_address_must_be_given_where_all_interfaces_are_listened_on() {
+fn listening_on_all_interfaces_requires_an_advertised_address() {
     let text = "cluster = \"c\"\nnode_id = 1\ndata_dir = \"d\"\njoin = true\nclient_listen = \"0.0.0.0:7601\"\npeer_listen = \"127.0.0.1:1\"";
     assert!(
         problem(text)
@@ -146,7 +146,7 @@ fn an_address_must_be_given_where_all_interfaces_are_listened_on() {
 }
 
 #[test]
-fn ports_of_its_own_for_each_use() {
+fn each_listener_needs_its_own_port() {
     let text = GOOD.replacen("peer_listen = \"127.0.0.1:7612\"", "peer_listen = \"127.0.0.1:7602\"", 1);
     let error = read(&text).unwrap_err();
     assert_eq!(
@@ -157,7 +157,7 @@ fn ports_of_its_own_for_each_use() {
 }
 
 #[test]
-fn members_must_fit() {
+fn the_member_list_is_validated() {
     assert_eq!(
         after("node_id = 2", "node_id = 3"),
         "node.toml, line 2: node_id is 3, which isn't among members (1, 2); correct one of them, or set join = true to wait \
@@ -188,7 +188,7 @@ fn elections_must_be_longer_than_heartbeats() {
 }
 
 #[test]
-fn words_are_checked() {
+fn log_settings_booleans_and_names_are_validated() {
     assert!(with("log_format = \"xml\"").contains("log_format is \"xml\"; it must be \"text\" or \"json\""));
     assert!(with("log_level = \"loud\"").contains("log_level is \"loud\"; it must be error, warn,"));
     for level in ["info,=", "info,sled=loud", "info,[span]=debug"] {
@@ -220,7 +220,7 @@ fn load(arguments: &[&str], environment: &[(&str, &str)]) -> Result<flags::Loade
 }
 
 #[test]
-fn a_flag_goes_before_a_variable_before_the_file() {
+fn flags_override_variables_which_override_the_file() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("node.toml");
     std::fs::write(&path, format!("heartbeat_ms = 50\nsnapshot_entries = 500\nkeep_entries = 5\n{GOOD}")).unwrap();
@@ -269,7 +269,7 @@ fn quotes_blanks_and_variables_in_values_are_resolved() {
 }
 
 #[test]
-fn data_that_an_earlier_version_put_under_an_odd_name_are_not_left_behind() {
+fn existing_data_under_a_literal_path_is_still_used() {
     let directory = tempfile::tempdir().unwrap();
     let (old, meant) = (directory.path().join("$PART"), directory.path().join("data"));
     let environment = [("PART", "data"), ("RINGFENCE_DATA_DIR", old.to_str().unwrap())];
@@ -315,7 +315,7 @@ fn files_are_read_as_editors_save_them() {
 }
 
 #[test]
-fn the_bytes_between_snapshots_reach_raft() {
+fn snapshot_bytes_reaches_the_raft_settings() {
     let settings = read(GOOD).unwrap();
     assert_eq!((settings.node.snapshot_bytes, settings.node.snapshot_bytes), (64 << 20, 64 << 20));
     let settings = read(&format!("snapshot_bytes = 1048576\n{GOOD}")).unwrap();

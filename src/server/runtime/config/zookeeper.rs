@@ -9,7 +9,7 @@ use super::{read::Reader, source::quoted};
 
 const READS: &str = "\"local\" or \"linearizable\"";
 const DIGEST: &str = "a user, a colon, and the Base64 of the SHA-1 of \"user:password\", as in ZooKeeper's superDigest";
-/// Far more than thousands of users need.
+/// Maximum size of the JAAS file. It is ample for thousands of users.
 const JAAS_BYTES_MAX: u64 = 1 << 20;
 
 /// Reads the keys, and notes their problems.

@@ -1,4 +1,4 @@
-//! A whole server: assembled, started, stopped.
+//! Assembles, starts and stops a whole server.
 
 #[cfg(all(test, not(madsim)))]
 mod tests;
@@ -39,12 +39,12 @@ use crate::{
     redis_port, zookeeper_port,
 };
 
-/// How long calls may take to end after the server was told to stop and its streams were ended.
-/// Then their connections are closed. With the hand-over of leadership and the disk's closing this
-/// stays well within five seconds.
+/// How long a stopping server waits for calls in flight, after it has ended all streams. Then it
+/// closes their connections. Together with `NODE_STOP_TIMEOUT`, this keeps a stop within five
+/// seconds.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long raft may take to stop: to hand leadership over, and to sync what is left.
+/// How long raft may take to stop, which includes transferring leadership and a final sync.
 const NODE_STOP_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// Why a server doesn't start. The message says what to do.
@@ -64,11 +64,11 @@ pub enum StartError {
         /// The system's error.
         error: std::io::Error,
     },
-    /// The files of the client port's TLS can't be used.
+    /// The client port's TLS files can't be used.
     #[cfg(not(madsim))]
     #[error("can't set up TLS on the client port: {0}")]
     Tls(#[from] ringfence_tls::TlsError),
-    /// The keys of tokens can't be used.
+    /// The JWT keys or algorithms can't be used.
     #[cfg(not(madsim))]
     #[error("can't set up JWT authentication: {0}")]
     Jwt(#[from] ringfence_service::identity::JwtError),
@@ -76,16 +76,17 @@ pub enum StartError {
     #[cfg(not(madsim))]
     #[error("the audit trail {0}; set audit_log to another file")]
     Audit(#[from] ringfence_service::audit::AuditError),
-    /// Raft doesn't start: disk, identity, peer port.
+    /// Raft can't start, because of the disk, the member's identity or the peer port.
     #[error(transparent)]
     Node(#[from] ringfence_raft::StartError),
-    /// The new cluster can't be made.
+    /// The new cluster can't be founded.
     #[error("the cluster can't be founded: {0}")]
     Bootstrap(#[from] BootstrapError),
 }
 
 impl StartError {
-    /// The disk has no room for a start. Nothing is lost; there may be room later.
+    /// Whether the start failed because the disk is full. No data is lost, and a later start may
+    /// succeed.
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Node(error) if error.is_full())
     }
@@ -100,7 +101,7 @@ pub struct Server {
     proposer: Proposer,
     stopping: Stopping,
     address: SocketAddr,
-    /// Taken by the first call of `stop`.
+    /// The ports that are being served. The first call of `stop` takes them.
     serving: Mutex<Option<Serving>>,
     _monitoring: Monitoring,
 }
@@ -187,8 +188,8 @@ impl Server {
     /// # Errors
     /// See [`StartError`]. Nothing is left running then.
     pub fn start_with(replica: Arc<Replica>, settings: Settings) -> BoxFuture<'static, Result<Self, StartError>> {
-        // Boxed here, as `stop` is, so that the whole server is compiled with this crate, and not
-        // again with each that runs one.
+        // Box the future, so that the server's code is compiled once in this crate, and not again
+        // in each crate that awaits it. `stop` does the same.
         Box::pin(Self::assemble(replica, settings))
     }
 
@@ -196,9 +197,10 @@ impl Server {
         let started = Instant::now();
         #[cfg(not(madsim))]
         ringfence_metrics::CERTIFICATES.ask(crate::measured::certificates);
-        // Monitoring and the peer port report this member's status before its node has started.
+        // The monitoring port and the peer port read this member's status from this slot, even
+        // before raft has started.
         let slot = AccountSlot::new(started);
-        // First, so that a taken port leaves the data untouched.
+        // Open the ports first, so that the data stays untouched if a port is in use.
         let (ports, address) = open_ports(&settings, &slot).await?;
 
         #[cfg(not(madsim))]
@@ -287,12 +289,12 @@ impl Server {
         Ok(Self { node, callers, replica, readiness, proposer, stopping, address, serving, _monitoring })
     }
 
-    /// Where clients are served.
+    /// Returns the address of the client port.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The raft side of this server.
+    /// Returns this server's raft node.
     pub fn node(&self) -> &Node {
         &self.node
     }
@@ -313,14 +315,14 @@ impl Server {
         self.readiness.ready().await
     }
 
-    /// Resolves when the server can't go on: a failed sync, damage, a full disk. Cancel safe.
+    /// Resolves when the server can't continue, because of a failed sync, damaged data or a full
+    /// disk. Cancel safe.
     pub async fn failed(&self) -> Ending {
         self.node.failed().await
     }
 
-    /// Stops gracefully, within about five seconds: tells every open stream and wait that it is
-    /// over, lets the calls end, hands leadership over, closes the disk. A second call returns at
-    /// once.
+    /// Stops gracefully, within about five seconds: ends all open streams and waits, lets calls in
+    /// flight finish, transfers leadership, and closes the storage. A second call returns at once.
     pub fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.end())
     }

@@ -18,13 +18,13 @@ use tonic_types::StatusExt;
 
 use super::*;
 
-/// A port on which nobody listens now.
+/// Returns a local address whose port is currently free.
 fn free() -> SocketAddr {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap()
 }
 
-/// Starts a server of the version that understands this level. Another process may take a free port
-/// first, so it tries others.
+/// Starts a server that supports feature levels up to `level`. Retries with other ports if another
+/// process takes a free port first.
 async fn start_version(directory: &TempDir, level: u32) -> Result<Server, StartError> {
     loop {
         let data = DataPlace::Directory(directory.path().join("data"));
@@ -68,7 +68,7 @@ async fn keys_are_written_read_and_kept_over_a_restart() {
     let (server, channel) = start(&directory).await;
     let mut kv = KvClient::new(channel.clone());
     let first = kv.put(put("a", "1")).await.unwrap().into_inner().header.unwrap();
-    // Revision 1 is the cluster's beginning.
+    // Founding the cluster takes revision 1, so the first write gets revision 2.
     assert_eq!((first.revision, first.node_id, first.cluster_id), (2, 1, Settings::cluster_id_of("smoke")));
     kv.put(put("a", "2")).await.unwrap();
     let read = kv.range(get("a")).await.unwrap().into_inner();
@@ -101,7 +101,7 @@ async fn keys_are_written_read_and_kept_over_a_restart() {
 }
 
 #[tokio::test]
-async fn a_version_that_understands_less_than_the_cluster_uses_does_not_start() {
+async fn a_server_below_the_clusters_feature_level_does_not_start() {
     let directory = tempfile::tempdir().unwrap();
     let (server, channel) = start(&directory).await;
     server.stop().await;
@@ -116,7 +116,7 @@ async fn a_version_that_understands_less_than_the_cluster_uses_does_not_start() 
 }
 
 #[tokio::test]
-async fn a_lock_is_taken_validated_and_given_back() {
+async fn a_lock_is_acquired_validated_and_released() {
     let directory = tempfile::tempdir().unwrap();
     let (server, channel) = start(&directory).await;
     let (mut sessions, mut locks) = (SessionClient::new(channel.clone()), LockClient::new(channel.clone()));
@@ -218,7 +218,7 @@ async fn members_are_listed_added_and_removed() {
     );
     let status = cluster.status(v1::ClusterStatusRequest::default()).await.unwrap().into_inner();
     assert!(!status.members[1].reachable && !status.members[1].error.is_empty());
-    // Its vote would put a quorum out of reach.
+    // The unreachable learner can't be promoted: a quorum would then need its vote.
     let bad = cluster.promote(v1::ClusterPromoteRequest { node_id: 2, force: false }).await.unwrap_err();
     assert_eq!(reason(&bad), (Code::FailedPrecondition, "LEARNER_LAGS".to_owned()));
     let members =
@@ -255,8 +255,7 @@ async fn health_and_reflection_are_served() {
     assert!(list.service.iter().all(|service| !service.name.contains("peer")), "{list:?}");
 
     for service in list.service.iter().map(|service| &*service.name).chain([""]) {
-        // The first report may still be on its way, so that the status is followed until it is
-        // there.
+        // The health service may not have published SERVING yet, so watch until it does.
         let mut reported = health.watch(named(service)).await.unwrap().into_inner();
         while reported.message().await.unwrap().unwrap().status() != ServingStatus::Serving {}
         assert_eq!(health.check(named(service)).await.unwrap().into_inner().status(), ServingStatus::Serving);
@@ -294,7 +293,7 @@ async fn open_streams_end_when_the_server_stops() {
     let mut watch = WatchClient::new(channel).watch(requests).await.unwrap().into_inner();
     assert!(watch.message().await.unwrap().is_some());
     server.stop().await;
-    // The last message says why; then the stream is over, in whatever way.
+    // The last message gives the reason. The stream may then end with or without an error.
     let mut said = None;
     while let Ok(Some(message)) = watch.message().await {
         said = message.response;

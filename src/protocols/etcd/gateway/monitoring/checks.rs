@@ -16,7 +16,7 @@ pub async fn linearizable_read(gateway: &Gateway) -> Result<(), Status> {
     match gateway.frontend.members.check_ready() {
         Err(NotReady::Waits(why)) => return Err(errors::status(ServiceError::Apart(why))),
         Err(NotReady::NoLeader) => return Err(errors::NO_LEADER.into()),
-        // The read waits until the member has caught up.
+        // The read below waits until the member has caught up, so these states aren't failures.
         Ok(()) | Err(NotReady::Asking | NotReady::CatchingUp { .. }) => {}
         Err(why) => return Err(errors::own(Code::Unavailable, why)),
     }

@@ -89,8 +89,8 @@ fn write_disk(text: &mut Text) {
     }
 }
 
-/// Writes the counts of etcd's gRPC calls. Unused methods are listed too, because `rate()` misses
-/// the first error of a counter that appears only then.
+/// Writes the counts of etcd's gRPC calls. Methods that were never called are listed with 0,
+/// because Prometheus' `rate()` misses the first increment of a new series.
 fn write_calls(text: &mut Text) {
     let services: Vec<_> = descriptors().services().collect();
     let methods: Vec<MethodStats> =

@@ -28,7 +28,8 @@ pub async fn version() -> impl IntoResponse {
 }
 
 /// Reports a member as healthy if it can serve linearizable reads. With `serializable=true`, a
-/// local read is enough. Liveness probes use that, since no restart brings a lost majority back.
+/// local read is enough. Liveness probes set that flag, because restarting a member doesn't help
+/// when the majority is lost.
 pub async fn health(State(gateway): State<Gateway>, RawQuery(query): RawQuery) -> impl IntoResponse {
     let is_local = query.unwrap_or_default().split('&').any(|pair| pair == "serializable=true");
     let read = if is_local { serializable_read(&gateway) } else { linearizable_read(&gateway).await };

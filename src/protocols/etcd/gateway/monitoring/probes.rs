@@ -1,5 +1,5 @@
-//! `/livez` and `/readyz`, as in etcd 3.6. Each runs several checks, which also have their own
-//! paths below it.
+//! `/livez` and `/readyz`, as in etcd 3.6. Each runs several checks. A single check has its own
+//! path, such as `/readyz/non_learner`.
 
 use axum::{
     Router,
@@ -35,8 +35,8 @@ pub fn probes() -> Router<Gateway> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
-    /// Fails if this member's state differs from the others'. A member that finds damage on its
-    /// disk exits instead.
+    /// Fails if this member's state differs from the other members'. Damage on disk never shows
+    /// here, because it makes the member exit.
     DataCorruption,
     SerializableRead,
     LinearizableRead,

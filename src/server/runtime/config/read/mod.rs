@@ -36,7 +36,7 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// For these values.
+    /// Creates a reader for these values.
     pub fn new(values: &'a Values) -> Self {
         Self { values, problems: Problems::default() }
     }
@@ -67,7 +67,7 @@ impl<'a> Reader<'a> {
         self.problems.at(origin, key, what);
     }
 
-    /// A text.
+    /// Reads a non-empty string. `wanted` describes a valid value, for the error message.
     pub fn text(&mut self, key: &str, wanted: &str) -> Option<&'a str> {
         let (value, origin) = self.values.get(key)?;
         match value {
@@ -79,7 +79,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A whole number within a range.
+    /// Reads an integer within `range`.
     pub fn number(&mut self, key: &str, range: RangeInclusive<u64>, unit: &str) -> Option<u64> {
         let (value, origin) = self.values.get(key)?;
         if let Value::Word(digits) | Value::Number(digits) = value
@@ -94,7 +94,7 @@ impl<'a> Reader<'a> {
         None
     }
 
-    /// Yes or no.
+    /// Reads a boolean. Flags and variables may also use `yes`, `no`, `on`, `off`, `1` and `0`.
     pub fn flag(&mut self, key: &str) -> Option<bool> {
         let (value, origin) = self.values.get(key)?;
         match value {
@@ -108,7 +108,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An address to listen on.
+    /// Reads an IP address and port to listen on.
     pub fn listen(&mut self, key: &str) -> Option<SocketAddr> {
         const FORM: &str =
             "an IP address and a port from 1 to 65535, such as 127.0.0.1:7601, 0.0.0.0:7601 or [::]:7601";
@@ -124,7 +124,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An address that is advertised to clients or members.
+    /// Reads an address that is advertised to clients or members.
     pub fn address(&mut self, key: &str) -> Option<String> {
         let text = self.text(key, "host:port, such as node1.example.org:7601")?;
         match address::check(text) {
@@ -136,7 +136,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The cluster's name.
+    /// Reads the cluster's name.
     pub fn cluster(&mut self) -> Option<String> {
         const FORM: &str = "a name of 1 to 64 letters, digits, dots, dashes and underscores";
         let name = self.text("cluster", FORM)?;
@@ -148,8 +148,8 @@ impl<'a> Reader<'a> {
         Some(name.to_owned())
     }
 
-    /// Reads a port's TLS files from `client_tls_…` or `peer_tls_…`. Certificate and key must come
-    /// together, and with `with_ca` the CA too.
+    /// Reads a port's TLS files from `client_tls_…` or `peer_tls_…`. If any of them is set, the
+    /// certificate and the key are required, and so is the CA if `with_ca` is true.
     pub fn tls(&mut self, port: &str, with_ca: bool) -> Option<TlsFiles> {
         let keys = ["cert", "key", "ca"].map(|part| format!("{port}_tls_{part}"));
         let given = keys.each_ref().map(|key| self.values.get(key).is_some());
@@ -181,19 +181,19 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Where the audit trail is written.
+    /// Reads the destination of the audit trail.
     pub fn audit_log(&mut self) -> Option<AuditLog> {
         let place = self.text("audit_log", "\"stderr\" or the name of a file")?;
         Some(if is_one_of(place, &["stderr"]) { AuditLog::Stderr } else { AuditLog::File(PathBuf::from(place)) })
     }
 
-    /// Where traces are sent.
+    /// Reads the address of the trace collector.
     pub fn otlp_endpoint(&mut self) -> Option<String> {
         let text = self.text("otlp_endpoint", "the address of a collector, such as http://127.0.0.1:4317")?;
         super::collector::endpoint(text).map_err(|why| self.bad("otlp_endpoint", why)).ok()
     }
 
-    /// The form of the logs.
+    /// Reads the log format.
     pub fn log_format(&mut self) -> Option<LogFormat> {
         match self.text("log_format", "\"text\" or \"json\"")? {
             text if is_one_of(text, &["text"]) => Some(LogFormat::Text),
@@ -209,8 +209,8 @@ impl<'a> Reader<'a> {
     pub fn log_level(&mut self) -> Option<String> {
         const FORM: &str = "error, warn, info, debug, trace, off, or directives such as info,ringfence_server=debug";
         let level = self.text("log_level", FORM)?;
-        // A lone word that is no level would be taken for a module's name, and nothing would be
-        // logged.
+        // Refuse a single word that isn't a level. It would parse as a module's name, and nothing
+        // would be logged.
         let lone = level.bytes().all(|byte| byte.is_ascii_alphanumeric());
         let known = ["error", "warn", "info", "debug", "trace", "off"].contains(&level.to_ascii_lowercase().as_str());
         let of_modules = |targets: Targets| targets.iter().all(|(target, _)| is_module(target));
@@ -221,7 +221,8 @@ impl<'a> Reader<'a> {
         Some(level.to_owned())
     }
 
-    /// The founders: `1=client/peer,2=client/peer`, or in a file also a list of tables.
+    /// Reads the founding members: `1=client/peer,2=client/peer`, or in a file also a list of
+    /// tables.
     pub fn members(&mut self) -> Option<Vec<Member>> {
         let (value, origin) = self.values.get("members")?;
         match value {
@@ -249,7 +250,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Founders that aren't waited for.
+    /// Reads the ids of the founding members that the others shouldn't wait for.
     pub fn found_without(&mut self) -> Option<BTreeSet<u64>> {
         const FORM: &str = "the ids of founders that never ran, separated by commas, such as 3";
         let key = "found_without";
@@ -315,8 +316,8 @@ fn is_one_of(word: &str, known: &[&str]) -> bool {
     known.iter().any(|known| word.eq_ignore_ascii_case(known))
 }
 
-/// Whether a directive's target looks like a module path. Any other text would parse as one, and
-/// match nothing.
+/// Whether a directive's target looks like a module path. The parser accepts any text as a target,
+/// so a typo would silently match nothing.
 fn is_module(target: &str) -> bool {
     !target.is_empty() && target.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_:-".contains(&byte))
 }
