@@ -113,7 +113,8 @@ pub fn refused(refusal: Refusal) -> Status {
     .status()
 }
 
-/// As [`refused`], for a call about the session itself: an unknown or expired session is NOT_FOUND.
+/// Converts a refusal like [`refused`], but for a call about the session itself, so an unknown or
+/// expired session is NOT_FOUND.
 pub fn refused_subject(refusal: Refusal) -> Status {
     match &refusal {
         Refusal::SessionUnknown(_) | Refusal::SessionExpired(_) => {

@@ -33,7 +33,7 @@ const OUTCOME_UNKNOWN: u16 = 499;
 pub struct Problem {
     /// The response's HTTP status code.
     pub status: u16,
-    /// The reason, in capitals. It stays the same in later versions.
+    /// The machine-readable reason, in capitals. Reasons are stable across versions.
     pub reason: &'static str,
     /// A description of the problem, for people.
     pub detail: String,

@@ -188,7 +188,7 @@ async fn run_once(loaded: &Loaded, signals: &mut Signals) -> Option<ExitCode> {
     if stop(&server, signals).await { code } else { Some(ExitCode::FAILURE) }
 }
 
-/// Waits until there is room on the disk again.
+/// Waits until the disk has enough free space again.
 async fn wait_for_space(settings: &Settings) {
     let wanted = enough(settings.node.disk_reserve_bytes);
     report_error(

@@ -12,7 +12,7 @@ use crate::config::Settings;
 
 /// A port in the server's list.
 pub struct Port {
-    /// Its name in messages.
+    /// The port's name in messages.
     pub name: &'static str,
     /// The configuration key of its address.
     pub key: &'static str,

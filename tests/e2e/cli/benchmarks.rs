@@ -76,7 +76,7 @@ async fn hold_keeps_more_sessions_than_connections_and_samples_them_each_second(
 }
 
 #[tokio::test]
-async fn it_reports_a_missing_cluster() {
+async fn a_missing_cluster_is_reported() {
     let cli = Cli::plain("127.0.0.1:1");
     let failure = cli.fails(69, &["--timeout", "1s", "bench", "put"]).await;
     assert_eq!(failure["error"], "UNAVAILABLE");

@@ -68,7 +68,11 @@ async fn keys_leases_and_locks_move_in_while_they_are_used() {
     followed(&there, &here).await;
     let [theirs, ours] =
         [&there, &here].map(async |cli| cli.object(&["lock", "show", "/locks/a"]).await["owners"].take());
-    assert_eq!(theirs.await[0]["session"], ours.await[0]["session"], "whoever holds it there holds it here");
+    assert_eq!(
+        theirs.await[0]["session"],
+        ours.await[0]["session"],
+        "the same session holds the lock in both clusters"
+    );
 
     // Kill the import, then start another that finishes with `--switch`.
     import.kill().await.unwrap();
@@ -95,7 +99,7 @@ async fn one_import_takes_over_from_another() {
     assert_eq!(here.fails(1, &import[..4]).await["error"], "IMPORT_RUNNING", "of other keys");
     here.objects(&[&import[..], &["--switch"]].concat()).await;
     assert_eq!(next(&mut lines).await["event"], "replaced");
-    assert!(within("it to end", first.wait()).await.unwrap().success());
+    assert!(within("the first import to end", first.wait()).await.unwrap().success());
     assert_eq!(keys(&here).await.into_keys().collect::<Vec<_>>(), ["app/a"]);
 }
 

@@ -72,7 +72,7 @@ impl Drop for LocalCluster {
 }
 
 #[tokio::test]
-async fn it_does_what_its_help_says() {
+async fn each_subcommand_does_what_the_help_says() {
     let cluster = LocalCluster::new();
     assert!(cluster.status().await.is_empty());
     cluster.fails(&["kill", "1"], "never started").await;
@@ -91,7 +91,7 @@ async fn it_does_what_its_help_says() {
     let first = cluster.status().await[0]["pid"].clone();
     cluster.done(&["up"]).await;
     assert_eq!(cluster.conditions().await, ["running"; 3]);
-    assert_eq!(cluster.status().await[0]["pid"], first, "what runs runs on");
+    assert_eq!(cluster.status().await[0]["pid"], first, "a running node isn't restarted");
     cluster.done(&["restart", "1"]).await;
     assert_ne!(cluster.status().await[0]["pid"], first);
 
@@ -105,7 +105,7 @@ async fn it_does_what_its_help_says() {
 }
 
 #[tokio::test]
-async fn its_logs_are_shown_and_followed() {
+async fn logs_are_shown_and_followed() {
     let cluster = LocalCluster::new();
     // With `--free-ports` the configuration directory needn't exist, which `scripts/bench` relies
     // on.

@@ -29,13 +29,13 @@ async fn save(cluster: &TestCluster, file: &Path) {
     }
 }
 
-/// All keys, with what etcd's clients see of them.
+/// Reads all keys with their metadata, through etcd's API.
 async fn keys(channel: &Channel) -> Vec<KeyValue> {
     let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
     KvClient::new(channel.clone()).range(all).await.unwrap().into_inner().kvs
 }
 
-/// Each lease with its TTL and its keys.
+/// Returns each lease's id, TTL and keys.
 async fn leases(channel: &Channel) -> Vec<(i64, i64, Vec<bytes::Bytes>)> {
     let mut client = LeaseClient::new(channel.clone());
     let mut leases = Vec::new();

@@ -100,7 +100,7 @@ async fn watches_have_ids_and_are_refused_and_cancelled_with_reasons() {
     assert_eq!(stream.create(all(0)).await.watch_id, 0);
     assert_eq!(stream.create(all(0)).await.watch_id, 1);
     assert_eq!(stream.create(WatchCreateRequest { watch_id: 2, ..all(0) }).await.watch_id, 2);
-    assert_eq!(stream.create(all(0)).await.watch_id, 3, "the next one that is free");
+    assert_eq!(stream.create(all(0)).await.watch_id, 3, "the server picks the next free id");
     let refusals = [
         (WatchCreateRequest { watch_id: 2, ..all(0) }, "mvcc: duplicate watch ID provided on the WatchStream"),
         (WatchCreateRequest { range_end: bytes("a"), ..all(0) }, "mvcc: watcher range is empty"),

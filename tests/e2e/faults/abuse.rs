@@ -137,7 +137,7 @@ async fn watches_that_nobody_reads() {
     for (_requests, mut responses) in unread {
         let mut next = 2;
         loop {
-            match within("what a slow watch gets", responses.message()).await.unwrap().unwrap().response {
+            match within("the next message of a slow watch", responses.message()).await.unwrap().unwrap().response {
                 Some(Response::Events(batch)) => {
                     for event in batch.events {
                         assert_eq!(event.kv.unwrap().mod_revision, next);

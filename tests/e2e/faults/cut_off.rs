@@ -126,7 +126,7 @@ async fn a_follower_that_is_cut_off_sends_its_clients_away() {
 
     firewalls[follower as usize - 1].0.send_replace(false);
     readyz_says(&cluster, follower, "ok\n").await;
-    until("it to serve again", async || raw.put("k", "again").await).await;
+    until("the follower to serve again", async || raw.put("k", "again").await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -172,7 +172,8 @@ async fn a_member_with_a_full_disk_is_not_ready() {
     settings.save(node.config()).unwrap();
     node.spawn().unwrap();
     readyz_says(&cluster, node.id(), "the disk is full").await;
-    let health = until("its port", async || http::ask(node.client_address(), "GET", "/health").await).await;
+    let health =
+        until("the client port to answer", async || http::ask(node.client_address(), "GET", "/health").await).await;
     assert!(health.code == 503 && health.body.contains("the disk is full"), "{health:?}");
 }
 

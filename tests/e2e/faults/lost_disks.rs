@@ -89,7 +89,10 @@ async fn an_empty_disk_and_a_member_that_missed_a_write_are_no_majority() {
     })
     .await;
     for id in [late, empty] {
-        assert!(cluster.raw(id).put("k", "another").await.is_err(), "two of three, of which one knows nothing");
+        assert!(
+            cluster.raw(id).put("k", "another").await.is_err(),
+            "an empty member and a stale one must not form a majority"
+        );
     }
 
     cluster.revive(leader).await;

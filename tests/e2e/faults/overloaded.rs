@@ -53,7 +53,7 @@ async fn endless_writers_are_refused_at_every_member_while_the_state_is_full() {
                 return refusal(written);
             }
         }
-        unreachable!("it takes everything")
+        unreachable!("the member refuses no write")
     };
     let refused = join_all(cluster.ids().into_iter().map(write)).await;
     assert_eq!(refused, vec![(Code::ResourceExhausted, "STATE_FULL".to_owned()); 3]);

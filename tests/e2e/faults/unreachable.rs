@@ -70,7 +70,7 @@ async fn the_status_says_why_a_member_is_not_reached() {
     cluster.node(id).kill().await.unwrap();
 
     spawn(&cluster, id, "own", |_| {});
-    until("it to be reached", async || {
+    until("the member to be reached", async || {
         let status = cli.object(&["cluster", "status"]).await;
         let reached =
             status["members"].as_array().unwrap().iter().any(|one| one["id"] == id && one["reachable"] == true);
@@ -137,7 +137,7 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
     assert_eq!(cluster.raw(1).status().await.unwrap().last_log_index, log, "nothing came into the log");
 
     cli.text(&["cluster", "add", &new.to_string(), "--client", &own.0, "--peer", &own.1]).await;
-    until("it to have the log", async || {
+    until("the learner to have the log", async || {
         let status = cluster.raw(new).status().await.map_err(|status| format!("{status:?}"))?;
         if status.applied_index > log { Ok(()) } else { Err(format!("{status:?}")) }
     })
@@ -158,7 +158,7 @@ async fn a_learner_that_was_added_with_wrong_addresses_is_added_again() {
     assert!(!again.status.success() && reported.contains("removed and added again"), "{reported}");
     cli.text(&["cluster", "remove", &id]).await;
     cli.text(&["cluster", "add", &id, "--client", &client, "--peer", &peer]).await;
-    until("it to be promoted", async || {
+    until("the learner to be promoted", async || {
         let promoted = cli.run(&["cluster", "promote", &id]).await;
         if promoted.status.success() { Ok(()) } else { Err(promoted) }
     })

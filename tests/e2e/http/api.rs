@@ -129,7 +129,7 @@ async fn a_lock_lasts_as_long_as_its_request() {
     let release = format!("DELETE /v1/locks/leader?token={}&reason=test", election["leader"]["token"]);
     assert_eq!(send(&address, &release, "").await.code, 200);
     assert!(line(&mut holder, |line| line.starts_with("lost:")).await.is_some());
-    assert_eq!(line(&mut holder, |line| line == "0").await, None, "no end that looks whole");
+    assert_eq!(line(&mut holder, |line| line == "0").await, None, "the response is aborted, without a final chunk");
     until("no session", async || {
         let sessions = json(&send(&address, "GET /v1/sessions", "").await);
         if sessions["sessions"] == serde_json::json!([]) { Ok(()) } else { Err(sessions) }

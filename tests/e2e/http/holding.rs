@@ -44,7 +44,7 @@ async fn a_set_waits_for_all_its_locks_and_lists_their_tokens() {
 }
 
 #[tokio::test]
-async fn a_hold_ends_at_its_limit_and_its_lock_with_its_lease() {
+async fn a_hold_ends_at_max_hold_and_its_lock_is_free_after_the_ttl() {
     let (cluster, address) = one_member().await;
     let mut holder = open(&address, "POST /v1/locks/long/hold?max_hold=10ms&ttl=1h").await;
     assert!(line(&mut holder, |line| line.starts_with("lost:")).await.unwrap().contains("max_hold"));

@@ -131,7 +131,7 @@ async fn a_guard_learns_that_it_lost_its_lock() {
     assert_eq!(lost, Loss::Revoked);
     assert!(!guard.is_valid());
     let txn = Txn::new().when_holds("l", guard.token()).then(Op::put("guarded", "x"));
-    assert!(!client.kv().txn(txn).await.unwrap().succeeded, "and what it protects refuses it in any case");
+    assert!(!client.kv().txn(txn).await.unwrap().succeeded, "a write under the lost token is refused");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Elections over raw gRPC, as election.proto promises them.
+//! Elections over raw gRPC, as election.proto specifies them.
 
 use ringfence_harness::{
     TestCluster,

@@ -44,7 +44,7 @@ async fn hand_over(client: &Client, yield_after: Duration, schedule: impl AsyncF
     loop {
         let token = latch.wait_for_leadership().await?;
         tokio::select! {
-            // It also returns, with an error, if the leadership is lost.
+            // `successor` also returns, with an error, if the leadership is lost.
             _ = latch.successor(yield_after) => {}
             () = schedule(token) => return latch.close().await,
         }

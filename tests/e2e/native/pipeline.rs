@@ -1,4 +1,4 @@
-//! Calls on one stream, over gRPC and on links, as pipeline.proto promises them.
+//! Calls on one stream, over gRPC and on links, as pipeline.proto specifies them.
 
 use std::collections::HashMap;
 
@@ -45,14 +45,14 @@ macro_rules! on_either_way {
 }
 
 on_either_way! {
-    calls_of_one_message_are_all_answered_as_calls_by_themselves,
-    a_refusal_is_that_of_the_call_by_itself,
-    what_makes_no_sense_ends_the_stream,
-    a_wait_that_is_given_up_is_withdrawn,
-    a_call_ends_when_its_time_is_over,
-    more_calls_than_a_stream_may_have_are_refused_and_may_be_given_up,
-    a_large_answer_and_an_unknown_call_are_left_to_calls_by_themselves,
-    a_server_that_stops_says_so_and_refuses_what_comes_later,
+    pipelined_calls_get_the_same_answers_as_unary_calls,
+    a_refusal_is_the_same_as_for_a_unary_call,
+    an_invalid_message_ends_the_stream,
+    a_cancelled_wait_is_withdrawn,
+    a_call_ends_at_its_timeout,
+    calls_over_the_limit_are_refused_until_one_is_cancelled,
+    large_answers_and_unknown_calls_are_redirected_to_grpc,
+    a_stopping_server_says_so_and_refuses_later_calls,
 }
 
 /// A stream of calls.
@@ -196,7 +196,7 @@ async fn held() -> (TestCluster, Raw, Claim, u64) {
     (cluster, node, claim, bob)
 }
 
-async fn calls_of_one_message_are_all_answered_as_calls_by_themselves(way: Way) {
+async fn pipelined_calls_get_the_same_answers_as_unary_calls(way: Way) {
     let (cluster, mut node, held, bob) = held().await;
     cluster.level().await;
     let mut calls = Calls::open(way, &cluster).await;
@@ -249,7 +249,7 @@ async fn calls_of_one_message_are_all_answered_as_calls_by_themselves(way: Way) 
     assert_eq!(calls.next().await.unwrap(), None);
 }
 
-async fn a_refusal_is_that_of_the_call_by_itself(way: Way) {
+async fn a_refusal_is_the_same_as_for_a_unary_call(way: Way) {
     let (cluster, mut node, held, bob) = held().await;
     let mut calls = Calls::open(way, &cluster).await;
     let no_session = PutRequest { session_id: 77, ..put("k", "v") };
@@ -280,7 +280,7 @@ async fn a_refusal_is_that_of_the_call_by_itself(way: Way) {
     }
 }
 
-async fn what_makes_no_sense_ends_the_stream(way: Way) {
+async fn an_invalid_message_ends_the_stream(way: Way) {
     let (cluster, mut node, _, bob) = held().await;
     let in_use = vec![wait(7, bob), call(7, Call::Put(put("k", "v")))];
     let too_many = (0..=CALLS_PER_MESSAGE_MAX).map(cancel).collect();
@@ -303,7 +303,7 @@ async fn what_makes_no_sense_ends_the_stream(way: Way) {
     assert!(matches!(calls.ask(7, Call::Range(get("k"))).await, Answer::Range(_)), "an id may be used again");
 }
 
-async fn a_wait_that_is_given_up_is_withdrawn(way: Way) {
+async fn a_cancelled_wait_is_withdrawn(way: Way) {
     let (cluster, mut node, _, bob) = held().await;
     let calls = Calls::open(way, &cluster).await;
     calls.send([wait(1, bob), wait(2, bob), wait(3, bob)]).await;
@@ -317,7 +317,7 @@ async fn a_wait_that_is_given_up_is_withdrawn(way: Way) {
     queued(&mut node, 0).await;
 }
 
-async fn a_call_ends_when_its_time_is_over(way: Way) {
+async fn a_call_ends_at_its_timeout(way: Way) {
     let (cluster, mut node, _, bob) = held().await;
     let mut calls = Calls::open(way, &cluster).await;
     calls.send([PipelinedCall { timeout_ms: 50, ..wait(1, bob) }]).await;
@@ -328,7 +328,7 @@ async fn a_call_ends_when_its_time_is_over(way: Way) {
     assert!(matches!(calls.answer(2).await, Answer::Range(_)));
 }
 
-async fn more_calls_than_a_stream_may_have_are_refused_and_may_be_given_up(way: Way) {
+async fn calls_over_the_limit_are_refused_until_one_is_cancelled(way: Way) {
     let (cluster, mut node, _, bob) = held().await;
     let mut calls = Calls::open(way, &cluster).await;
     for half in [1..=CALLS_MAX / 2, CALLS_MAX / 2 + 1..=CALLS_MAX] {
@@ -345,7 +345,7 @@ async fn more_calls_than_a_stream_may_have_are_refused_and_may_be_given_up(way: 
     assert!(calls.answers.is_empty(), "{:?}", calls.answers);
 }
 
-async fn a_large_answer_and_an_unknown_call_are_left_to_calls_by_themselves(way: Way) {
+async fn large_answers_and_unknown_calls_are_redirected_to_grpc(way: Way) {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
     node.put("large", &"v".repeat(64 << 10)).await.unwrap();
@@ -364,7 +364,7 @@ async fn a_large_answer_and_an_unknown_call_are_left_to_calls_by_themselves(way:
     }
 }
 
-async fn a_server_that_stops_says_so_and_refuses_what_comes_later(way: Way) {
+async fn a_stopping_server_says_so_and_refuses_later_calls(way: Way) {
     let (cluster, mut node, _, bob) = held().await;
     let mut calls = Calls::open(way, &cluster).await;
     calls.send([wait(1, bob)]).await;

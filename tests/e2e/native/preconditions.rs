@@ -98,6 +98,6 @@ async fn revisions_that_are_gone_or_not_yet_there() {
     refused("a number too old", node.kv.put(numbered(1)).await, Code::FailedPrecondition, "SEQUENCE_TOO_OLD");
     let close = SessionCloseRequest { session_id };
     node.session.close(close).await.unwrap();
-    assert_ne!(everything(&mut node).await, before, "the one write that was in order is there");
+    assert_ne!(everything(&mut node).await, before, "the only valid write was applied");
     assert_eq!(node.versions_since_compaction("k").await, ["x", "3", "2"]);
 }

@@ -1,4 +1,4 @@
-//! Sessions over raw gRPC, as session.proto promises them.
+//! Sessions over raw gRPC, as session.proto specifies them.
 
 use ringfence_harness::{
     TestCluster,
@@ -9,7 +9,7 @@ use ringfence_proto::v1::*;
 use tonic::Code;
 
 #[tokio::test]
-async fn sessions_live_by_renewal_and_take_their_keys_along() {
+async fn renewal_keeps_a_session_alive_and_expiry_deletes_its_keys() {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
     let id = node.open(60_000).await.unwrap();

@@ -127,7 +127,7 @@ async fn a_semaphore_grows_and_shrinks_while_it_is_held() {
 
     client.locks().set_permits("pool", Some(1)).await.unwrap();
     owning(2, 1).await;
-    assert!(first.is_valid() && second.is_valid(), "who holds it keeps it");
+    assert!(first.is_valid() && second.is_valid(), "current holders keep their permits");
     first.release().await.unwrap();
     owning(1, 1).await;
     second.release().await.unwrap();

@@ -345,7 +345,7 @@ async fn a_watch_without_parts_learns_that_a_revision_is_too_large() {
     assert_eq!(canceled.reason(), watch_canceled::Reason::Compacted);
     assert_eq!((canceled.next_revision, canceled.compacted_revision), (revision, revision));
     assert!(canceled.message.contains("fragment"), "{canceled:?}");
-    assert!(empty(with_snapshot.next().await.1), "the state after it, instead of its events");
+    assert!(empty(with_snapshot.next().await.1), "the snapshot shows the state after the deletion, not its events");
 
     // Both watches continue after that revision.
     plain.create(1, "w/", canceled.compacted_revision + 1).await;

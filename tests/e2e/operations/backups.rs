@@ -133,7 +133,7 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     }
 }
 
-/// Adds two empty members and makes them voters, as docs/operations.md tells.
+/// Adds two empty members and makes them voters, following docs/operations.md.
 async fn grow_to_three(cluster: &mut TestCluster) {
     for _ in 0..2 {
         let id = cluster.make_joining().unwrap();
@@ -252,7 +252,7 @@ async fn a_member_streams_two_backups_at_a_time() {
     let (first, second) = (open().await.unwrap(), open().await.unwrap());
     assert_eq!(ringfence_harness::raw::refusal(open().await.map(drop)).1, "BACKUPS_RUNNING");
     drop(first);
-    until("the place of who went to be free", async || open().await.map(drop)).await;
+    until("the departed client's backup slot to be free", async || open().await.map(drop)).await;
     // A client that keeps reading gets the whole backup.
     let mut chunks = second.into_inner();
     let mut complete = false;

@@ -25,7 +25,7 @@ async fn check(directory: &Path) -> (Option<i32>, String) {
     (output.status.code(), text(&output.stdout) + &text(&output.stderr))
 }
 
-/// All files of a directory, with what is in them.
+/// Reads all files below `directory` into a map from path to contents.
 fn contents(directory: &Path, into: &mut BTreeMap<PathBuf, Vec<u8>>) {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
@@ -43,7 +43,7 @@ fn all(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-/// One node with a log and a snapshot, stopped.
+/// Returns a stopped cluster of one node that has a log and a snapshot.
 async fn stopped() -> TestCluster {
     let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("snapshot_entries", 100)).await;
     let mut node = cluster.raw(1);

@@ -38,7 +38,7 @@ fn variables(name: &str) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn the_server_takes_their_settings() {
+async fn the_server_accepts_the_deployment_settings() {
     let own = [("NODE_ID", "1"), ("CLIENT_ADDRESS", "CLIENT"), ("PEER_ADDRESS", "PEER")];
     for (name, host) in
         [("compose/compose.yaml", "node1"), ("kubernetes/ringfence.yaml", "ringfence-0.ringfence-members")]

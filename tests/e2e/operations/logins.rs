@@ -75,7 +75,7 @@ async fn no_protocol_binds_anything_to_the_lease_of_another_user() {
     let bound = |key: &str| etcd::PutRequest { key: key.to_owned().into(), lease: LEASE, ..Default::default() };
     leases.lease_grant(by(&alice, LeaseGrantRequest { ttl: 60, id: LEASE })).await.unwrap();
 
-    // Both before and after alice has bound a key to the lease.
+    // Run the checks twice: before and after alice has bound a key to the lease.
     for _ in 0..2 {
         is_denied(etcd_kv.put(by(&bob, bound("bob/x"))).await);
         let success = vec![etcd::RequestOp { request: Some(etcd::request_op::Request::RequestPut(bound("bob/x"))) }];

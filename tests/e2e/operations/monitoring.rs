@@ -72,7 +72,7 @@ async fn a_member_that_starts_alone_is_not_ready() {
     cluster.node(1).spawn().unwrap();
     let address = cluster.node(1).http_address().unwrap().to_owned();
     until("the HTTP side to be there", async || http::ask(&address, "GET", "/livez").await).await;
-    // Its last vote names a leader, but that leader isn't running.
+    // The member's stored vote names a leader, but that leader isn't running.
     without_a_leader(&cluster, 1).await;
 }
 
@@ -104,7 +104,7 @@ async fn a_restarted_member_is_ready_once_it_has_caught_up_and_its_counters_neve
 
     cluster.node(restarted).spawn().unwrap();
     let address = cluster.node(restarted).http_address().unwrap().to_owned();
-    until("it to be ready", async || {
+    until("the member to be ready", async || {
         let ask = async |path| http::ask(&address, "GET", path).await.map_err(|error| error.to_string());
         let figures = ask("/metrics").await?.body;
         for name in PERSISTENT_COUNTERS {
@@ -265,7 +265,7 @@ async fn the_leader_reports_the_members_that_it_cannot_reach() {
     reachable("0").await;
     let follower = (1..=3).find(|id| ![leader, other].contains(id)).unwrap();
     let figures = get(&cluster, follower, "/metrics").await.body;
-    assert!(!figures.contains("ringfence_member_reachable"), "that is the leader's to say: {figures}");
+    assert!(!figures.contains("ringfence_member_reachable"), "only the leader reports reachability: {figures}");
     cluster.revive(other).await;
     reachable("1").await;
 }
@@ -427,7 +427,7 @@ async fn requests_are_counted_by_api_and_by_outcome() {
         let refusals = format!("ringfence_refusals_total{{reason=\"{reason}\"}}");
         assert!(reason.is_empty() || reported.contains(&refusals), "{reason}");
     }
-    assert!(!reported.contains("secret"), "what users write is no label: {reported}");
+    assert!(!reported.contains("secret"), "user input must not become a label: {reported}");
 }
 
 #[tokio::test]

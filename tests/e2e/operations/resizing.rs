@@ -26,7 +26,7 @@ fn learner(cluster: &TestCluster, id: u64) -> ClusterAddLearnerRequest {
     ClusterAddLearnerRequest { node_id: id, client_address, peer_address }
 }
 
-/// The members' ids, and which of them vote, as the member that answers knows them.
+/// Returns each member's id, and whether it is a voter.
 fn voters(response: &ClusterMembersResponse) -> Vec<(u64, bool)> {
     response.members.iter().map(|member| (member.node_id, member.voter)).collect()
 }
@@ -131,7 +131,7 @@ async fn a_member_whose_disk_is_lost_is_replaced() {
     cli.text(&["cluster", "add", "4", "--client", &client, "--peer", &peer]).await;
     let other = cluster.leader().await;
     caught_up(&cluster, new, other).await;
-    until("it to be promoted", async || {
+    until("the learner to be promoted", async || {
         let promoted = cli.run(&["cluster", "promote", "4"]).await;
         if promoted.status.success() { Ok(()) } else { Err(promoted) }
     })
@@ -145,7 +145,7 @@ async fn a_member_whose_disk_is_lost_is_replaced() {
     .await;
     load.progress(TURNS).await;
 
-    // It restarts from its own disk as a voter, and the majority needs it.
+    // The new member restarts from its own disk as a voter, and the quorum below needs its vote.
     cluster.node(new).kill().await.unwrap();
     cluster.revive(new).await;
     let founder = cluster.ids()[0];
@@ -179,7 +179,7 @@ async fn learn(cluster: &mut TestCluster, cli: &Cli) -> u64 {
 
 /// Transfers leadership to a voter. Retries, since another voter may win on a busy machine.
 async fn lead(cluster: &TestCluster, cli: &Cli, id: u64) {
-    until("it to lead", async || {
+    until("the voter to lead", async || {
         let reported = cli.run(&["cluster", "transfer-leader", &id.to_string()]).await;
         if reported.status.success() { Ok(()) } else { Err(reported) }
     })
@@ -200,7 +200,7 @@ async fn leave(cluster: &mut TestCluster, cli: &Cli, id: u64) {
     cluster.retire(id).await.unwrap();
 }
 
-/// The other nodes' ids.
+/// Returns the ids of all nodes except `these`.
 fn others(cluster: &TestCluster, these: &[u64]) -> Vec<u64> {
     cluster.ids().into_iter().filter(|id| !these.contains(id)).collect()
 }
@@ -331,7 +331,7 @@ async fn a_node_that_waits_to_be_added_founds_no_cluster() {
     let new = cluster.make_joining().unwrap();
     cluster.node(new).spawn().unwrap();
     let mut node = cluster.raw(new);
-    let status = until("it to answer", async || node.status().await).await;
+    let status = until("the node to answer", async || node.status().await).await;
     assert_eq!((status.leader, status.last_log_index), (0, 0), "{status:?}");
     let put = refusal(node.put("k", "v").await);
     assert_eq!(put.0, Code::Unavailable, "{put:?}");
@@ -346,7 +346,7 @@ async fn a_node_that_waits_to_be_added_is_promoted_at_once() {
     let mut cluster = TestCluster::start(1).await;
     let new = cluster.make_joining().unwrap();
     cluster.node(new).spawn().unwrap();
-    until("it to answer", async || cluster.raw(new).status().await).await;
+    until("the node to answer", async || cluster.raw(new).status().await).await;
     let mut node = cluster.raw(1);
     node.cluster.add_learner(learner(&cluster, new)).await.unwrap();
     let promoted = node.cluster.promote(ClusterPromoteRequest { node_id: new, force: false }).await.unwrap();

@@ -36,7 +36,7 @@ fn changed(cluster: &TestCluster, id: u64, change: impl FnOnce(&mut NodeSettings
     path
 }
 
-/// One node that has written something and was stopped.
+/// Returns a stopped cluster of one node that has one write.
 async fn stopped() -> TestCluster {
     let cluster = TestCluster::start(1).await;
     cluster.raw(1).put("k", "v").await.unwrap();
@@ -247,5 +247,5 @@ async fn configurations_that_are_wrong() {
     assert!(code == Some(CONFIGURATION) && said.contains("--heartbeat-ms"), "{code:?}: {said}");
     let (code, said) = binaries::run_server(&["--config", config, "--no-such-flag"]).await;
     assert!(code == Some(CONFIGURATION) && said.contains("--no-such-flag"), "{code:?}: {said}");
-    assert!(!data.exists(), "nothing was made of it");
+    assert!(!data.exists(), "the data directory must not be created");
 }

@@ -259,7 +259,7 @@ async fn unusable_certificates_prevent_the_start() {
             words.iter().for_each(|word| assert!(said.contains(word), "{word:?} is not in: {said}"));
         }
     }
-    assert!(!directory.path().join("data").exists(), "nothing was made of it");
+    assert!(!directory.path().join("data").exists(), "the data directory must not be created");
     let right =
         group("peer", "node1.pem", "node1.key", "ca.pem") + &group("client", "node1.pem", "node1.key", "ca.pem");
     std::fs::write(&config, format!("{base}{right}{founders}")).unwrap();

@@ -218,7 +218,7 @@ async fn a_collector_that_is_gone_holds_nothing_up() {
 }
 
 #[tokio::test]
-async fn the_state_of_a_trace_is_on_all_its_spans_on_every_member() {
+async fn tracestate_is_on_all_spans_on_every_member() {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     let collector = Collector::default();
     let cluster = cluster(&collector).await;

@@ -142,7 +142,8 @@ async fn a_signal_arrives_early_or_late_and_each_refusal_says_why() {
     }
     assert_eq!(post(&shop, "late/approval", "by=ada").await.0, 400);
 
-    // Without a worker, the run is stuck only once it could continue.
+    // While there is no worker, a run that waits for a signal doesn't count as stuck. It does once
+    // it could continue.
     terminate(&worker);
     within("the worker to end", worker.wait()).await.unwrap();
     assert_eq!(shop.saga("show", "late").await["stuck"], Value::Null);

@@ -1,4 +1,4 @@
-//! Each share has one living owner.
+//! Shards: each share has exactly one live owner.
 
 use std::{
     future::pending,

@@ -12,7 +12,7 @@ async fn prices(client: &Client) -> View<u64> {
 }
 
 #[tokio::test]
-async fn it_sees_own_writes_and_lists_unreadable_values() {
+async fn a_view_sees_own_writes_and_lists_unreadable_values() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client().await;
     let kv = client.kv();
@@ -36,7 +36,7 @@ async fn it_sees_own_writes_and_lists_unreadable_values() {
 }
 
 #[tokio::test]
-async fn it_keeps_its_contents_in_an_outage_and_catches_up() {
+async fn a_view_keeps_its_contents_in_an_outage_and_catches_up() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client().await;
     client.kv().put("prices/tea", "3").await.unwrap();

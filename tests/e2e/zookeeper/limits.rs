@@ -52,7 +52,7 @@ async fn other_protocols_read_and_delete_long_paths_and_large_nodes() {
     assert!(Zk::open(&cluster, 1).await.node(paths[2]).await.0 == data);
     let (kv, key) = (cluster.client().await.kv(), format!("zk{}", paths[2]));
     assert_eq!(kv.get(&key).await.unwrap().unwrap().value.len(), data.len());
-    // Each node fills a page.
+    // Each node fills a whole page of the listing, so the CLI must fetch four pages.
     assert_eq!(Cli::of(&cluster).text(&["kv", "list", "zk/d/"]).await.matches("zk/d/").count(), 4);
     kv.delete(&key).await.unwrap();
     assert_eq!(kv.get(&key).await.unwrap(), None);

@@ -67,7 +67,8 @@ async fn answer(State(gateway): State<Gateway>, request: Request) -> Response {
     }
 }
 
-/// Refuses a v2 request. Its calls differ from those of v3, so no single path replaces it.
+/// Refuses a v2 request. The v2 calls differ from those of v3, so the error can't name an exact
+/// replacement.
 async fn version_2() -> Response {
     refusal(&Status::not_found("version 2 of etcd's API isn't served; use version 3, such as /v3/kv/range"))
 }

@@ -87,8 +87,8 @@ impl maintenance_server::Maintenance for Maintenance {
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
         let service = self.frontend.service(&request)?;
         let own = self.frontend.members.own_status();
-        // Keep both sizes above 0, because clients divide by them. The state may take more memory
-        // than disk space.
+        // Keep both sizes above 0, because clients divide by them. Never report less on disk than
+        // in use, although the state may take more memory than disk space.
         let in_use = own.state_memory_bytes.max(1);
         let on_disk = own.disk_bytes.max(in_use);
         let leaderless = (own.leader == 0).then(|| Status::from(errors::NO_LEADER).message().to_owned());

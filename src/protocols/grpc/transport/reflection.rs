@@ -10,7 +10,8 @@ use tonic_reflection::{
 };
 use tower::{Service, service_fn};
 
-/// The services of this port. The descriptors contain others too.
+/// The services that reflection lists. The descriptors also contain services that this port doesn't
+/// serve.
 const SERVICES: [&str; 9] = [
     "ringfence.v1.Access",
     "ringfence.v1.Kv",

@@ -14,7 +14,7 @@ use crate::Problem;
 /// A parameter that a route knows.
 #[derive(Debug)]
 pub struct Param {
-    /// Its name.
+    /// The parameter's name.
     pub name: &'static str,
     /// The description in the OpenAPI document.
     pub about: &'static str,
@@ -67,7 +67,7 @@ pub enum Kind {
     Session,
     /// A lock and its fencing token, as `NAME=TOKEN`.
     Holds,
-    /// In a header: a key's `ETag`, or `*`.
+    /// A key's `ETag`, or `*`. Only headers have this kind.
     Tag,
 }
 

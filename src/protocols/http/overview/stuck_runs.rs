@@ -16,7 +16,7 @@ use crate::sagas::{MARK, Run, signal_key};
 const SEARCHED_MAX: usize = 200_000;
 const FINDINGS_MAX: usize = 10;
 
-/// One finding for each saga whose stuck runs the caller may read.
+/// Returns one finding for each saga with stuck runs that the caller may read.
 pub fn findings(visible: &Visible) -> Vec<Finding> {
     sagas(visible).iter().filter_map(|saga| finding(visible, saga)).take(FINDINGS_MAX).collect()
 }
@@ -32,7 +32,8 @@ fn sagas(visible: &Visible) -> BTreeSet<String> {
     loop {
         let found = visible.keys(&rest).take(left).enumerate().find_map(|(seen, it)| Some((seen, saga_of(it.key)?)));
         let Some((seen, name)) = found else { return names };
-        // Skips the saga's other records. `0` is the character after the slash.
+        // Skip the rest of this saga's keys: `0` is the character after `/`, so `~saga0` sorts
+        // after them.
         (rest, left) = (Span::From(format!("{name}~saga0").into()), left - seen - 1);
         names.insert(name.to_owned());
     }

@@ -1,4 +1,4 @@
-//! One whole server over real sockets and a real disk, as clients in any language see it.
+//! Tests a whole server over real sockets and a real disk, with plain gRPC clients.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
