@@ -98,12 +98,12 @@ async fn a_member_without_a_majority_serves_only_read_only_clients() {
 
 #[tokio::test]
 async fn a_restore_keeps_nodes_and_ends_sessions() {
-    let cluster = TestCluster::of(cluster(1)).await;
-    let mut old = Zk::open(&cluster, 1).await;
+    let source = TestCluster::of(cluster(1)).await;
+    let mut old = Zk::open(&source, 1).await;
     old.all([create("/kept", "1", PERSISTENT), set("/kept", "2"), create("/lock", "", EPHEMERAL)]).await;
     let kept = old.node("/kept").await;
-    let file = cluster.directory().join("backup");
-    Cli::of(&cluster).text(&["backup", file.to_str().unwrap()]).await;
+    let file = source.directory().join("backup");
+    Cli::of(&source).text(&["backup", file.to_str().unwrap()]).await;
     old.all([delete("/lock"), create("/lock", "", EPHEMERAL)]).await;
 
     let restored = TestCluster::prepare(cluster(1).name("restored"));
