@@ -12,20 +12,21 @@ use ringfence_core::{
 use crate::{
     Header, Service, ServiceError,
     authorization::{self, Need, Principal},
+    write_path::last_reply,
 };
 
 /// A caller's identity and roles.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
-    /// Its name; empty for an anonymous caller.
+    /// The caller's name; empty for an anonymous caller.
     pub principal: String,
     /// The caller has the machine token, and so may do everything.
     pub has_the_machine: bool,
-    /// Names of its roles.
+    /// The names of the caller's roles.
     pub roles: Vec<String>,
     /// Whether the caller's roles let it administer the cluster.
     pub admin: bool,
-    /// Rules are enforced.
+    /// Whether the cluster enforces access rules.
     pub enforced: bool,
 }
 
@@ -39,7 +40,8 @@ impl Service {
         self.local_standing()
     }
 
-    /// As [`Service::standing`], but uses the locally applied rules.
+    /// Returns the caller's identity and roles from the locally applied rules. Unlike
+    /// [`Service::standing`], it doesn't catch up with the cluster first.
     ///
     /// # Errors
     /// [`ServiceError::Unidentified`].
@@ -86,13 +88,13 @@ impl Service {
     pub async fn may(&self, user: String, needs: Vec<Need>) -> Result<bool, ServiceError> {
         self.member().catch_up().await?;
         if user != self.principal().name() {
-            self.judge(&Need::Admin)?;
+            self.check_locally(&Need::Admin)?;
         }
-        Ok(Principal::named(user).judge(&self.member().replica, &needs).is_ok())
+        Ok(Principal::named(user).authorize(&self.member().replica, &needs).is_ok())
     }
 
-    /// Changes users, roles or rules, and returns their new revision. `change` gets the present
-    /// ones, and is called again if another caller changes them meanwhile.
+    /// Changes users, roles or rules, and returns their new revision. `change` gets the current
+    /// users and roles, and is called again if another caller changes them meanwhile.
     ///
     /// # Errors
     /// The refusal of the change; [`ServiceError::Forbidden`] unless the caller is an admin.
@@ -103,14 +105,14 @@ impl Service {
         self.change_rules(vec![Need::Admin], &change).await
     }
 
-    /// Turns enforcement on as the user `admin`, for protocols whose clients can't log in until
-    /// then. If rules are already enforced, the caller acts as itself.
+    /// Turns enforcement on, acting as the user `admin`. This serves protocols whose clients can't
+    /// log in before rules are enforced. If rules are already enforced, the caller acts as itself.
     ///
     /// # Errors
     /// As [`Service::change_access`].
     pub async fn enforce_rules_as(&self, admin: &str) -> Result<u64, ServiceError> {
         let principal = if self.enforces_rules().await? { self.principal().clone() } else { Principal::named(admin) };
-        self.asked_by(principal).change_access(|_| Ok(AccessChange::Enforce(true))).await
+        self.for_principal(principal).change_access(|_| Ok(AccessChange::Enforce(true))).await
     }
 
     fn change_rules<'a>(
@@ -124,12 +126,13 @@ impl Service {
             let mut attempts = 0;
             loop {
                 let access = member.replica.read(&Access)?;
-                self.judge(&needs)?;
+                self.check_locally(&needs)?;
                 let mut request = self.accept(Command::ChangeAccess(change(&access)?).into()).await?;
                 request.by = authorization::caller(principal, &request.command, access.revision);
                 let event = self.audit().prepare(principal, &request.command);
-                let reply = member.propose(principal.name(), principal.trace(), vec![request]).await;
-                if !member.should_retry(&reply, &mut attempts).await? {
+                let replies = member.proposer.propose_for(principal.name(), principal.trace(), vec![request]).await;
+                let reply = replies.map_err(ServiceError::from).and_then(last_reply);
+                if !self.should_retry(&reply, &mut attempts).await? {
                     self.audit().record_write(principal, event, &reply);
                     let Reply::AccessChanged { revision } = reply? else { return Err(ServiceError::UnexpectedReply) };
                     return Ok(revision);
@@ -148,8 +151,9 @@ impl Service {
         self.identities().login(self.member(), self.principal(), self.audit(), user, password, life).await
     }
 
-    /// As [`Service::login`], but falls back on the locally applied users if no leader answers. A
-    /// token for an outdated password fails on every member that has applied the change.
+    /// Logs in like [`Service::login`], but checks the password against the local state if no
+    /// leader answers. A token for an outdated password fails on every member that has applied the
+    /// change.
     ///
     /// # Errors
     /// As [`Service::login`].
@@ -160,24 +164,25 @@ impl Service {
         password: String,
         life: Duration,
     ) -> Result<String, ServiceError> {
-        /// Longer than an election, but short enough for an interactive login.
+        /// How long to wait for a leader: longer than an election, but short enough for an
+        /// interactive login.
         const LEADER_PATIENCE: Duration = Duration::from_secs(2);
         self.taking_part().await?;
         let _ = tokio::time::timeout(LEADER_PATIENCE, self.member().catch_up()).await;
         self.identities().login(self.member(), self.principal(), self.audit(), user, password, life).await
     }
 
-    /// Changes a user's password, and returns the rules' new revision. The caller needs the present
-    /// password: with a token alone, a thief could lock the user out.
+    /// Changes a user's password, and returns the rules' new revision. The caller must give the
+    /// current password, so that a stolen token isn't enough to lock the user out.
     ///
     /// # Errors
     /// As [`Service::login`] and [`Service::password_record`].
     #[cfg(not(madsim))]
     pub async fn change_password(&self, user: String, present: String, new: String) -> Result<u64, ServiceError> {
-        /// How long the change may take after the present password was checked.
+        /// How long the change may take after the current password was checked.
         const CHANGE_LIFE: Duration = Duration::from_secs(60);
         let token = self.login(user.clone(), present, CHANGE_LIFE).await?;
-        let own = self.asked_by(self.identities().identify(Some(&token), None).in_trace(self.principal().trace()));
+        let own = self.for_principal(self.identities().identify(Some(&token), None).in_trace(self.principal().trace()));
         let password = self.password_record(new).await?;
         let change = |access: &AccessAnswer| {
             let found = access.users.iter().find(|known| known.name == user);

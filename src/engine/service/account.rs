@@ -19,18 +19,18 @@ use crate::{
     state_bound::StateBound,
 };
 
-/// The sources of a member's status. Clones are the same member's.
+/// Everything that a member's status is built from. Clones describe the same member.
 #[derive(Clone)]
 pub struct Account {
-    /// The raft side.
+    /// The member's raft node.
     pub node: Arc<dyn Membership>,
     /// The applied state.
     pub replica: Arc<Replica>,
-    /// Whether it has caught up.
+    /// Reports whether the member has caught up with the cluster.
     pub readiness: Readiness,
     /// How much memory the state may take.
     pub bound: StateBound,
-    /// The limits for each caller.
+    /// The per-user quotas.
     pub bounds: Bounds,
     /// When the member's process, or its simulated node, started.
     pub started: Instant,
@@ -44,7 +44,8 @@ impl Account {
         self.figures().0
     }
 
-    /// Returns the status, and on the leader how many entries each other member lacks.
+    /// Returns this member's status. On the leader it also returns each other member's lag, in log
+    /// entries.
     fn figures(&self) -> (v1::MemberStatus, BTreeMap<u64, u64>) {
         let status = self.node.status();
         // Read the index and the statistics from the same state, so that equal indexes mean equal
@@ -58,7 +59,7 @@ impl Account {
         let own = known.into_iter().find(|member| member.id == status.id);
         let own = own.unwrap_or_else(|| Member { id: status.id, ..Member::default() });
         let bound = self.bound.now();
-        let told = v1::MemberStatus {
+        let report = v1::MemberStatus {
             member: Some(member(own)),
             reachable: true,
             error: String::new(),
@@ -98,11 +99,12 @@ impl Account {
             redis_tls_address: self.redis_addresses[1].clone(),
             ..of_process(self.started)
         };
-        (told, status.lags)
+        (report, status.lags)
     }
 }
 
-/// Holds a server's account once its node has started. Clones share one slot.
+/// Holds a server's `Account`, which exists only once its raft node has started. Clones share one
+/// slot.
 #[derive(Clone)]
 pub struct AccountSlot {
     started: Instant,
@@ -130,20 +132,21 @@ impl AccountSlot {
         self.figures().0
     }
 
-    /// Returns the status, and on the leader how many entries each other member lacks, by node id.
+    /// Returns this member's status. On the leader it also returns each other member's lag in log
+    /// entries, by node id.
     pub fn figures(&self) -> (v1::MemberStatus, BTreeMap<u64, u64>) {
         let starting = || {
-            let error = "it is starting, and reads its data".to_owned();
+            let error = "it is starting, and is still reading its data".to_owned();
             let status = v1::MemberStatus { error, caught_up: Some(false), ..of_process(self.started) };
             (status, BTreeMap::new())
         };
         self.account.get().map_or_else(starting, Account::figures)
     }
 
-    /// Whether the server is ready now.
+    /// Checks that the server is ready.
     ///
     /// # Errors
-    /// Why it isn't.
+    /// The reason why the server isn't ready.
     pub fn check(&self) -> Result<(), NotReady> {
         self.account.get().ok_or(NotReady::NoLeader)?.readiness.check()
     }
@@ -170,7 +173,7 @@ pub fn id_of(status: &v1::MemberStatus) -> u64 {
     status.member.as_ref().map_or(0, |member| member.node_id)
 }
 
-/// A member, as protobuf.
+/// Converts a member to its protobuf message.
 pub fn member(member: Member) -> v1::Member {
     v1::Member {
         node_id: member.id,

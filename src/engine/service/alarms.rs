@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 use ringfence_consensus::{Alarm, AlarmKind};
 use ringfence_proto::v1;
 
-/// Converts an alarm for a status.
+/// Converts an alarm to its protobuf message.
 pub(crate) fn message(alarm: Alarm) -> v1::Alarm {
     let since = alarm.since.duration_since(UNIX_EPOCH).unwrap_or_default();
     let since_wall_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);

@@ -7,8 +7,8 @@ use crate::{
 };
 
 impl Service {
-    /// Checks a user's password, and returns that user's service. It is valid until the password
-    /// changes. The simulation has no passwords, and accepts any.
+    /// Checks a user's password, and returns that user's service. The login is valid until the
+    /// password changes. The simulation has no passwords, and accepts any.
     ///
     /// # Errors
     /// [`ServiceError::Unidentified`] if the name or the password is wrong; an error of a read.
@@ -18,7 +18,7 @@ impl Service {
         let (principal, _) = (authorization::Principal::named(user), password);
         #[cfg(not(madsim))]
         let principal = self.identities().connect(self.member(), self.audit(), user, password).await?;
-        Ok(self.asked_by(principal))
+        Ok(self.for_principal(principal))
     }
 
     /// Checks a permission. Catches up with the cluster before it refuses, and records the refusal.

@@ -9,10 +9,11 @@ use crate::{proposer::WriteError, reader::ReadError};
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ServiceError {
-    /// The state machine refused the request, or its limits did before the request was proposed.
+    /// The state machine refused the request, or the request failed the same limit checks before it
+    /// was proposed.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// A write got no reply.
+    /// A write got no reply from the state machine.
     #[error(transparent)]
     Write(#[from] WriteError),
     /// A read or wait couldn't get a fresh enough state.
@@ -39,7 +40,7 @@ pub enum ServiceError {
     Unidentified(Cow<'static, str>),
     /// The caller has used up its quota on this member. Nothing was done.
     #[error(
-        "{} may have {limit} {what} of this member, and asks for more; nothing was done. Ask again a little later",
+        "{} may have {limit} {what} on this member, and has reached that quota; nothing was done. Try again shortly",
         caller(.principal)
     )]
     Bounded {
@@ -54,7 +55,7 @@ pub enum ServiceError {
     },
     /// The caller has used up its quota of keys or bytes. Nothing was done.
     #[error(
-        "{} may have {limit} {what} where its roles let it write, and {actual} are there; nothing was done. Delete some, or have the operators raise {what}_each",
+        "{} may have {limit} {what} in the ranges that its roles can write, and has {actual}; nothing was done. Delete some, or ask an operator to raise {what}_each",
         caller(.principal)
     )]
     Full {
@@ -68,13 +69,13 @@ pub enum ServiceError {
         what: &'static str,
     },
     /// The request's wait timeout expired.
-    #[error("the lock was not granted in the time that the request allows, and its claim is withdrawn")]
+    #[error("the lock was not granted within the request's timeout, so its claim is withdrawn")]
     WaitTimeout,
     /// The claim was removed while it waited.
-    #[error("the claim went while it waited: released, released by force, or gone with its session")]
+    #[error("the claim was removed while it waited: it was released, released by force, or its session ended")]
     ClaimLost,
     /// A bug: the state's reply doesn't match the kind of request.
-    #[error("the state gave an answer of another kind than was asked for: this is a bug, please report it")]
+    #[error("the state machine returned the wrong kind of reply: this is a bug, please report it")]
     UnexpectedReply,
 }
 
@@ -84,7 +85,7 @@ fn caller(principal: &str) -> &str {
 }
 
 impl ServiceError {
-    /// Whether the request may have taken effect, or still will.
+    /// Whether the request may have been applied, or may still be applied later.
     pub fn may_be_done(&self) -> bool {
         matches!(self, Self::Write(WriteError::Unknown | WriteError::Stopping))
     }

@@ -28,7 +28,7 @@ pub struct Forwarded {
 }
 
 impl Forwarded {
-    /// `account` answers other members' questions about this one's status.
+    /// Creates the handler. `account` provides this member's status when other members ask for it.
     pub fn new(proposer: Proposer, reader: Reader, account: AccountSlot) -> Self {
         Self {
             proposer,
@@ -39,7 +39,7 @@ impl Forwarded {
         }
     }
 
-    /// Uses the server's history instead of an empty one.
+    /// Replaces the empty default history by the one that the server records.
     #[cfg(not(madsim))]
     #[must_use]
     pub fn with_history(self, history: Arc<History>) -> Self {

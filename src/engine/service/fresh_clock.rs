@@ -1,6 +1,6 @@
 //! Brings this member's copy of the state's clock up to date.
 //!
-//! A replica's clock is the stamp of its last entry, which can be hours old in an idle cluster.
+//! A replica's clock is the timestamp of its last entry, which can be hours old in an idle cluster.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,11 +14,11 @@ use crate::{
     service::Service,
 };
 
-/// Proposes empty entries for the callers that need the time. Concurrent callers share one.
+/// Advances the state's clock by proposing an empty entry. Concurrent callers share one entry.
 #[derive(Default)]
 pub struct FreshClock {
     begun: AtomicU64,
-    /// The number of the last round that succeeded. It is locked during a round.
+    /// The number of the last successful round of proposing. The mutex is held for a whole round.
     done: Mutex<u64>,
 }
 

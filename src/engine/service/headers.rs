@@ -52,7 +52,8 @@ impl Headers {
         self.consensus.takes_part().await.map_err(ServiceError::Apart)
     }
 
-    /// Reports the real cause when a fresh read fails on a member whose state has diverged.
+    /// Converts the error of a linearizable read. If this member's state has diverged from the
+    /// leader's, it reports that instead of "no leader".
     pub(crate) fn explain(&self, error: ReadError) -> ServiceError {
         if error != ReadError::NoLeader || !self.consensus.differs() {
             return error.into();
@@ -68,8 +69,8 @@ impl Headers {
         Header { cluster: self.cluster, instance: self.replica.instance(), member: self.member, revision, term }
     }
 
-    /// Answers a query from the applied state, with that same state's header. A watch from the next
-    /// revision then misses and repeats nothing.
+    /// Answers a query from the applied state, with that same state's header. A watch that starts
+    /// after the header's revision then neither misses nor repeats a change.
     ///
     /// # Errors
     /// The query's [`Refusal`].

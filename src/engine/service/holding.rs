@@ -1,4 +1,5 @@
-//! Measures how long locks and elections are held, from the applied log, however they end.
+//! Measures how long locks and elections are held. It follows the applied log, so it covers every
+//! way in which a claim can end.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -16,12 +17,12 @@ use crate::proposer::ConsensusSlot;
 /// The number of queues to read at a time after a snapshot is installed.
 const PAGE: usize = 1000;
 
-/// Tracks the owners. Only the leader records metrics, but every member tracks them, since it may
-/// lead next.
+/// Tracks the current owners of all locks. Only the leader records the metric, but every member
+/// tracks owners, since it may become the leader.
 pub struct Holding {
     consensus: ConsensusSlot,
-    /// When each claim was granted, by the leaders' wall clock. A session has one claim in a
-    /// revision, unless a transaction makes several, which are held together.
+    /// When each claim was granted, by the leaders' wall clock. Several claims share a token and
+    /// session only if one transaction made them, and those count as one hold.
     owners: Mutex<HashMap<(Token, SessionId), u64>>,
 }
 
@@ -44,7 +45,8 @@ impl Observer for Holding {
         let ended = outcome.ended.iter().filter_map(|claim| owners.remove(&(claim.token, claim.session)));
         let held: Vec<u64> = ended.map(|granted_ms| entry.wall_ms.saturating_sub(granted_ms)).collect();
         drop(owners);
-        // Entries replayed at a start were measured before.
+        // Record only on the leader. That also skips the entries replayed at startup, which were
+        // measured before.
         if !held.is_empty() && self.consensus.get().is_some_and(|node| node.leadership().is_me) {
             held.into_iter().for_each(|ms| LOCK_HOLD.took(Duration::from_millis(ms)));
         }
@@ -78,7 +80,7 @@ mod tests {
     use ringfence_core::{Claim, Command, Mode, OpenSession, Request};
 
     use super::*;
-    use crate::proposer::fake::{ME, world};
+    use crate::proposer::fake::{ME, fake_cluster};
 
     fn claim(name: &'static str, session: u64, mode: Mode) -> Command {
         Command::Claim(Claim {
@@ -97,8 +99,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn locks_count_that_end_with_their_session_also_after_a_snapshot() {
-        let (replica, leads) = (Replica::new(), world(ME, 1000));
+    async fn locks_that_end_with_their_session_are_measured_even_after_a_snapshot() {
+        let (replica, leads) = (Replica::new(), fake_cluster(ME, 1000));
         let consensus = ConsensusSlot::default();
         consensus.set(leads.fake.clone());
         Holding::follow(&replica, consensus.clone());

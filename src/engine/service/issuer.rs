@@ -1,4 +1,4 @@
-//! The settings of an issuer of tokens.
+//! The settings for JSON web tokens.
 
 use std::path::PathBuf;
 

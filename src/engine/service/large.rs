@@ -1,5 +1,5 @@
-//! Reads whose answers may be large. A client waits until this member has memory budget for its
-//! answer.
+//! Reads whose answers may be large. A request waits until its answer fits into this member's
+//! memory budget.
 //!
 //! An answer's size is known only after the read. If the answer doesn't fit the budget, it is
 //! dropped, and read again once budget is free. So waiting requests hold no memory for their
@@ -72,7 +72,8 @@ pub struct Counted<A> {
     pub answer: A,
     /// The header of the state that answered.
     pub header: Header,
-    /// The budget permit. Keep it until the client has the answer. Small answers have none.
+    /// The answer's share of the budget. Keep it until the client has received the answer. Small
+    /// answers have none.
     pub held: Option<AnswerPermit>,
 }
 
@@ -86,15 +87,15 @@ pub(crate) async fn read_in_turn<S: Clone + Send + 'static, Q: Large>(
     read: impl Fn(&S, &Q) -> Result<(Q::Answer, Header), ServiceError> + Copy + Send + 'static,
 ) -> Result<Counted<Q::Answer>, ServiceError> {
     let budgets = member.reader.long();
-    let (mut room, mut held) = (Size::Bytes(0), None);
+    let (mut capacity, mut held) = (Size::Bytes(0), None);
     loop {
         let attempt = if is_long {
             let (source, query, shared) = (source.clone(), query.clone(), budgets.clone());
-            budgets.run(move || read(&source, &query).map(|found| fit::<Q>(&shared, found, room, held))).await??
+            budgets.run(move || read(&source, &query).map(|found| fit::<Q>(&shared, found, capacity, held))).await??
         } else {
-            fit::<Q>(budgets, read(source, query)?, room, held)
+            fit::<Q>(budgets, read(source, query)?, capacity, held)
         };
-        room = match attempt {
+        capacity = match attempt {
             Ok(counted) => return Ok(counted),
             // Reserve extra bytes, since keys may be added during the wait.
             Err(Size::Bytes(bytes)) => Size::Bytes(bytes + bytes / 8),
@@ -102,22 +103,22 @@ pub(crate) async fn read_in_turn<S: Clone + Send + 'static, Q: Large>(
         };
         held = tokio::select! {
             biased;
-            held = budgets.wait_for(room) => held?,
+            held = budgets.wait_for(capacity) => held?,
             () = member.stopping.wait() => return Err(ReadError::Stopping.into()),
         };
     }
 }
 
-/// Charges an answer to the permit already held, or else to the budget. Fails with the answer's
-/// size.
+/// Charges an answer to the permit already held, or else to the budget. If the answer doesn't fit,
+/// returns its size as the error.
 fn fit<Q: Large>(
     budgets: &LongReads,
     (answer, header): (Q::Answer, Header),
-    room: Size,
+    capacity: Size,
     held: Option<AnswerPermit>,
 ) -> Result<Counted<Q::Answer>, Size> {
     let size = Q::size(&answer);
-    if size <= room {
+    if size <= capacity {
         return Ok(Counted { answer, header, held });
     }
     drop(held);

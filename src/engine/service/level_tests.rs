@@ -1,25 +1,25 @@
-//! A request that needs a newer feature level than the cluster has is refused before the log, since
-//! older members would stop at it.
+//! Tests that a request which needs a newer feature level than the cluster has is refused before it
+//! enters the log. Older members would stop when they read it.
 
 use ringfence_core::{Command, Entry, Op, Put, Refusal, Reply, Txn, levels::LEVEL_ETCD};
 
 use crate::{
     Service, ServiceError,
     authorization::tests::service_in,
-    proposer::fake::{ME, NOBODY, World, world},
+    proposer::fake::{FakeCluster, ME, NOBODY, fake_cluster},
 };
 
-/// A member whose feature level is one below that of nested transactions.
-async fn behind() -> (World, Service) {
-    let world = world(ME, 100);
-    let service = service_in(&world, None);
-    raise(&world, LEVEL_ETCD - 1);
-    (world, service)
+/// Returns a member whose feature level is one too low for nested transactions.
+async fn behind() -> (FakeCluster, Service) {
+    let cluster = fake_cluster(ME, 100);
+    let service = service_in(&cluster, None);
+    raise(&cluster, LEVEL_ETCD - 1);
+    (cluster, service)
 }
 
-fn raise(world: &World, level: u32) {
+fn raise(cluster: &FakeCluster, level: u32) {
     let requests = vec![Command::RaiseLevel { level }.into()];
-    world.fake.apply(&Entry { requests, ..Entry::default() });
+    cluster.fake.apply(&Entry { requests, ..Entry::default() });
 }
 
 fn nested() -> Command {
@@ -29,26 +29,26 @@ fn nested() -> Command {
 
 #[tokio::test]
 async fn a_request_above_the_feature_level_never_enters_the_log() {
-    let (world, service) = behind().await;
-    let entries = world.fake.batches().len();
+    let (cluster, service) = behind().await;
+    let entries = cluster.fake.batches().len();
     let refusal = Refusal::LevelTooLow { needed: LEVEL_ETCD, level: LEVEL_ETCD - 1 };
     assert_eq!(service.write(nested(), None).await, Err(ServiceError::Refused(refusal)));
-    assert_eq!(world.fake.batches().len(), entries);
+    assert_eq!(cluster.fake.batches().len(), entries);
 
-    raise(&world, LEVEL_ETCD);
+    raise(&cluster, LEVEL_ETCD);
     assert!(matches!(service.write(nested(), None).await, Ok(Reply::Txn(_))));
 }
 
 #[tokio::test]
 async fn a_member_that_is_behind_asks_for_the_level_before_it_refuses() {
-    let (world, service) = behind().await;
-    world.fake.lead(NOBODY);
+    let (cluster, service) = behind().await;
+    cluster.fake.lead(NOBODY);
     let write = tokio::spawn(async move { service.write(nested(), None).await });
     for _ in 0..100 {
         tokio::task::yield_now().await;
     }
-    assert!(!write.is_finished(), "nobody has told it yet which level the cluster has");
-    raise(&world, LEVEL_ETCD);
-    world.fake.lead(ME);
+    assert!(!write.is_finished(), "the member doesn't know the cluster's level yet");
+    raise(&cluster, LEVEL_ETCD);
+    cluster.fake.lead(ME);
     assert!(matches!(write.await.unwrap(), Ok(Reply::Txn(_))));
 }

@@ -1,9 +1,10 @@
-//! Raises the cluster's feature level when all members support a higher one, and draws its instance
-//! id.
+//! Raises the cluster's feature level when all members support a higher one, and gives a new
+//! cluster its random instance id.
 //!
-//! While the leader supports a higher level than the cluster uses, it polls the members for theirs.
-//! A silent member may run an older version, so all must answer, including learners. A member that
-//! is added meanwhile and supports less stops, and logs which version to install.
+//! While the leader supports a higher level than the cluster uses, it polls the members for their
+//! levels. All members must answer, including learners, because a silent member may run an older
+//! version. If a member is added meanwhile and doesn't support the new level, it stops and logs
+//! which version to install.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -15,19 +16,19 @@ use tokio::time::{Instant, sleep};
 
 use crate::{limits::STATUS_TIMEOUT, proposer::Proposer};
 
-/// How often the leader polls the members. Upgrades take minutes.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// How often the leader polls the members. Upgrades take minutes, so polling faster gains nothing.
+const POLL_EVERY: Duration = Duration::from_secs(2);
 /// The polling interval in a new cluster, whose members may not answer yet. It is short because
 /// clients wait for the level.
-const LOOK_EVERY_WHEN_NEW: Duration = Duration::from_millis(50);
+const POLL_EVERY_WHEN_NEW: Duration = Duration::from_millis(50);
 
-/// How long a new cluster with a leader holds writes back for its instance id. A founder that
-/// stopped at once delays the id until it returns, and the other founders must be able to serve
-/// meanwhile.
+/// How long a new cluster that has a leader delays writes while it waits for its instance id. The
+/// limit matters if a founding member stops right away: the id isn't set until that member returns,
+/// and the others must serve clients meanwhile.
 const INSTANCE_PATIENCE: Duration = Duration::from_secs(3);
 
-/// Holds clients' writes back until a new cluster has its instance id, and returns the task that
-/// raises the level. A new cluster doesn't wait for the founders in `never_ran`.
+/// Returns the task that raises the level. Clients' writes are delayed until a new cluster has its
+/// instance id. A new cluster doesn't wait for answers from the founding members in `never_ran`.
 pub fn run(
     node: Arc<dyn Membership>,
     replica: Arc<Replica>,
@@ -49,27 +50,32 @@ pub fn run(
     }
 }
 
+/// Whether the cluster still waits for its instance id. A cluster at an older level has no id
+/// either, but isn't new.
+fn is_new(replica: &Replica) -> bool {
+    replica.instance() == 0 && !(1..LEVEL_INSTANCE).contains(&replica.level())
+}
+
 /// Returns when the cluster has its id, or won't get it soon.
 async fn await_instance(node: &dyn Membership, replica: &Replica) {
     let mut led_since = None;
-    while node.level() >= LEVEL_INSTANCE && replica.instance() == 0 && !(1..LEVEL_INSTANCE).contains(&replica.level()) {
+    while node.level() >= LEVEL_INSTANCE && is_new(replica) {
         led_since = node.leadership().leader.map(|_| led_since.unwrap_or_else(Instant::now));
         if led_since.is_some_and(|since| since.elapsed() >= INSTANCE_PATIENCE) {
             return;
         }
-        let _ = tokio::time::timeout(LOOK_EVERY_WHEN_NEW, replica.wait_applied(replica.applied() + 1)).await;
+        let _ = tokio::time::timeout(POLL_EVERY_WHEN_NEW, replica.wait_applied(replica.applied() + 1)).await;
     }
 }
 
 async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, never_ran: &BTreeSet<u64>) {
     let mut seen = node.leadership();
     loop {
-        let is_new = replica.level() == 0 || (replica.level() >= LEVEL_INSTANCE && replica.instance() == 0);
         tokio::select! {
             biased;
             // A new leader checks at once, so that a new cluster has its level from the start.
             now = node.leadership_changed(&seen) => seen = now,
-            () = sleep(if is_new { LOOK_EVERY_WHEN_NEW } else { LOOK_EVERY }) => {}
+            () = sleep(if is_new(replica) { POLL_EVERY_WHEN_NEW } else { POLL_EVERY }) => {}
         }
         if !seen.is_me {
             continue;
@@ -88,7 +94,7 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, ne
             tracing::info!(
                 from = level,
                 to = common,
-                "all members understand more: raising the cluster's feature level"
+                "all members support a higher level: raising the cluster's feature level"
             );
         }
         // If this fails, the next round tries again.
@@ -111,9 +117,7 @@ async fn common(node: &dyn Membership, is_optional: impl Fn(u64) -> bool) -> Opt
             continue;
         }
         #[cfg(madsim)]
-        if answer.is_err() && ringfence_probes::on(ringfence_probes::Bug::LevelRaisedTooEarly) {
-            continue;
-        }
+        ringfence_probes::plant!(LevelRaisedTooEarly if answer.is_err() => continue);
         common = common.min(answer.ok()?.level);
     }
     Some(common)

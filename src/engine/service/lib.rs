@@ -1,18 +1,18 @@
 //! The service layer that all protocols share. It is independent of the protocols and of consensus.
 //!
 //! **Words.** The *replica* is this member's copy of the state. A *refusal* is an answer of the
-//! state, the same on every member. An *error* is this member's own, and says whether the request
-//! may have been applied.
+//! state, the same on every member. An *error* is a failure on this member alone, and says whether
+//! the request may have been applied.
 //!
 //! **Layers.** Each imports only those below it.
 //!
-//! | files | job |
-//! |---|---|
+//! | files | job | |---|---|
 //! | [`streams`], `access`, [`members`] | watches, held locks, users and members, for one caller |
-//! | `attached` | ordered writes and renewals for sessions that belong to a connection |
+//! | `attached` | renewals and reads for sessions that belong to a connection |
 //! | `connections`, `session_pool`, `fresh_clock` | logins, request numbers and time, for Redis |
-//! | [`service`] | the order of one request: count → check → allow → propose → record |
-//! | [`authorization`], [`quotas`], [`audit`], `identity`, `waiting` | one step each |
+//! | `write_path` | the steps of every write: count → check → admit → propose → retry → audit |
+//! | [`service`] | the calls of one caller, and the steps of a read |
+//! | [`authorization`], [`quotas`], [`audit`], `identity`, `waiting` | one step of a request each |
 //! | [`member`] | the parts that serve every caller alike |
 //! | [`proposer`], [`reader`], [`watch`] | the write, read and watch paths |
 //!
@@ -59,6 +59,8 @@ pub mod longest_waits;
 pub mod member;
 pub mod members;
 mod memory;
+#[cfg(madsim)]
+mod mistakes;
 pub mod proposer;
 pub mod quotas;
 #[cfg(not(madsim))]
@@ -84,10 +86,10 @@ mod waiting;
 mod waiting_tests;
 pub mod watch;
 mod withdrawals;
+mod write_path;
 pub mod writes;
 
 pub use access::Standing;
-pub use attached::InOrder;
 pub use audit::AuditLog;
 pub use errors::ServiceError;
 pub use fresh_clock::FreshClock;
@@ -100,7 +102,8 @@ pub use service::{Callers, Freshness, Service};
 pub use session_pool::SessionPool;
 pub use underway::Underway;
 pub use waiting::Until;
+pub use write_path::InOrder;
 
-// Released programs import these names.
+// Aliases for the modules' former names, which released programs import.
 #[doc(hidden)]
 pub use {authorization as gate, quotas as bounds};

@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
-/// The longest pause of a watch stream that has sent all its events, in milliseconds. Events that
-/// arrive meanwhile share one message. With dozens of watchers and a thousand changes a second, a
-/// message to each watcher costs as much CPU as the write itself. Changes that are further apart
-/// than the pause are sent at once.
+/// The longest time that a watch stream pauses after sending its events, in milliseconds. Events
+/// that arrive during the pause share one message. That saves CPU: with dozens of watchers and a
+/// thousand changes a second, sending a message to each watcher costs as much as the write itself.
+/// Changes that are further apart than the pause are sent at once.
 pub const WATCH_PAUSE_MS_MAX: u64 = 5;
 
-/// The pause grows by one millisecond for every this many watches on a member. Fewer watches are
-/// too cheap to be worth a pause.
+/// A watch stream's pause grows by one millisecond per this many watches on the member. With fewer
+/// watches there is no pause, since their messages cost little.
 pub const WATCHES_PER_PAUSE_MS: u64 = 4;
 
-/// How long a stopping server waits for writes in flight. It then answers them, before it closes
-/// their connections.
+/// How long a stopping server waits for writes in flight. It then answers them with "outcome
+/// unknown", before it closes their connections.
 pub const WRITES_DRAIN_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The timeout for another member's status, when a client asks for the cluster's status.
@@ -23,9 +23,10 @@ pub const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// round trips, because it doesn't wait for a learner's first snapshot.
 pub const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The retry delay suggested to a client that was refused for overload, in milliseconds: a few
-/// entries later.
+/// The retry delay suggested to a client that was refused for overload, in milliseconds. It is the
+/// time of a few log entries.
 pub const RETRY_AFTER_MS: u64 = 100;
 
-/// Maximum number of reads that wait on one member: as many as writes, for the same reason.
+/// Maximum number of reads that wait on one member. As with the write queue, more than ten thousand
+/// clients can have one request each, and further requests are refused.
 pub const READS_WAITING_MAX: usize = 16_384;

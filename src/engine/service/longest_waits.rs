@@ -32,14 +32,14 @@ impl LongestWaits {
         Self(waits.collect())
     }
 
-    /// When the longest wait began. Any caller may see this.
+    /// When the longest wait began. It reveals no name, so it needs no permission.
     pub fn since_wall_ms(&self) -> Option<u64> {
         self.0.first().map(|(_, waiter)| waiter.claimed_wall_ms)
     }
 
     /// Returns the waits, if this caller may list all locks.
     pub fn shown_to(&self, caller: &Service) -> Option<&[(QueueSummary, ClaimView)]> {
-        // Check without auditing a refusal, because the caller gets the overview anyway.
+        // Don't audit a failed check: the request still succeeds, only without this list.
         authorization::check(
             caller.member(),
             caller.principal(),

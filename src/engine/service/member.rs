@@ -2,29 +2,21 @@
 
 use std::sync::Arc;
 
-use futures::FutureExt as _;
-use ringfence_core::{Refusal, Reply, Request, levels::LEVEL_NEWEST};
+use ringfence_core::{Refusal, Request, levels::LEVEL_NEWEST};
 use ringfence_replica::{Replica, Stopping};
-use tokio::time::sleep;
 
 #[cfg(not(madsim))]
 use crate::history::History;
 use crate::{
     errors::ServiceError,
     headers::Headers,
-    limits::WRITES_DRAIN_TIMEOUT,
-    proposer::{Proposer, Replies, WriteError},
+    proposer::Proposer,
     reader::{QuorumContact, ReadError, Reader},
-    trace::Trace,
-    underway::Underway,
     watch::Hub,
     withdrawals::Withdrawals,
 };
 
-/// Maximum number of attempts when access rules change during a write.
-const ATTEMPTS_MAX: usize = 16;
-
-/// The parts that serve every caller alike.
+/// The components of this member that all callers share.
 pub struct Member {
     pub(crate) proposer: Proposer,
     pub(crate) reader: Reader,
@@ -38,14 +30,15 @@ pub struct Member {
     pub(crate) history: Arc<History>,
 }
 
-/// Why a member ends its streams and waits. Their clients should continue through another member.
+/// The reason why a member ends its streams and lock waits. Their clients should continue on
+/// another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Leaving {
     /// The server was told to stop.
     #[error("this member is stopping")]
     Stopping,
     /// The member reaches no leader with a quorum, so it may miss changes.
-    #[error("this member has lost touch with the cluster")]
+    #[error("this member has lost contact with the cluster")]
     CutOff,
 }
 
@@ -74,15 +67,15 @@ impl Member {
         }
     }
 
-    /// Uses the server's history instead of an empty one.
+    /// Replaces the empty default history by the one that the server records.
     #[cfg(not(madsim))]
     #[must_use]
     pub fn with_history(self, history: Arc<History>) -> Self {
         Self { history, ..self }
     }
 
-    /// Waits until this member has applied every acknowledged write. Fails with the reason if it
-    /// doesn't take part in the cluster.
+    /// Waits until this member has applied every acknowledged write. Fails if this member doesn't
+    /// take part in the cluster.
     pub(crate) async fn catch_up(&self) -> Result<(), ServiceError> {
         self.headers.taking_part().await?;
         Ok(self.reader.linearizable().await?)
@@ -110,7 +103,7 @@ impl Member {
     pub(crate) async fn check(&self, request: &Request) -> Result<(), ServiceError> {
         let level = self.replica.level();
         #[cfg(madsim)]
-        let level = if ringfence_probes::on(ringfence_probes::Bug::LevelNotAsked) { LEVEL_NEWEST } else { level };
+        let level = if ringfence_probes::plant!(LevelNotAsked) { LEVEL_NEWEST } else { level };
         let Err(refusal) = check(request, level) else { return Ok(()) };
         if level >= LEVEL_NEWEST || check(request, LEVEL_NEWEST).is_err() {
             return Err(refusal.into());
@@ -118,84 +111,18 @@ impl Member {
         // The cluster may have raised its level without this member knowing yet.
         self.reader.linearizable().await?;
         if self.replica.level() == 0 {
-            // A new cluster's leader raises the level at once, which creates the first revision.
+            // The cluster is new. Its leader raises the level at once, which creates revision 1, so
+            // wait for that revision.
             let _ = self.reader.at_least(1).await;
         }
         Ok(check(request, self.replica.level())?)
     }
-
-    /// Proposes requests in one log entry, queued under `user`. Returns one reply for each.
-    pub(crate) async fn propose_all(
-        &self,
-        user: &str,
-        trace: Option<Trace>,
-        requests: Vec<Request>,
-    ) -> Result<Replies, ServiceError> {
-        Ok(self.proposer.propose_for(user, trace, requests).await?)
-    }
-
-    /// As [`Member::propose_all`]. Returns the first refusal, or else the last reply.
-    pub(crate) async fn propose(
-        &self,
-        user: &str,
-        trace: Option<Trace>,
-        requests: Vec<Request>,
-    ) -> Result<Reply, ServiceError> {
-        last_reply(self.propose_all(user, trace, requests).await?)
-    }
-
-    /// Whether the access rules changed during a write that has attempts left. If so, this member
-    /// has applied the new rules on return.
-    pub(crate) async fn should_retry<T>(
-        &self,
-        reply: &Result<T, ServiceError>,
-        attempts: &mut usize,
-    ) -> Result<bool, ReadError> {
-        *attempts += 1;
-        let is_overtaken = matches!(reply, Err(ServiceError::Refused(Refusal::RulesChanged { .. })));
-        if is_overtaken && *attempts < ATTEMPTS_MAX {
-            self.reader.linearizable().await.map(|()| true)
-        } else {
-            Ok(false)
-        }
-    }
-
-    /// Waits for a write. Marks `underway` as soon as a leader is known, since the write may be
-    /// applied from then on. A stopping server answers "unknown" before it closes the connection.
-    pub(crate) async fn attend(
-        &self,
-        underway: Option<Underway>,
-        write: impl Future<Output = Result<Reply, ServiceError>>,
-    ) -> Result<Reply, ServiceError> {
-        let mark = async {
-            if let Some((underway, consensus)) = underway.and_then(|it| Some((it, self.proposer.consensus().get()?))) {
-                let mut seen = consensus.leadership();
-                while seen.leader.is_none() {
-                    seen = consensus.leadership_changed(&seen).await;
-                }
-                underway.begin();
-            }
-            std::future::pending().await
-        };
-        let cut_off = self.stopping.wait().then(|()| sleep(WRITES_DRAIN_TIMEOUT));
-        tokio::select! {
-            biased;
-            reply = write => reply,
-            () = cut_off => Err(WriteError::Unknown.into()),
-            never = mark => never,
-        }
-    }
-}
-
-/// Returns an entry's first refusal, or else its last reply.
-pub(crate) fn last_reply(replies: Replies) -> Result<Reply, ServiceError> {
-    Ok(replies.into_iter().reduce(Result::and).ok_or(WriteError::Unknown)??)
 }
 
 /// Checks a request against a feature level and all limits.
 ///
-/// A proposal has passed this check at an applied level. So it enters the log after the entry that
-/// raised the level, whichever member leads.
+/// Callers pass a level that this member has already applied. So a request that passes enters the
+/// log after the entry that raised the level, whichever member leads.
 ///
 /// # Errors
 /// The refusal that applying the request would give.

@@ -15,8 +15,8 @@ use crate::{
     service::{Freshness, Service},
 };
 
-/// How long a membership change is retried while it has certainly had no effect. A new leader
-/// accepts no change before its first entry is committed, and an election takes a second or two.
+/// How long a membership change is retried after failures that certainly had no effect. An election
+/// takes a second or two, and a new leader accepts no change until its first entry is committed.
 const ADMIN_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The pause between two attempts, unless the leader changes sooner.
@@ -47,8 +47,8 @@ impl Members {
         self.node.leadership()
     }
 
-    /// Whether this member has no leader, and an election won't soon give it one. Clients that
-    /// prefer another member to waiting should be refused then.
+    /// Whether this member has no leader, and an election won't soon give it one. In that case,
+    /// refuse clients that would rather try another member than wait.
     pub fn is_leaderless(&self) -> bool {
         let seen = self.node.leadership();
         if seen.leader.is_some() {
@@ -61,7 +61,7 @@ impl Members {
     /// Checks that this member is [ready](crate::readiness).
     ///
     /// # Errors
-    /// Why it isn't.
+    /// The reason why it isn't ready.
     pub fn check_ready(&self) -> Result<(), NotReady> {
         self.account.readiness.check()
     }
@@ -71,13 +71,14 @@ impl Members {
         self.account.status()
     }
 
-    /// The other members' statuses, or why they don't answer, in the order of their ids.
+    /// Returns the other members' statuses, sorted by id. For a member that doesn't answer, the
+    /// status holds the error.
     pub fn other_statuses(&self) -> BoxFuture<'_, Vec<v1::MemberStatus>> {
         self.ask_others(self.node.members())
     }
 
-    /// All members' statuses for an operator, in the order of their ids. A member with an empty
-    /// disk knows no members, and asks the founders.
+    /// Returns all members' statuses, sorted by id. A member with an empty disk has no list of
+    /// members, so it asks the founding members.
     pub async fn statuses(&self) -> Vec<v1::MemberStatus> {
         let members = self.node.members();
         let mut statuses = self.ask_others(if members.is_empty() { self.node.founders() } else { members }).await;
@@ -89,13 +90,13 @@ impl Members {
     fn ask_others(&self, members: Vec<Member>) -> BoxFuture<'_, Vec<v1::MemberStatus>> {
         let own = self.node.status().id;
         let others = members.into_iter().filter(move |member| member.id != own);
-        let asked: FuturesOrdered<_> = others.map(|other| self.ask(other)).collect();
-        Box::pin(asked.collect())
+        let answers: FuturesOrdered<_> = others.map(|other| self.ask(other)).collect();
+        Box::pin(answers.collect())
     }
 
     async fn ask(&self, other: Member) -> v1::MemberStatus {
-        let asked = self.node.forward_status(other.id, STATUS_TIMEOUT).await;
-        let error = match asked {
+        let answer = self.node.forward_status(other.id, STATUS_TIMEOUT).await;
+        let error = match answer {
             Ok(status) => {
                 return v1::MemberStatus { member: Some(member(other)), ..status };
             }

@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-/// Returns the limit in bytes. `None` if the system doesn't report one, and in simulation.
+/// Returns the limit in bytes. Returns `None` if the system doesn't report one, and always in the
+/// simulation.
 pub fn limit() -> Option<u64> {
     if cfg!(madsim) {
         return None;
@@ -21,8 +22,8 @@ fn physical(meminfo: &str) -> Option<u64> {
 
 /// Returns the smallest memory limit of the cgroups, v1 or v2, that contain this process.
 ///
-/// `groups` names them, and `mounts` says where their files are. In a container the paths differ,
-/// because it mounts only part of the tree.
+/// `groups` lists the process's cgroups, and `mounts` says where their files are mounted. In a
+/// container the two paths differ, because it mounts only part of the cgroup tree.
 fn of_groups(groups: &str, mounts: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let group = |controller: &str| {
         groups.lines().find_map(|line| {

@@ -1,5 +1,5 @@
 //! Per-user quotas on this member, if the operator sets any. Renewals aren't counted, so a quota
-//! never costs a client its session.
+//! never makes a session expire.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -18,8 +18,8 @@ use crate::{
 const SECOND: Duration = Duration::from_secs(1);
 /// How long the status lists a refused user.
 const REPORTED_FOR: Duration = Duration::from_secs(60);
-/// With more users than this, idle ones are forgotten.
-const KNOWN_MAX: usize = 10_000;
+/// When more users than this are tracked, the counters of idle users are dropped.
+const USERS_MAX: usize = 10_000;
 /// Maximum number of refused users in the status.
 const NAMES_MAX: usize = 100;
 
@@ -32,7 +32,7 @@ pub struct Most {
     pub watches: Option<u32>,
     /// Maximum number of keys in the ranges that the user may write.
     pub keys: Option<u64>,
-    /// Maximum bytes of these keys and their values.
+    /// Maximum bytes of keys and values in the ranges that the user may write.
     pub bytes: Option<u64>,
 }
 
@@ -40,13 +40,14 @@ pub struct Most {
 #[derive(Clone, Default)]
 pub struct Bounds {
     most: Most,
-    known: Arc<Mutex<BTreeMap<String, Known>>>,
-    /// The counts of keys and bytes, if those have a quota.
+    users: Arc<Mutex<BTreeMap<String, UserUsage>>>,
+    /// The counts of keys and bytes. `None` if neither has a quota.
     usage: Option<Arc<Usage>>,
 }
 
-struct Known {
-    /// The time at which the user's admitted requests are paid off at the allowed rate.
+struct UserUsage {
+    /// The rate limiter's state. Each admitted request moves this time forward by one interval of
+    /// the allowed rate, and a request is refused if that would put it more than a second ahead.
     busy_until: Instant,
     watches: u32,
     refused: Option<Refused>,
@@ -59,7 +60,7 @@ struct Refused {
     what: &'static str,
 }
 
-impl Known {
+impl UserUsage {
     fn new(now: Instant) -> Self {
         Self { busy_until: now, watches: 0, refused: None }
     }
@@ -67,7 +68,7 @@ impl Known {
 
 /// An open watch's share of its user's quota.
 pub struct WatchPlace {
-    bounds: Bounds,
+    quotas: Bounds,
     name: String,
 }
 
@@ -107,11 +108,11 @@ impl Bounds {
     /// [`ServiceError::Bounded`]. A refused request isn't counted.
     pub(crate) fn request(&self, principal: &Principal) -> Result<(), ServiceError> {
         let Some(limit) = self.most.requests_per_second else { return Ok(()) };
-        self.count(principal, limit, "requests a second", |known, now| {
-            let busy_until = known.busy_until.max(now) + SECOND / limit;
+        self.count(principal, limit, "requests a second", |user, now| {
+            let busy_until = user.busy_until.max(now) + SECOND / limit;
             let wait = (busy_until - now).saturating_sub(SECOND);
             if wait.is_zero() {
-                known.busy_until = busy_until;
+                user.busy_until = busy_until;
             }
             wait
         })
@@ -123,12 +124,12 @@ impl Bounds {
     /// [`ServiceError::Bounded`].
     pub(crate) fn watch(&self, principal: &Principal) -> Result<Option<WatchPlace>, ServiceError> {
         let Some(limit) = self.most.watches.filter(|_| !principal.has_the_machine()) else { return Ok(None) };
-        self.count(principal, limit, "watches", |known, _| {
-            let is_full = known.watches >= limit;
-            known.watches += u32::from(!is_full);
+        self.count(principal, limit, "watches", |user, _| {
+            let is_full = user.watches >= limit;
+            user.watches += u32::from(!is_full);
             if is_full { SECOND } else { Duration::ZERO }
         })?;
-        Ok(Some(WatchPlace { bounds: self.clone(), name: principal.name().to_owned() }))
+        Ok(Some(WatchPlace { quotas: self.clone(), name: principal.name().to_owned() }))
     }
 
     /// Checks that an entry's writes stay within the caller's quotas, by the locally applied state.
@@ -143,9 +144,9 @@ impl Bounds {
             return Ok(());
         };
         let (now, principal) = (Instant::now(), principal.name().to_owned());
-        let mut all = self.known.lock();
-        let known = all.entry(principal.clone()).or_insert_with(|| Known::new(now));
-        known.refused = Some(Refused { at: now, limit, what });
+        let mut all = self.users.lock();
+        let user = all.entry(principal.clone()).or_insert_with(|| UserUsage::new(now));
+        user.refused = Some(Refused { at: now, limit, what });
         Err(ServiceError::Full { principal, limit, actual, what })
     }
 
@@ -156,30 +157,30 @@ impl Bounds {
         principal: &Principal,
         limit: u32,
         what: &'static str,
-        take: impl FnOnce(&mut Known, Instant) -> Duration,
+        take: impl FnOnce(&mut UserUsage, Instant) -> Duration,
     ) -> Result<(), ServiceError> {
         // The machine token has no quota, so that an operator can always get in.
         if principal.has_the_machine() {
             return Ok(());
         }
-        let (mut all, now) = (self.known.lock(), Instant::now());
-        if all.len() >= KNOWN_MAX && !all.contains_key(principal.name()) {
-            all.retain(|_, known| known.watches > 0 || known.busy_until > now);
+        let (mut all, now) = (self.users.lock(), Instant::now());
+        if all.len() >= USERS_MAX && !all.contains_key(principal.name()) {
+            all.retain(|_, user| user.watches > 0 || user.busy_until > now);
         }
-        let known = all.entry(principal.name().to_owned()).or_insert_with(|| Known::new(now));
-        let wait = take(known, now);
+        let user = all.entry(principal.name().to_owned()).or_insert_with(|| UserUsage::new(now));
+        let wait = take(user, now);
         if wait.is_zero() {
             return Ok(());
         }
-        known.refused = Some(Refused { at: now, limit: limit.into(), what });
+        user.refused = Some(Refused { at: now, limit: limit.into(), what });
         let retry_after_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).saturating_add(1);
         Err(ServiceError::Bounded { principal: principal.name().to_owned(), limit, what, retry_after_ms })
     }
 
     /// Lists the users that were refused recently, each with the quota that it hit.
     pub fn refused(&self) -> Vec<String> {
-        let known = self.known.lock();
-        let lately = known.iter().filter_map(|(name, known)| Some((name, known.refused?)));
+        let users = self.users.lock();
+        let lately = users.iter().filter_map(|(name, user)| Some((name, user.refused?)));
         let lately = lately.filter(|(_, refused)| refused.at.elapsed() < REPORTED_FOR).take(NAMES_MAX);
         let line = |(name, Refused { limit, what, .. }): (&String, Refused)| {
             format!("{}: {limit} {what}", if name.is_empty() { "(no name)" } else { name })
@@ -190,8 +191,8 @@ impl Bounds {
 
 impl Drop for WatchPlace {
     fn drop(&mut self) {
-        if let Some(known) = self.bounds.known.lock().get_mut(&self.name) {
-            known.watches -= 1;
+        if let Some(user) = self.quotas.users.lock().get_mut(&self.name) {
+            user.watches -= 1;
         }
     }
 }
@@ -211,28 +212,28 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn each_user_has_its_own_request_rate() {
-        let bounds = Bounds::new(Most { requests_per_second: Some(10), ..Most::default() });
+        let quotas = Bounds::new(Most { requests_per_second: Some(10), ..Most::default() });
         let (alice, bob) = (Principal::named("alice"), Principal::named("bob"));
-        (0..10).for_each(|_| bounds.request(&alice).unwrap());
-        assert_eq!(limits(bounds.request(&alice).unwrap_err()), (10, 101));
-        bounds.request(&bob).unwrap();
-        assert_eq!(bounds.refused(), ["alice: 10 requests a second"]);
+        (0..10).for_each(|_| quotas.request(&alice).unwrap());
+        assert_eq!(limits(quotas.request(&alice).unwrap_err()), (10, 101));
+        quotas.request(&bob).unwrap();
+        assert_eq!(quotas.refused(), ["alice: 10 requests a second"]);
         advance(Duration::from_millis(101)).await;
-        bounds.request(&alice).unwrap();
-        assert!(bounds.request(&alice).is_err());
-        (0..100).for_each(|_| bounds.request(&Principal::of_the_machine()).unwrap());
+        quotas.request(&alice).unwrap();
+        assert!(quotas.request(&alice).is_err());
+        (0..100).for_each(|_| quotas.request(&Principal::of_the_machine()).unwrap());
         advance(REPORTED_FOR).await;
-        assert!(bounds.refused().is_empty());
+        assert!(quotas.refused().is_empty());
     }
 
     #[tokio::test(start_paused = true)]
     async fn an_ended_watch_frees_its_quota() {
-        let bounds = Bounds::new(Most { watches: Some(2), ..Most::default() });
+        let quotas = Bounds::new(Most { watches: Some(2), ..Most::default() });
         let alice = Principal::named("alice");
-        let (first, _second) = (bounds.watch(&alice).unwrap(), bounds.watch(&alice).unwrap());
-        assert_eq!(limits(bounds.watch(&alice).map(drop).unwrap_err()).0, 2);
+        let (first, _second) = (quotas.watch(&alice).unwrap(), quotas.watch(&alice).unwrap());
+        assert_eq!(limits(quotas.watch(&alice).map(drop).unwrap_err()).0, 2);
         drop(first);
-        let _third = bounds.watch(&alice).unwrap();
-        assert!(bounds.watch(&alice).is_err());
+        let _third = quotas.watch(&alice).unwrap();
+        assert!(quotas.watch(&alice).is_err());
     }
 }

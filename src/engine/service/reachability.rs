@@ -1,8 +1,8 @@
 //! Moves leadership away from a leader that its followers can't call.
 //!
-//! Raft needs only the leader's connections to its followers, but followers forward writes and
-//! reads over their own. If a firewall blocks those, raft sees no problem, but only the leader can
-//! serve clients.
+//! Raft needs only the leader's connections to its followers, but followers open their own
+//! connections to forward writes and reads. If a firewall blocks that direction, raft sees no
+//! problem, but only the leader can serve clients.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,18 +12,20 @@ use tokio::time::Instant;
 
 use crate::account::id_of;
 
-/// A voter must be the better leader for this long, which is two polls of the members.
+/// How long another voter must appear to be the better leader before leadership is transferred. It
+/// spans two polls of the members.
 const CONFIRM_AFTER: Duration = Duration::from_millis(1500);
 
-/// Decides on a handover from successive polls of the members.
+/// Decides from successive polls of the members whether to transfer leadership.
 #[derive(Default)]
 pub(crate) struct Handover {
-    /// The term, the better leader, and the first poll that showed it.
+    /// The current term, the id of the better leader, and the time of the first poll that found it.
     candidate: Option<(u64, u64, Instant)>,
 }
 
 impl Handover {
-    /// Begins a handover if this member leads, and another voter could serve more members.
+    /// Starts a leadership transfer if this member leads, and another voter could serve more
+    /// members.
     pub fn review(&mut self, node: &Arc<dyn Membership>, statuses: &[MemberStatus]) {
         let (seen, before) = (node.leadership(), self.candidate.take());
         let Some(id) = seen.leader.filter(|_| seen.is_me).and_then(|own| better_leader(own, statuses)) else { return };
@@ -43,9 +45,9 @@ impl Handover {
     }
 }
 
-/// The voter that has working connections in both directions to the most members, if those are more
-/// than the leader has and include a majority of the voters. Requiring a strict gain prevents
-/// endless handovers.
+/// Returns the voter with working two-way connections to the most members. It must reach more
+/// members than the leader, including a majority of the voters. Requiring strictly more prevents
+/// endless transfers.
 fn better_leader(leader: u64, statuses: &[MemberStatus]) -> Option<u64> {
     let is_voter = |status: &&MemberStatus| status.member.as_ref().is_some_and(|member| member.voter);
     let working = || statuses.iter().filter(|status| status.reachable && status.waits_for.is_empty());
@@ -55,7 +57,8 @@ fn better_leader(leader: u64, statuses: &[MemberStatus]) -> Option<u64> {
         working().filter(is_linked).collect()
     };
     let own = working().find(|status| id_of(status) == leader)?;
-    // The leader's own list may lag behind this poll, in which all of these members answered it.
+    // Ignore the leader's own `unreached` list, which may be outdated: all of these members have
+    // just answered its poll.
     let served_now = working().filter(|other| !other.unreached.contains(&id_of(own))).count();
     let voters = statuses.iter().filter(is_voter).count();
     let able = working().filter(is_voter).filter(|status| !status.disk_full && !status.disk_stalled);

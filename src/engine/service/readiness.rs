@@ -1,10 +1,11 @@
-//! Whether this member is ready, which means that it can serve writes and fresh reads.
+//! Tracks whether this member is ready, which means that it can serve writes and linearizable
+//! reads.
 //!
-//! It must have a leader, free disk space, and every entry that was committed when it started. It
-//! asks the leader once for the commit index, since its own disk doesn't say what was committed
-//! while it was away. A rolling restart waits for this, so that a majority always has everything.
-//! From then on the member may lag: it still takes writes, and reads wait until they are fresh
-//! enough.
+//! A ready member has a leader, free disk space, and every entry that was committed when it
+//! started. It asks the leader once for the commit index, since its own disk doesn't say what was
+//! committed while it was down. A rolling restart waits for readiness, so that a majority always
+//! has all entries. A member that lags later on stays ready: it still accepts writes, and its reads
+//! wait until they are fresh enough.
 
 use std::{
     sync::{
@@ -25,20 +26,20 @@ use crate::reader::{ReadError, Reader};
 
 /// The pause before asking the leader again.
 const BACK_OFF: Duration = Duration::from_millis(100);
-/// The polling interval for the causes that wake no waiter, such as a full disk.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How often a waiter polls readiness. Some changes, such as a full disk, send no notification.
+const POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// Why a member isn't ready.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotReady {
-    /// It doesn't take part: the cluster isn't founded, or this member lost its disk, or is
-    /// quarantined.
+    /// The member doesn't take part in the cluster: the cluster isn't founded yet, or the member
+    /// has lost its disk or is quarantined.
     #[error("{0}")]
     Waits(String),
-    /// Its state differs from the leader's. Holds the alarm's message.
+    /// The member's state differs from the leader's. Holds the alarm's message.
     #[error("{0}")]
     Differs(String),
-    /// The cluster has removed it.
+    /// The member was removed from the cluster.
     #[error("{REMOVED}")]
     Removed,
     /// The member's disk is full. It accepts no more entries, so it can't answer fresh reads.
@@ -53,9 +54,9 @@ pub enum NotReady {
     /// The member hasn't yet applied all entries that were committed before its start.
     #[error("catching up: {applied} of {committed} log entries are applied")]
     CatchingUp {
-        /// Index of the last entry that it has applied.
+        /// The index of the last entry that the member has applied.
         applied: u64,
-        /// The index that it must apply.
+        /// The index that the member must reach to be ready.
         committed: u64,
     },
 }
@@ -69,7 +70,7 @@ pub struct Readiness {
 struct Inner {
     node: Arc<dyn Membership>,
     replica: Arc<Replica>,
-    /// The commit index at the start; 0 while that isn't known.
+    /// The leader's commit index when this member started; 0 until the leader has answered.
     committed: AtomicU64,
     caught_up: AtomicBool,
     caught_up_now: Notify,
@@ -160,7 +161,7 @@ impl Readiness {
                     _ = self.inner.node.leadership_changed(&seen) => {}
                 }
             };
-            let _ = timeout(LOOK_EVERY, changed).await;
+            let _ = timeout(POLL_EVERY, changed).await;
         }
     }
 }

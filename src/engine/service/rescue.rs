@@ -5,14 +5,16 @@ use ringfence_proto::v1::MemberStatus;
 use crate::account::id_of;
 
 /// Returns advice if so many voters have lost their data that the others don't form a majority.
-/// Only a leader readmits a member, so the cluster would wait for ever.
+/// Only a leader can readmit those voters, and none can be elected, so the cluster would wait
+/// forever.
 pub fn advice(statuses: &[MemberStatus]) -> Option<String> {
     let voters = statuses.iter().filter(|status| status.member.as_ref().is_some_and(|member| member.voter));
     let (lost, left): (Vec<_>, Vec<_>) = voters.partition(|status| !status.waits_for.is_empty());
     if left.len() > lost.len() || statuses.iter().any(|status| status.leader != 0) {
         return None;
     }
-    // While a cluster is founded, its members wait too, but none has an entry beyond the first.
+    // Members also wait while a new cluster is being founded. Exclude that case: no member has an
+    // entry beyond the first then.
     let survivor = left.iter().filter(|status| status.last_log_index > 0).max_by_key(|status| status.last_log_index)?;
     let (id, address) = (id_of(survivor), survivor.member.as_ref().map_or("", |member| &member.client_address));
     Some(format!(

@@ -1,12 +1,13 @@
-//! The service as one caller sees it, and the order of the steps in each request.
+//! The service as one caller sees it, and the order of the steps in a read.
 //!
-//! Busy calls are boxed here, so that they are compiled with this crate and not with each protocol.
+//! Frequent calls return boxed futures, so that they are compiled with this crate and not with each
+//! protocol.
 
 use std::{sync::Arc, time::Instant};
 
 use futures::{FutureExt as _, future::BoxFuture};
 use ringfence_core::{
-    Command, KeyVersion, OpenSession, Refusal, Reply, Request, RequestId, Revision, SessionId, State,
+    Command, KeyVersion, OpenSession, Refusal, Request, RequestId, Revision, SessionId, State,
     query::{self, Query, Range, RangeAnswer, Select, SessionView, Stats},
 };
 
@@ -18,8 +19,8 @@ use crate::{
     errors::ServiceError,
     headers::Header,
     large::{self, Counted, Large},
-    member::{Leaving, Member, last_reply},
-    proposer::{Renewed, Replies},
+    member::{Leaving, Member},
+    proposer::Renewed,
     quotas::Bounds,
     trace::{self, Trace, TraceSpan},
     underway::Underway,
@@ -32,9 +33,9 @@ type Result<T> = std::result::Result<T, ServiceError>;
 /// How fresh an answer must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Freshness {
-    /// It includes every write that was acknowledged before the read began.
+    /// The answer includes every write that was acknowledged before the read began.
     Linearizable,
-    /// The locally applied state, with at least this revision.
+    /// The answer comes from the locally applied state, once that has reached this revision.
     AtLeast(Revision),
 }
 
@@ -47,88 +48,27 @@ pub struct Service {
 
 struct Shared {
     member: Member,
-    bounds: Bounds,
+    quotas: Bounds,
     audit: Audit,
     #[cfg(not(madsim))]
     identities: Identities,
 }
 
 impl Service {
-    // The order of one write: count → check → allow → propose → record.
-
-    /// Waits until this member takes part in the cluster, and counts a request against the caller's
-    /// rate.
-    pub(crate) async fn count(&self) -> Result<()> {
-        self.taking_part().await?;
-        self.shared.bounds.request(&self.principal)
-    }
-
-    /// Counts a write, and checks its limits.
-    pub(crate) async fn accept(&self, request: Request) -> Result<Request> {
-        self.count().await?;
-        self.member().check(&request).await?;
-        Ok(request)
-    }
-
-    /// Checks a write against the caller's roles and quotas, and adds it to the entry that it will
-    /// share with earlier ones. Every write of every protocol passes here.
-    pub(crate) async fn allow_write(&self, request: &mut Request, entry: &mut Vec<Request>) -> Result<()> {
-        let (Shared { member, bounds, .. }, principal) = (&*self.shared, &self.principal);
-        entry.push(authorization::allow(member, principal, request).await?);
-        let allowed = bounds.allow(member, principal, entry).await;
-        if allowed.is_err() {
-            entry.pop();
-        }
-        allowed
-    }
-
-    /// Authorizes accepted writes, proposes them in one log entry, and audits them. Returns one
-    /// reply for each.
-    pub(crate) async fn execute_all(&self, requests: &mut [Request]) -> Result<Replies> {
-        let (Shared { member, audit, .. }, principal) = (&*self.shared, &self.principal);
-        let events = audit.prepare_all(principal, requests);
-        let mut attempts = 0;
-        let replies = 'attempts: loop {
-            let mut allowed = Vec::with_capacity(requests.len());
-            for request in &mut *requests {
-                if let Err(error) = self.allow_write(request, &mut allowed).await {
-                    break 'attempts authorization::refuse(member, request, error).map(|first| vec![Ok(first)]);
-                }
-            }
-            let replies = member.propose_all(principal.name(), principal.trace(), allowed).await;
-            let refusal = replies.iter().flatten().find_map(|reply| reply.as_ref().err());
-            let first = refusal.map_or(Ok(()), |refusal| Err(refusal.clone().into()));
-            if !member.should_retry(&first, &mut attempts).await? {
-                break replies;
-            }
-        };
-        audit.record_writes(principal, events, &replies);
-        replies
-    }
-
-    /// Takes one write through all steps.
-    fn submit(&self, request: Request, underway: Option<Underway>) -> BoxFuture<'_, Result<Reply>> {
-        Box::pin(async move {
-            let mut accepted = [self.accept(request).await?];
-            // Pinned here, so that `attend` holds a reference and not a second copy of the future.
-            let write = std::pin::pin!(self.execute_all(&mut accepted).map(|replies| last_reply(replies?)));
-            self.member().attend(underway, write).await
-        })
-    }
-
-    // Writes.
+    // Writes. Their steps are in `crate::write_path`.
 
     /// Proposes a write, and waits for its reply. With an `id` it is applied once, however often
     /// the client sends it.
     ///
     /// # Errors
-    /// Its refusal, or why there is no reply.
+    /// The state machine's refusal, or the reason why the write got no reply.
     pub fn write<W: Write>(&self, write: W, id: Option<RequestId>) -> impl Future<Output = Result<W::Reply>> {
         self.write_once(write, id, None)
     }
 
-    /// As [`Service::write`]. A write without an `id` must not be sent twice, so `underway` is
-    /// marked as soon as it may be applied.
+    /// Writes like [`Service::write`]. If the write has no `id`, it also marks `underway` as soon
+    /// as the write may be applied, so that the transport can keep the client from sending it
+    /// twice.
     ///
     /// # Errors
     /// As [`Service::write`].
@@ -154,8 +94,8 @@ impl Service {
     /// Renews sessions. Returns the TTL of each in milliseconds, or `None` if it isn't alive.
     ///
     /// # Errors
-    /// As [`Service::write`].
-    /// An attached session is refused: any reader of its id could keep its locks alive otherwise.
+    /// As [`Service::write`]. A session that is attached to a connection is refused. Otherwise
+    /// anyone who knows its id could keep its locks alive.
     pub fn renew(&self, ids: Vec<SessionId>) -> BoxFuture<'_, Result<Renewed>> {
         match authorization::find_attached(self.member(), &ids) {
             Some(id) => Box::pin(std::future::ready(Err(Refusal::AttachedElsewhere(id).into()))),
@@ -173,14 +113,14 @@ impl Service {
                     self.audited(authorization::allow_renewal(member, &self.principal, &ids).await)?;
                 }
                 let renewed = member.proposer.renew(ids.clone(), rules.rules).await?.map_err(ServiceError::from);
-                if !member.should_retry(&renewed, &mut attempts).await? {
+                if !self.should_retry(&renewed, &mut attempts).await? {
                     return renewed;
                 }
             }
         })
     }
 
-    // The order of one read: count → catch up → allow → answer → allow again.
+    // The steps of a read: count → catch up → authorize → answer → authorize again.
 
     /// Answers a query, with the header of the state that answered.
     ///
@@ -214,15 +154,15 @@ impl Service {
     /// Answers a query from the locally applied state.
     ///
     /// # Errors
-    /// Its refusal, [`ServiceError::Forbidden`].
+    /// The query's refusal, [`ServiceError::Forbidden`].
     pub fn look<Q: Query + Guarded>(&self, query: &Q) -> Result<(Q::Answer, Header)> {
-        self.judge(query)?;
+        self.check_locally(query)?;
         let answer = self.member().headers.read(query)?;
         // Check again, against rules that are as new as the answer.
-        self.judge(query).map(|()| answer)
+        self.check_locally(query).map(|()| answer)
     }
 
-    /// As [`Service::read`], for a range. One with many keys is read on a blocking thread.
+    /// Reads a range like [`Service::read`]. A range with many keys is read on a blocking thread.
     ///
     /// # Errors
     /// As [`Service::read`].
@@ -234,7 +174,8 @@ impl Service {
         self.member().reader.long().run(move || service.look(&range)).await?
     }
 
-    /// As [`Service::read`], for an answer that may be large: waits until there is room for it.
+    /// Reads like [`Service::read`], but waits until the answer fits into the memory budget for
+    /// large answers.
     ///
     /// # Errors
     /// As [`Service::read`].
@@ -245,7 +186,8 @@ impl Service {
         })
     }
 
-    /// Runs the steps that precede the answer, and returns whether the read is long.
+    /// Counts the read, catches up, and authorizes it. Returns whether it should run on a blocking
+    /// thread.
     async fn prepare_large(&self, query: &impl Large, freshness: Freshness) -> Result<bool> {
         self.fresh(freshness).await?;
         let is_long = query.is_long(&self.member().replica)?;
@@ -268,13 +210,10 @@ impl Service {
     /// # Errors
     /// As [`Service::fresh`] and [`Service::administer`].
     pub async fn whole_state(&self) -> Result<(State, Header)> {
+        let fresh = self.fresh(Freshness::Linearizable);
         #[cfg(madsim)]
-        let stale = ringfence_probes::on(ringfence_probes::Bug::BackupOfTheStale);
-        #[cfg(not(madsim))]
-        let stale = false;
-        if !stale {
-            self.fresh(Freshness::Linearizable).await?;
-        }
+        let fresh = if ringfence_probes::plant!(BackupOfTheStale) { async { Ok(()) }.boxed() } else { fresh };
+        fresh.await?;
         self.administer().await?;
         let (_, state) = self.member().replica.state();
         let header = self.header_at(state.read(&Stats)?.revision);
@@ -288,7 +227,7 @@ impl Service {
         let (member, need) = (self.member(), Need::Read(filter.span.clone()));
         member.headers.taking_part().await?;
         self.allow(&need).await?;
-        let place = self.shared.bounds.watch(&self.principal)?.map(Box::new);
+        let place = self.shared.quotas.watch(&self.principal)?.map(Box::new);
         let mut right = Lasting::new(member, &self.principal, need);
         Ok(Watching::begin(&member.hub, filter, begin, mailbox, number).while_allowed(move || {
             let _held_until_the_watch_ends = &place;
@@ -322,23 +261,23 @@ impl Service {
     }
 
     /// Checks a permission. Catches up with the cluster before it refuses.
-    async fn allow(&self, asked: &(dyn Guarded + Sync)) -> Result<()> {
-        self.audited(self.member().confirm(|| authorization::check(self.member(), &self.principal, asked)).await)
+    async fn allow(&self, request: &(dyn Guarded + Sync)) -> Result<()> {
+        self.audited(self.member().confirm(|| authorization::check(self.member(), &self.principal, request)).await)
     }
 
     /// Checks a permission against the locally applied state.
-    pub(crate) fn judge(&self, asked: &dyn Guarded) -> Result<()> {
-        self.audited(authorization::check(self.member(), &self.principal, asked))
+    pub(crate) fn check_locally(&self, request: &dyn Guarded) -> Result<()> {
+        self.audited(authorization::check(self.member(), &self.principal, request))
     }
 
     pub(crate) fn audited<T>(&self, checked: Result<T>) -> Result<T> {
         checked.inspect_err(|error| self.audit().record_refusal(&self.principal, error))
     }
 
-    // The caller and the member.
+    // Accessors for the caller and the member.
 
-    /// The service for a request. The server attaches one to each request with credentials or a
-    /// trace; all other requests use this one.
+    /// Returns the service that is attached to a request, or else `self`. The server attaches one
+    /// to each request that has credentials or a trace.
     #[must_use]
     pub fn for_request(&self, attached: Option<&Self>) -> Self {
         attached.unwrap_or(self).clone()
@@ -347,16 +286,16 @@ impl Service {
     /// The same caller's service for a call in this trace.
     #[must_use]
     pub fn in_trace(&self, trace: Trace) -> Self {
-        self.asked_by(self.principal.clone().in_trace(Some(trace)))
+        self.for_principal(self.principal.clone().in_trace(Some(trace)))
     }
 
     /// The service for a simulated user, who has no credentials.
     #[cfg(madsim)]
     pub fn as_user(&self, name: &str) -> Self {
-        self.asked_by(Principal::named(name))
+        self.for_principal(Principal::named(name))
     }
 
-    pub(crate) fn asked_by(&self, principal: Principal) -> Self {
+    pub(crate) fn for_principal(&self, principal: Principal) -> Self {
         Self { shared: self.shared.clone(), principal }
     }
 
@@ -365,9 +304,9 @@ impl Service {
         &self.principal
     }
 
-    /// Starts the span of a request that arrived at `came`, with this `traceparent` header.
-    pub fn span(&self, header: Option<&str>, came: Instant) -> Option<TraceSpan> {
-        trace::request_span(header, came, self.audit().0.is_some())
+    /// Starts the span of a request, from its `traceparent` header and its arrival time.
+    pub fn span(&self, header: Option<&str>, arrived: Instant) -> Option<TraceSpan> {
+        trace::request_span(header, arrived, self.audit().0.is_some())
     }
 
     /// The header of an answer from this revision.
@@ -375,7 +314,7 @@ impl Service {
         self.member().headers.at(revision)
     }
 
-    /// The header of an answer from the locally applied state, with at least this revision.
+    /// Returns a header with the locally applied revision, or with `at_least` if that is higher.
     pub fn header(&self, at_least: Revision) -> Header {
         self.header_at(self.member().replica.revision().max(at_least))
     }
@@ -404,8 +343,8 @@ impl Service {
         &self.shared.member
     }
 
-    pub(crate) fn bounds(&self) -> &Bounds {
-        &self.shared.bounds
+    pub(crate) fn quotas(&self) -> &Bounds {
+        &self.shared.quotas
     }
 
     pub(crate) fn audit(&self) -> &Audit {
@@ -418,8 +357,8 @@ impl Service {
     }
 }
 
-/// Gives each caller its [`Service`]. The server keeps this and passes only services on, so a
-/// protocol can't choose whose permissions it has.
+/// Creates the [`Service`] for each caller. The server keeps this factory and gives protocols only
+/// the resulting services, so a protocol can't act as another user.
 #[derive(Clone)]
 pub struct Callers(Service);
 
@@ -427,14 +366,14 @@ impl Callers {
     /// Builds the service from all its parts. Call it within the runtime.
     pub fn new(
         member: Member,
-        bounds: Bounds,
+        quotas: Bounds,
         trail: Option<Trail>,
         #[cfg(not(madsim))] identities: Identities,
     ) -> Self {
-        bounds.follow(&member);
+        quotas.follow(&member);
         let shared = Shared {
             member,
-            bounds,
+            quotas,
             audit: Audit(trail),
             #[cfg(not(madsim))]
             identities,
@@ -450,7 +389,7 @@ impl Callers {
     /// The service for the caller with this token, or this name in a verified certificate.
     #[cfg(not(madsim))]
     pub fn identify(&self, token: Option<&str>, certificate: Option<&str>, trace: Option<Trace>) -> Service {
-        self.0.asked_by(self.0.identities().identify(token, certificate).in_trace(trace))
+        self.0.for_principal(self.0.identities().identify(token, certificate).in_trace(trace))
     }
 
     /// Waits briefly until the audit trail is written. Later events are lost.

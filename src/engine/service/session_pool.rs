@@ -1,7 +1,7 @@
-//! Numbers the writes of clients whose protocol has no request numbers.
+//! Gives request ids to the writes of protocols that have none, such as Redis'.
 //!
-//! The proposer resends a numbered write after a change of leader, and the state runs it once. So a
-//! dead leader costs these clients a pause instead of an unknown outcome.
+//! The proposer resends a write with an id after a change of leader, and the state machine applies
+//! it only once. So when a leader dies, these clients see a pause instead of an unknown outcome.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,11 +13,11 @@ use crate::{errors::ServiceError, proposer::WriteError, reader::ReadError, servi
 
 /// The TTL of pooled sessions. They are never renewed, so they expire if their member dies.
 const SESSION_TTL_MS: u64 = 60_000;
-/// How long a session is reused. The rest of its TTL is far longer than a write with all its
-/// retries.
+/// How long a session is reused. The TTL that is left after that is far longer than a write takes
+/// with all its retries.
 const SESSION_USED_FOR: Duration = Duration::from_secs(30);
 
-/// Sessions for each user, each with at most one write in flight.
+/// A pool of sessions for each user. A session has at most one write in flight.
 pub struct SessionPool {
     owner: String,
     idle: Mutex<BTreeMap<String, Vec<Idle>>>,
@@ -40,7 +40,8 @@ impl SessionPool {
     /// As [`Service::write`].
     pub async fn write(&self, service: &Service, txn: &Txn) -> Result<TxnReply, ServiceError> {
         match self.write_numbered(service, txn).await {
-            // A full state has no room for a session or its replies, but still takes deletions.
+            // A full state can't store a session or its replies, but still accepts deletions. So
+            // try again without a request id.
             Err(ServiceError::Write(WriteError::StateFull { .. })) => service.write(txn.clone(), None).await,
             reply => reply,
         }
@@ -54,7 +55,8 @@ impl SessionPool {
                 None => (self.open(service).await?, true),
             };
             let reply = service.write(txn.clone(), Some(session.next)).await;
-            // An operator may have closed the session, or the access rules may be new.
+            // The pooled session is unusable if an operator has closed it, or if new access rules
+            // deny it to this user.
             let is_lost = matches!(
                 reply,
                 Err(ServiceError::Refused(
@@ -82,8 +84,8 @@ impl SessionPool {
         self.idle.lock().retain(|_, own| own.last().is_some_and(|session| session.used_until > now));
         match service.open_session(SESSION_TTL_MS, self.owner.clone(), None).await {
             Ok(session) => Ok(Idle { next: RequestId { session, sequence: 1 }, used_until: now + SESSION_USED_FOR }),
-            // Report a plain failure: only the session's outcome is unknown, and the caller's write
-            // hasn't left this member.
+            // Report a definite failure: only the opening of the session has an unknown outcome,
+            // and the caller's write was never sent.
             Err(error) if error.may_be_done() => Err(ReadError::NoLeader.into()),
             Err(error) => Err(error),
         }

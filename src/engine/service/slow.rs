@@ -12,7 +12,7 @@ use ringfence_core::{Command, Op, Request, Span, Txn};
 use ringfence_metrics::{APPLIED, SYNCED};
 use tokio::time::Instant;
 
-/// Maximum log lines per second. If more requests are slow, the lines are a sample.
+/// Maximum log lines per second. Further slow requests in that second are only counted.
 const LINES_MAX: u32 = 5;
 /// Maximum bytes of a key or name in a log line.
 const NAME_BYTES_MAX: usize = 100;
@@ -25,7 +25,7 @@ pub struct SlowLog {
     said: Mutex<Said>,
 }
 
-/// Counts the lines of the last second in which any were logged.
+/// The state of the log's rate limit: the lines logged in the current second, and those suppressed.
 #[derive(Default)]
 struct Said {
     since: Option<Instant>,

@@ -15,20 +15,21 @@ use ringfence_replica::{Replica, Stopping, blocking};
 use tokio::time::sleep;
 
 /// The interval between checks for versions to spill.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Replaced versions stay in memory for this many checks. Watches rarely lag further, and those
-/// that do read the versions back one by one.
-const LOOKS_IN_MEMORY: usize = 3;
-/// Maximum number of revisions per check. While writes arrive faster than this, nothing is spilled:
-/// history is compacted soon anyway, and the CPU is needed elsewhere.
+const POLL_EVERY: Duration = Duration::from_secs(1);
+/// The number of polls for which replaced versions stay in memory. Watches rarely lag further than
+/// that; one that does reads the versions back from disk one by one.
+const POLLS_IN_MEMORY: usize = 3;
+/// Maximum number of revisions spilled per poll. While writes arrive faster than this, nothing is
+/// spilled: history is compacted soon anyway, and the writes need the CPU.
 const REVISIONS_MAX: usize = 4096;
-/// Approximate maximum bytes per check, since they are copied before they are written.
+/// Approximate maximum bytes spilled per poll. The limit bounds the buffer that they are copied
+/// into.
 const BYTES_MAX: usize = 4 << 20;
 /// The number of versions dropped from memory per step. A step blocks applying for a tenth of a
 /// millisecond.
 const VERSIONS_PER_STEP: usize = 64;
-/// Versions with smaller values stay in memory, since their stubs would take nearly as much. In
-/// simulation all values are small.
+/// Versions with smaller values stay in memory, since a reference to the file would take nearly as
+/// much. The simulation spills everything, because all its values are small.
 const VALUE_BYTES_MIN: usize = if cfg!(madsim) { 1 } else { 64 };
 /// The history is split over about this many files. A file is closed once all its versions are
 /// compacted.
@@ -89,8 +90,8 @@ impl Spills {
     fn spill(&mut self, replica: &Replica, upto: Revision) -> io::Result<Option<SpilledBatch>> {
         let limits =
             SpillLimits { upto, revisions_max: REVISIONS_MAX, bytes_max: BYTES_MAX, value_bytes_min: VALUE_BYTES_MIN };
-        // Drop the clone before waiting for the disk: while it lives, every write to the state must
-        // copy shared nodes.
+        // Drop the state's clone before waiting for the disk: while it lives, every write to the
+        // state must copy the map nodes that they share.
         let replaced = replica.state().1.replaced(&limits);
         let Some(replaced) = replaced else { return Ok(None) };
         let (spill, offset) = self.write(replaced.bytes())?;
@@ -108,17 +109,17 @@ pub async fn run(
     stopping: Stopping,
 ) {
     let mut spills = Spills { directory, file_bytes: history_bytes / FILES, files: Vec::new(), written: 0 };
-    let mut looks = VecDeque::new();
+    let mut polled = VecDeque::new();
     loop {
         tokio::select! {
             biased;
             () = stopping.wait() => return,
-            () = sleep(LOOK_EVERY) => {}
+            () = sleep(POLL_EVERY) => {}
         }
         let newest = replica.revision();
-        let is_busy = looks.back().is_some_and(|last| newest.saturating_sub(*last) > REVISIONS_MAX as u64);
-        looks.push_back(newest);
-        let Some(upto) = (looks.len() > LOOKS_IN_MEMORY).then(|| looks.pop_front()).flatten() else { continue };
+        let is_busy = polled.back().is_some_and(|last| newest.saturating_sub(*last) > REVISIONS_MAX as u64);
+        polled.push_back(newest);
+        let Some(upto) = (polled.len() > POLLS_IN_MEMORY).then(|| polled.pop_front()).flatten() else { continue };
         if is_busy || node.status().disk_full {
             continue;
         }
@@ -130,7 +131,7 @@ pub async fn run(
                 (spills, spilled)
             }
         };
-        // This fails only when the process ends.
+        // `blocking` fails only when the runtime shuts down.
         let Ok((back, spilled)) = blocking(work).await else { return };
         spills = back;
         match spilled {
@@ -164,9 +165,9 @@ mod tests {
         let mut spills =
             Spills { directory: Some(directory.path().to_owned()), file_bytes: 1000, files: Vec::new(), written: 0 };
         for upto in [10, 30, 50] {
-            let mut spilled = spills.spill(&replica, upto).expect("room").expect("something to write");
+            let mut spilled = spills.spill(&replica, upto).expect("disk space").expect("something to write");
             while replica.spill(&mut spilled, 3) {}
-            assert!(spills.spill(&replica, upto).expect("room").is_none(), "nothing is left");
+            assert!(spills.spill(&replica, upto).expect("disk space").is_none(), "nothing is left");
             assert_eq!(history(), before);
         }
         assert_eq!(spills.files.len(), 3);
@@ -181,7 +182,7 @@ mod tests {
             Spills { directory: Some(directory.path().to_owned()), file_bytes: 5, files: Vec::new(), written: 0 };
         let mut written = Vec::new();
         for text in ["one", "three", "two", "four"] {
-            let (spill, offset) = spills.write(text.as_bytes()).expect("room");
+            let (spill, offset) = spills.write(text.as_bytes()).expect("disk space");
             let mut read = vec![0; text.len()];
             spill.read_at(offset, &mut read).expect("it is there");
             assert_eq!(read, text.as_bytes());
@@ -194,6 +195,6 @@ mod tests {
         assert_eq!(spills.files.len(), 2);
         written.clear();
         spills.close_old();
-        assert_eq!(spills.files.len(), 1, "the newest is written further");
+        assert_eq!(spills.files.len(), 1, "the newest file is still appended to");
     }
 }

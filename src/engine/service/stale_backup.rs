@@ -9,8 +9,9 @@ use crate::{
 };
 
 impl Service {
-    /// Returns the locally applied state, which may lack acknowledged writes. A member that takes
-    /// no part refuses, so that an empty disk never gives an empty backup.
+    /// Returns the locally applied state, which may lack acknowledged writes. A member that doesn't
+    /// take part in the cluster refuses, so that a member with an empty disk never produces an
+    /// empty backup.
     ///
     /// # Errors
     /// As [`Service::whole_state`].

@@ -20,13 +20,14 @@ use crate::{limits::STATUS_TIMEOUT, memory};
 const ASK_EVERY: Duration = Duration::from_secs(5);
 /// The memory that a server needs beside its state: connections, requests, answers.
 const SERVER_BYTES: u64 = 1 << 30;
-/// The number of states that may be in memory at once: a member keeps its own state while it loads
-/// a snapshot.
+/// The number of copies of the state that may be in memory at once: a member keeps its current
+/// state while it loads a snapshot.
 const COPIES: u64 = 2;
 
 /// Returns this member's default limit, given its memory and the size of its history.
 fn bearable(memory: u64, history_bytes: u64) -> u64 {
-    // Reserve at most half of the memory for the server: a machine that small serves few clients.
+    // On a small machine, reserve only half of the memory for the server, since it will have few
+    // clients.
     let left = memory.saturating_sub(SERVER_BYTES.min(memory / 2));
     (left / COPIES).saturating_sub(history_bytes).max(memory / 16)
 }
@@ -73,18 +74,18 @@ impl StateBound {
 
     /// Asks the other members for their limits, until the server stops.
     pub async fn follow(self, node: Arc<dyn Membership>, stopping: Stopping) {
-        // In simulation, members have no limit unless a test sets one.
+        // A member without a limit of its own doesn't poll. That is the default in the simulation.
         if self.own.is_none() {
             return;
         }
-        let mut told = None;
+        let mut logged = None;
         loop {
             self.ask(&*node).await;
             let now = self.now();
-            if let Some(Bound { bytes, member }) = now.filter(|_| now != told) {
-                tracing::info!(bytes, member, "so much memory the state may take, which this member bears");
+            if let Some(Bound { bytes, member }) = now.filter(|_| now != logged) {
+                tracing::info!(bytes, member, "the state's memory limit, and the member that sets it");
             }
-            told = now;
+            logged = now;
             tokio::select! {
                 biased;
                 () = stopping.wait() => return,
@@ -106,7 +107,7 @@ impl StateBound {
                 self.limits.write().insert(id, status.state_bytes_limit);
             }
         }
-        // A removed member no longer bounds the state.
+        // Forget the limits of removed members.
         self.limits.write().retain(|id, _| Some(*id) == own || members.contains(id));
     }
 }

@@ -25,8 +25,8 @@ use tracing::Level;
 /// depend on the span.
 pub const SPANS: &str = "ringfence::spans";
 
-/// Maximum number of traced requests per second on one member. This keeps their cost below 2 % of
-/// two CPUs.
+/// Maximum number of traced requests per second on one member. The limit keeps the cost of tracing
+/// below 2 % of two CPUs.
 const REQUESTS_PER_SECOND_MAX: u32 = 500;
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -34,7 +34,7 @@ static REQUESTS: Pace = Pace(Mutex::new(None));
 static BEGUN_HERE: Pace = Pace(Mutex::new(None));
 static BEGUN_HERE_PER_SECOND: AtomicU32 = AtomicU32::new(0);
 
-/// Sets how many requests per second get a new trace if they have none; 0 for none.
+/// Sets how many requests per second get a new trace if they arrive without one. 0 turns that off.
 pub fn begin_each_second(requests: u32) {
     BEGUN_HERE_PER_SECOND.store(requests, Ordering::Relaxed);
 }
@@ -49,17 +49,18 @@ pub struct Trace {
     state: State,
 }
 
-/// A `tracestate` header, as its number in [`STATES`], so that a trace stays cheap to copy. 0 means
-/// none.
+/// A handle to a `tracestate` header in [`STATES`], so that a trace stays cheap to copy. 0 means no
+/// header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct State(u64);
 
 /// The length of `tracestate` that every tracing system must propagate.
 const STATE_BYTES_MAX: usize = 512;
-/// The number of stored states, enough for a few seconds of traces. A longer trace loses its state.
+/// The number of stored `tracestate` headers, enough for a few seconds of traces. A trace that runs
+/// longer loses its header.
 const STATES_MAX: usize = 4096;
 
-/// The newest states, and the number of the first of them.
+/// The handle of the oldest stored `tracestate` header, and the stored headers, oldest first.
 static STATES: Mutex<(u64, VecDeque<Arc<str>>)> = Mutex::new((1, VecDeque::new()));
 
 impl State {
@@ -151,7 +152,7 @@ pub struct TraceSpan {
     begun: Instant,
 }
 
-/// Records a span that ended at a time, with its own fields.
+/// Emits a span as a tracing event, with its name, its end time and extra fields.
 macro_rules! emit {
     ($span:expr, $name:expr, $ended:expr, $($fields:tt)*) => {{
         let TraceSpan { trace, parent, begun } = $span;
@@ -191,11 +192,12 @@ impl TraceSpan {
         emit!(&self, "write", Instant::now(), error = error.as_deref());
     }
 
-    /// Records the queue, commit and apply spans of a write. It left the queue at `left`, and its
-    /// entry, with the index `entry`, was applied `commit` later.
+    /// Records the queue, commit and apply spans of a write. `left` is when it left the queue,
+    /// `commit` the time from then until it was applied, and `entry` its log index.
     pub fn record_entry(&self, left: Instant, commit: Duration, entry: u64) {
         let done = left + commit;
-        // The caller is woken as soon as the entry is applied.
+        // The write returned as soon as its entry was applied, so subtract the apply time to get
+        // the time of the commit.
         let committed = done - APPLIED.with(entry).unwrap_or_default().min(commit);
         let sync_us = SYNCED.with(entry).map(|sync| u64::try_from(sync.as_micros()).unwrap_or(u64::MAX));
         self.record_queue(left);
@@ -218,8 +220,9 @@ impl TraceSpan {
         emit!(&self, "confirm", Instant::now(),);
     }
 
-    /// Records the wait for a lock or an election, with its token if it was granted, and the tokens
-    /// ahead of it. Those identify the spans of the earlier holders.
+    /// Records the wait for a lock or an election. `token` is set if the claim was granted.
+    /// `behind` lists the tokens that were ahead in the queue, which identify the spans of the
+    /// earlier holders.
     pub fn record_claim(self, name: &[u8], token: Option<Token>, behind: &[Token], error: Option<&dyn fmt::Display>) {
         let behind = (!behind.is_empty()).then(|| behind.iter().map(Token::to_string).collect::<Vec<_>>().join(" "));
         let (error, lock) = (error.map(ToString::to_string), String::from_utf8_lossy(name));
@@ -241,21 +244,22 @@ fn wall_ns(time: Instant) -> u64 {
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Starts the span of a request that arrived at `came`, with this `traceparent` header. `None` if
-/// neither a collector nor the audit trail needs it.
-pub(crate) fn request_span(header: Option<&str>, came: Instant, is_audited: bool) -> Option<TraceSpan> {
-    let trace = header.and_then(Trace::of_header).or_else(|| Trace::begin_here(came))?;
-    if let Some(span) = trace.span(came) {
-        if REQUESTS.lets_by(SECOND / REQUESTS_PER_SECOND_MAX, SECOND, came) {
+/// Starts the span of a request, from its `traceparent` header and its arrival time. `None` if
+/// neither a collector nor the audit trail needs a span.
+pub(crate) fn request_span(header: Option<&str>, arrived: Instant, is_audited: bool) -> Option<TraceSpan> {
+    let trace = header.and_then(Trace::of_header).or_else(|| Trace::begin_here(arrived))?;
+    if let Some(span) = trace.span(arrived) {
+        if REQUESTS.lets_by(SECOND / REQUESTS_PER_SECOND_MAX, SECOND, arrived) {
             return Some(span);
         }
         SPANS_DROPPED.add_one();
     }
     // The audit trail needs the trace id even if no span is recorded.
-    is_audited.then_some(TraceSpan { trace: Trace { sampled: false, ..trace }, parent: 0, begun: came })
+    is_audited.then_some(TraceSpan { trace: Trace { sampled: false, ..trace }, parent: 0, begun: arrived })
 }
 
-/// A rate limiter. It admits one event per interval, and bursts from a bounded credit of idle time.
+/// A rate limiter. It admits one event per interval, and saves up a limited amount of idle time to
+/// allow bursts.
 struct Pace(Mutex<Option<Instant>>);
 
 impl Pace {
@@ -309,7 +313,7 @@ mod tests {
         for _ in 0..STATES_MAX {
             State::keep("newer=1");
         }
-        assert_eq!(trace.to_string(), HEADER, "its state has made room for others");
+        assert_eq!(trace.to_string(), HEADER, "its state was evicted");
     }
 
     #[test]

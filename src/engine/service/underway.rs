@@ -1,8 +1,8 @@
 //! Tells the transport when a write may have taken effect.
 //!
-//! Client libraries retry a call whose connection broke, unless its response has begun, even though
-//! the call may have succeeded. So for a write that must not be sent twice, the response begins as
-//! soon as the write does.
+//! If a connection breaks before the response has begun, client libraries retry the call, even
+//! though it may have succeeded. So for a write that must not be sent twice, the transport begins
+//! the response as soon as the write may take effect.
 
 use std::sync::{
     Arc,

@@ -1,6 +1,6 @@
 //! Counts the keys and bytes where each user may write, for the quotas on them.
 //!
-//! Keys don't record their writer. So a user's usage is everything under the keys that its roles
+//! Keys don't record their writer. So a user's usage is everything in the key ranges that its roles
 //! let it write. The boundaries of all rules cut the keys into sections, each change is counted in
 //! its section as it is applied, and a user's usage is the sum of its sections. It is exact on each
 //! member, and a write costs one lookup, however many users have roles. All keys are counted at the
@@ -32,14 +32,14 @@ use tokio::time::{Instant, sleep};
 use crate::authorization::{Need, Principal, everything};
 
 /// The interval between checks for changed rules.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The pause after a recount is at least this many times its duration, so recounts use at most 1 %
-/// of a CPU.
+const POLL_EVERY: Duration = Duration::from_secs(1);
+/// The pause after a recount is at least this many times as long as the recount took, so recounts
+/// use at most 1 % of a CPU.
 const COUNT_SHARE: u32 = 100;
 /// Bytes of the number at the end of a sequential key.
 const NUMBER_BYTES: i64 = 20;
 
-/// Keys, and the bytes of keys, values and ACLs; or a change of these numbers.
+/// A number of keys, and the bytes of their names, values and ACLs. It can also be a difference.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Amount {
     pub keys: i64,
@@ -94,8 +94,9 @@ impl Amount {
         }
     }
 
-    /// Returns the amount that requests add to this state, or `None` if the state is too old to
-    /// tell: it lacks an earlier write of their connection.
+    /// Returns the usage that the requests would add, by applying them to a clone of the state.
+    /// `None` if the state hasn't applied an earlier write of their connection yet, so that the
+    /// trial run fails.
     fn added_to(state: &State, requests: &[Request]) -> Option<Self> {
         let mut state = state.clone();
         let outcome = state.apply(&Entry { requests: requests.to_vec(), ..Entry::default() });
@@ -169,7 +170,7 @@ impl Sections {
         }
     }
 
-    /// Counts changes, except those that the state had when all keys were counted.
+    /// Adds changes to the counts. Skips the changes that the last full count already included.
     fn note(&mut self, changes: &[Arc<Change>], nodes: &[NodeChange]) {
         let counted = self.revision;
         for event in changes.iter().filter(|change| change.revision > counted).flat_map(|change| &change.events) {
@@ -258,13 +259,14 @@ impl Usage {
                 let (now, counted) = (replica.rules(), usage.0.lock().sections.as_ref().map(|sections| sections.rules));
                 if now.enforced && counted != Some(now.rules) {
                     let (usage, replica) = (usage.clone(), replica.clone());
-                    // If the count fails, no quota applies until the next check, which comes soon.
+                    // Ignore a failed count: quotas aren't enforced until the next poll counts
+                    // again.
                     let _ = blocking(move || usage.count(&replica)).await;
                 }
                 tokio::select! {
                     biased;
                     () = stopping.wait() => return,
-                    () = sleep(LOOK_EVERY.max(begun.elapsed() * COUNT_SHARE)) => {}
+                    () = sleep(POLL_EVERY.max(begun.elapsed() * COUNT_SHARE)) => {}
                 }
             }
         });
@@ -285,7 +287,8 @@ impl Usage {
         }
         let mut sections = Sections::of(&replica.state().1, edges, access.revision);
         let mut counted = self.0.lock();
-        // `since` is `None` if a snapshot replaced the state meanwhile.
+        // The field `since` is `None` if a snapshot replaced the state during the count. The count
+        // is discarded then.
         if let Some((changes, nodes)) = counted.since.take() {
             sections.note(&changes, &nodes);
             counted.sections = Some(sections);
@@ -321,7 +324,7 @@ mod tests {
     use super::*;
     use crate::{
         authorization::tests::{apply, enforce, role, rule, service},
-        proposer::fake::World,
+        proposer::fake::FakeCluster,
     };
 
     const KEYS: [&str; 6] = ["a", "a/1", "a/2", "b", "b/1", "c"];
@@ -330,18 +333,18 @@ mod tests {
         Op::Put(Put::new(key, vec![b'v'; bytes]))
     }
 
-    fn asked_by(principal: &str, replica: &Replica, then: Vec<Op>) -> Request {
+    fn for_principal(principal: &str, replica: &Replica, then: Vec<Op>) -> Request {
         let by = Some(Caller { principal: principal.to_owned(), rules: replica.rules().rules });
         Request { by, ..Command::Txn(Txn { then, ..Txn::default() }).into() }
     }
 
-    fn write(world: &World, then: Vec<Op>) {
-        let requests = vec![asked_by("root", &world.fake.replica, then)];
-        let replies = world.fake.apply(&Entry { requests, ..Entry::default() });
+    fn write(cluster: &FakeCluster, then: Vec<Op>) {
+        let requests = vec![for_principal("root", &cluster.fake.replica, then)];
+        let replies = cluster.fake.apply(&Entry { requests, ..Entry::default() });
         assert!(replies.iter().all(Result::is_ok), "{replies:?}");
     }
 
-    /// The model: counts by visiting all keys.
+    /// The reference model: counts by visiting all keys.
     fn naive(replica: &Replica, prefixes: &[&str]) -> Amount {
         let all = replica.read(&Range::new(Select::Span(Span::Prefix(Bytes::new())))).unwrap();
         let mut sum = Amount::default();
@@ -352,20 +355,20 @@ mod tests {
 
     #[tokio::test]
     async fn the_counts_match_a_full_scan() {
-        let (world, _service) = service();
+        let (cluster, _service) = service();
         let (replica, alice, usage) =
-            (world.fake.replica.clone(), Principal::named("alice"), Arc::new(Usage::default()));
+            (cluster.fake.replica.clone(), Principal::named("alice"), Arc::new(Usage::default()));
         replica.observe(usage.clone());
-        enforce(&world, Vec::new());
+        enforce(&cluster, Vec::new());
         let mut random = SmallRng::seed_from_u64(1);
         for round in 0..40 {
             let prefixes = [["a", "b"], ["a/", "c"], ["a/1", "a/"], ["b/1", "x"]][round % 4];
-            apply(&world, vec![role("some", prefixes.map(|prefix| rule(prefix, "w")).into())]);
+            apply(&cluster, vec![role("some", prefixes.map(|prefix| rule(prefix, "w")).into())]);
             usage.count(&replica);
             for _ in 0..20 {
                 let key = *KEYS.choose(&mut random).unwrap();
                 let delete = Op::Delete(Delete::new(Span::Prefix(key.into())));
-                write(&world, vec![if random.random() { put(key, random.random_range(0..9)) } else { delete }]);
+                write(&cluster, vec![if random.random() { put(key, random.random_range(0..9)) } else { delete }]);
                 let counted = usage.0.lock().sections.as_mut().unwrap().sum(&replica, &alice);
                 assert_eq!(counted, naive(&replica, &prefixes), "{prefixes:?}");
             }
@@ -374,13 +377,13 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_write_that_adds_usage_exceeds_a_quota() {
-        let (world, _service) = service();
+        let (cluster, _service) = service();
         let (replica, alice, usage) =
-            (world.fake.replica.clone(), Principal::named("alice"), Arc::new(Usage::default()));
-        enforce(&world, vec![rule("a", "w")]);
-        write(&world, vec![put("a/1", 2), put("a/2", 2), put("b", 100)]);
+            (cluster.fake.replica.clone(), Principal::named("alice"), Arc::new(Usage::default()));
+        enforce(&cluster, vec![rule("a", "w")]);
+        write(&cluster, vec![put("a/1", 2), put("a/2", 2), put("b", 100)]);
         let excess = |most, then: Vec<Op>| {
-            let request = asked_by("alice", &replica, then);
+            let request = for_principal("alice", &replica, then);
             usage.excess(most, &replica, &alice, &[request]).map(|excess| excess.what)
         };
         let (keys, bytes) = (Amount { keys: 2, bytes: i64::MAX }, Amount { keys: i64::MAX, bytes: 10 });
@@ -392,7 +395,7 @@ mod tests {
         assert_eq!(excess(bytes, vec![put("a/1", 3)]), Some("bytes"));
         assert_eq!(excess(bytes, vec![put("a/1", 2)]), None);
         let root = Principal::named("root");
-        let request = asked_by("root", &replica, vec![put("a/3", 0)]);
+        let request = for_principal("root", &replica, vec![put("a/3", 0)]);
         assert_eq!(usage.excess(keys, &replica, &root, &[request]), None, "it may write everything");
     }
 }

@@ -1,7 +1,8 @@
 //! The part of this member's state and [history](crate::history) that one caller may see.
 //!
-//! A query is refused if it reaches beyond the caller's rights. A search through [`Visible`] leaves
-//! the rest out instead. It needs no leader, and runs on a clone of the state on a blocking thread.
+//! An ordinary query is refused if it touches anything that the caller may not see. A search
+//! through [`Visible`] filters those parts out instead. The search needs no leader, and runs on a
+//! clone of the state on a blocking thread.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,13 +27,13 @@ use crate::{
 pub struct Permissions {
     /// The caller may administer the cluster.
     pub admin: bool,
-    /// The keys that it may read.
+    /// The keys that the caller may read.
     pub read: KeySet,
-    /// The keys that it may write.
+    /// The keys that the caller may write.
     pub write: KeySet,
-    /// The names that it may claim.
+    /// The lock names that the caller may claim.
     pub lock: KeySet,
-    /// The names whose owners and waiters it may see.
+    /// The lock names whose owners and waiters the caller may see.
     see: KeySet,
     user: String,
 }
@@ -81,7 +82,8 @@ impl Service {
         self.survey(search).await
     }
 
-    /// As [`Service::browse`], outside the caller's quota: for a summary that the protocol caches.
+    /// Runs a search like [`Service::browse`], but doesn't count it against the caller's rate. Use
+    /// it for summaries that the protocol caches.
     ///
     /// # Errors
     /// [`ServiceError::Unidentified`], [`ServiceError::Read`].
@@ -116,7 +118,7 @@ pub struct Visible {
     history: Arc<History>,
 }
 
-/// A visible part of a session.
+/// A claim or key that is bound to a session, and that the caller may see.
 #[derive(Clone, Debug)]
 pub enum Bond {
     /// A claim that owns this lock.
@@ -134,7 +136,7 @@ impl Visible {
         // they guard.
         let (holds, elections) = (history.holds.snapshot(), history.elections.names());
         let (_, state) = service.member().replica.state();
-        service.judge(&Vec::new())?;
+        service.check_locally(&Vec::new())?;
         let (may, stats) = (Permissions::of(service.principal(), &state), state.read(&Stats)?);
         Ok(Self { state, stats, may, holds, elections, history })
     }
@@ -171,7 +173,7 @@ impl Visible {
         self.elections.contains(name)
     }
 
-    /// The description of the session of a claim from [`Visible::locks`].
+    /// Returns the description of a claim's session. The claim must come from [`Visible::locks`].
     pub fn owner_of(&self, claim: &ClaimRef<'_>) -> &str {
         self.state.session_ref(claim.session).map_or("", |session| session.owner)
     }
@@ -205,7 +207,8 @@ impl Visible {
         self.keys(&everything()).filter(|version| !version.claim).count()
     }
 
-    /// Visits the caller's own sessions, and those whose keys it may all read.
+    /// Iterates over the caller's own sessions, and over other sessions if the caller may read all
+    /// their keys.
     pub fn sessions(&self) -> impl Iterator<Item = SessionRef<'_>> {
         self.state.session_refs().filter(|session| self.shows(*session))
     }

@@ -16,7 +16,7 @@ use crate::{
         Principal,
         tests::{enforce, rule, service, service_in},
     },
-    proposer::fake::{Fake, ME, OTHER, World, world},
+    proposer::fake::{Fake, FakeCluster, ME, OTHER, fake_cluster},
     reader::ReadError,
 };
 
@@ -28,17 +28,17 @@ const NAME: &str = "lock";
 
 /// A member on which session 1 owns the lock, and session 2 is alive.
 struct HeldLock {
-    world: World,
+    cluster: FakeCluster,
     service: Service,
 }
 
 impl HeldLock {
     async fn new() -> Self {
-        let world = world(ME, PLENTY);
-        let service = service_in(&world, None);
-        let held = Self { world, service };
+        let cluster = fake_cluster(ME, PLENTY);
+        let service = service_in(&cluster, None);
+        let held = Self { cluster, service };
         for id in [1, 2] {
-            // Longer than any test takes.
+            // The TTL is longer than any test takes.
             held.done(Command::OpenSession(OpenSession::new(SessionId(id), 3_600_000, ""))).await;
         }
         held.done(Command::Claim(claim(1, 1))).await;
@@ -46,11 +46,11 @@ impl HeldLock {
     }
 
     fn fake(&self) -> &Arc<Fake> {
-        &self.world.fake
+        &self.cluster.fake
     }
 
     async fn done(&self, command: Command) -> Reply {
-        self.world.proposer.propose_one(command.into()).await.unwrap().unwrap()
+        self.cluster.proposer.propose_one(command.into()).await.unwrap().unwrap()
     }
 
     fn queue(&self) -> QueueAnswer {
@@ -75,7 +75,7 @@ impl HeldLock {
         self.count(|command| matches!(command, Command::Release { which: Which::Attempt { .. }, .. }))
     }
 
-    /// Session 2 asks for the lock in a task of its own.
+    /// Claims the lock for session 2, in a separate task.
     fn ask(&self, attempt: u64) -> tokio::task::JoinHandle<Result<ClaimView, ServiceError>> {
         let service = self.service.clone();
         tokio::spawn(async move { service.claim(claim(2, attempt), None).await })
@@ -111,7 +111,7 @@ async fn until(what: &str, mut so: impl FnMut() -> bool) {
 }
 
 #[tokio::test]
-async fn a_wait_over_its_time_withdraws_its_claim() {
+async fn a_wait_that_times_out_withdraws_its_claim() {
     let held = HeldLock::new().await;
     let ended = held.service.claim(claim(2, 1), Some(Duration::from_millis(1))).await;
     assert_eq!(ended.unwrap_err(), ServiceError::WaitTimeout);
@@ -132,20 +132,25 @@ async fn a_cancelled_wait_withdraws_its_claim() {
         panic!("not released")
     };
     assert_eq!(owner.session, SessionId(1), "the owner was left alone");
-    assert!(held.queue().owners.is_empty(), "nobody was granted what nobody waits for");
+    assert!(held.queue().owners.is_empty(), "the abandoned claim wasn't granted");
 }
 
 #[tokio::test]
-async fn a_claim_that_is_on_its_way_is_withdrawn_after_it_came() {
+async fn a_claim_in_flight_is_withdrawn_after_it_is_applied() {
     let held = HeldLock::new().await;
     // Block all proposals.
-    held.fake().gate.acquire_many(held.fake().gate.available_permits() as u32).await.unwrap().forget();
+    held.fake()
+        .proposal_permits
+        .acquire_many(held.fake().proposal_permits.available_permits() as u32)
+        .await
+        .unwrap()
+        .forget();
     let mut asking = Box::pin(held.service.claim(claim(2, 1), None));
     assert!(futures::poll!(&mut asking).is_pending());
     drop(asking);
     settle().await;
     assert_eq!((held.claims(), held.withdrawals()), (1, 0));
-    held.fake().gate.add_permits(PLENTY);
+    held.fake().proposal_permits.add_permits(PLENTY);
     until("the claim came and went", || held.withdrawals() == 1 && held.waiting() == 0).await;
     assert_eq!(held.claims(), 2);
 }
@@ -155,8 +160,8 @@ async fn an_earlier_attempt_does_not_withdraw_a_later_one() {
     let held = HeldLock::new().await;
     let first = held.ask(1);
     until("the first attempt waits", || held.waiting() == 1).await;
-    // The client asks again, as over another connection, before this member notices that the first
-    // one is gone.
+    // The client retries, as if over a new connection, before this member notices that the first
+    // connection is gone.
     let second = held.ask(2);
     until("the second attempt waits", || held.claims() == 3).await;
     first.abort();
@@ -173,7 +178,7 @@ async fn a_withdrawal_outlives_its_leader() {
     let held = HeldLock::new().await;
     let asking = held.ask(1);
     until("the claim waits", || held.waiting() == 1).await;
-    // This leader commits nothing any more, and its successor loses the first answer.
+    // The current leader commits nothing more, and the first answer of the next leader is lost.
     let lost = (ProposeError::Unknown, false);
     held.fake().failures.lock().extend(std::iter::repeat_n(lost, 1000));
     held.fake().forward_failures.lock().push_back(ForwardError::Unknown(String::new()));
@@ -200,11 +205,11 @@ async fn a_claim_that_is_refused_is_not_withdrawn() {
 }
 
 #[tokio::test]
-async fn a_claim_keeps_its_place_where_the_server_stops() {
+async fn a_claim_keeps_its_place_when_the_server_stops() {
     let held = HeldLock::new().await;
     let asking = held.ask(1);
     until("the claim waits", || held.waiting() == 1).await;
-    held.world.stopping.stop();
+    held.cluster.stopping.stop();
     let ended = timeout(PATIENCE, asking).await.expect("it never ends").unwrap();
     assert_eq!(ended.unwrap_err(), ReadError::Stopping.into());
     settle().await;
@@ -213,10 +218,10 @@ async fn a_claim_keeps_its_place_where_the_server_stops() {
 
 #[tokio::test]
 async fn only_its_owner_resumes_and_withdraws_a_claim_that_came_with_its_session() {
-    let (world, service) = service();
-    enforce(&world, vec![rule(NAME, "l")]);
-    let [alice, root] = ["alice", "root"].map(|name| service.asked_by(Principal::named(name)));
-    let before = world.fake.batches().len();
+    let (cluster, service) = service();
+    enforce(&cluster, vec![rule(NAME, "l")]);
+    let [alice, root] = ["alice", "root"].map(|name| service.for_principal(Principal::named(name)));
+    let before = cluster.fake.batches().len();
     let elsewhere = Claim { name: "other".into(), ..claim(1, 1) };
     let refused = alice.claim_with_ttl(elsewhere, 60_000, String::new(), Until::Queued).await;
     assert!(matches!(refused, Err(ServiceError::Forbidden { .. })), "{refused:?}");
@@ -225,11 +230,11 @@ async fn only_its_owner_resumes_and_withdraws_a_claim_that_came_with_its_session
         assert_eq!(queued.unwrap().owner, session == 1);
     }
     assert!(alice.resume_claim(claim(1, 1), None).await.unwrap().owner);
-    assert_eq!(world.fake.batches()[before..], [2, 2]);
+    assert_eq!(cluster.fake.batches()[before..], [2, 2]);
 
     let foreign = alice.resume_claim(claim(2, 1), Some(PATIENCE)).await;
     assert_eq!(foreign.unwrap_err(), Refusal::SessionForeign(SessionId(2)).into());
     assert_eq!(root.resume_claim(claim(2, 1), Some(Duration::ZERO)).await.unwrap_err(), ServiceError::WaitTimeout);
     let queue = Queue { name: NAME.into(), limit: 1 };
-    until("the claim is withdrawn", || world.fake.replica.read(&queue).unwrap().waiting == 0).await;
+    until("the claim is withdrawn", || cluster.fake.replica.read(&queue).unwrap().waiting == 0).await;
 }

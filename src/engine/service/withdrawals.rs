@@ -1,11 +1,11 @@
 //! Withdraws claims that no caller waits for any more.
 //!
 //! If a wait ends without a grant, its claims must leave their queues. Otherwise they would be
-//! granted to nobody, and block other callers until their session ends. A withdrawal names the
-//! attempt, so that it can't hit a newer wait for the same claim.
+//! granted although no client waits, and block other callers until their session ends. A withdrawal
+//! names the attempt, so that it can't cancel a newer wait for the same claim.
 //!
 //! The withdrawal must not enter the log before the claim, so it waits for the claim's outcome. If
-//! that is unknown, it is repeated once the claim can no longer be in flight.
+//! the outcome is unknown, the withdrawal is repeated once the claim can no longer be in flight.
 
 use std::time::Duration;
 
@@ -25,19 +25,20 @@ use crate::{
 /// The task that proposes claims.
 pub type Claiming = JoinHandle<Result<Replies, ServiceError>>;
 
-/// How long a withdrawal is tried. Longer than any election; a claim that remains ends with its
-/// session.
+/// How long a withdrawal is retried, which is longer than any election. If it still fails, the
+/// claim ends with its session.
 const TRY: Duration = Duration::from_secs(60);
 /// Pause between two tries.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The claims of one wait, which are withdrawn in one log entry.
 pub struct Withdrawal {
-    /// The claims, each with the attempt that is given up.
+    /// The claims to withdraw, each with the attempt number of the abandoned wait.
     pub claims: Vec<Claim>,
-    /// An earlier proposal has queued them, whatever the outcome of `claiming` is.
+    /// An earlier proposal has queued the claims, so they must be withdrawn even if `claiming`
+    /// fails.
     pub is_queued: bool,
-    /// Their proposal, if its outcome isn't known yet.
+    /// The task that proposes the claims, if its outcome isn't known yet.
     pub claiming: Option<Claiming>,
     /// Notified when the claims are withdrawn.
     pub done: Option<oneshot::Sender<()>>,
@@ -45,7 +46,8 @@ pub struct Withdrawal {
 
 /// The queue of withdrawals. Clones share it.
 ///
-/// One task starts them, because a destructor must not start tasks while the runtime ends.
+/// Withdrawals come from destructors, which must not spawn tasks while the runtime shuts down. So
+/// they go through a channel to one task that spawns them.
 #[derive(Clone)]
 pub struct Withdrawals {
     sender: mpsc::UnboundedSender<Withdrawal>,
@@ -121,7 +123,8 @@ async fn release(proposer: &Proposer, stopping: &Stopping, claims: &[Claim]) {
                 return;
             }
             Err(WriteError::Stopping) => return,
-            // Releasing twice does no harm: the second finds nothing.
+            // Retry even after an unknown outcome: a second release finds no claim, and does no
+            // harm.
             Err(
                 WriteError::NoLeader
                 | WriteError::Unknown

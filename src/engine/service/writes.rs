@@ -1,4 +1,4 @@
-//! Writes with typed replies, as queries have typed answers.
+//! Gives each kind of write its own reply type, just as each query has its own answer type.
 
 use bytes::Bytes;
 use ringfence_core::{
@@ -7,7 +7,7 @@ use ringfence_core::{
     tree::{Tree, TreeReply},
 };
 
-/// A command whose reply has a known type. A plain [`Command`] serves where the reply is empty.
+/// A command whose reply has a known type. Use a plain [`Command`] if the reply carries no data.
 pub trait Write {
     /// The reply's type.
     type Reply;
@@ -15,7 +15,8 @@ pub trait Write {
     /// The command for the log.
     fn command(self) -> Command;
 
-    /// Converts the state's reply. `None` means a bug.
+    /// Converts the state machine's reply. Returns `None` if it is of the wrong kind, which is a
+    /// bug.
     fn reply(reply: Reply) -> Option<Self::Reply>;
 }
 
@@ -42,7 +43,7 @@ pub struct Written {
 pub struct Deleted {
     /// The number of deleted keys.
     pub deleted: u64,
-    /// Their last versions, if the deletion asked for them.
+    /// The last versions of the deleted keys, if the deletion asked for them.
     pub prev: Vec<KeyVersion>,
     /// The newest revision afterwards.
     pub revision: Revision,
@@ -97,8 +98,8 @@ fn deleted(mut reply: TxnReply) -> Option<Deleted> {
     Some(Deleted { deleted, prev, revision: reply.revision })
 }
 
-/// Draws a session id that fits signed wire formats. All have sixteen hex digits, so that their
-/// claims' keys are the same for clients that omit leading zeros.
+/// Returns a random session id that fits into a signed 64-bit field. It always has sixteen hex
+/// digits, so a claim's key is the same whether or not a client pads the id with zeros.
 pub fn random_session_id() -> SessionId {
     SessionId(rand::random_range(1 << 60..1 << 63))
 }

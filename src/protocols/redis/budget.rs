@@ -1,8 +1,8 @@
-//! The time and memory of one run of a job.
+//! The time and memory limits for one run of a job (a command, an `EXEC` or a script).
 //!
 //! A job first runs on its connection's task with a small budget, which suffices for the scripts of
-//! lock libraries. Only a job that exceeds it runs again, on a bounded pool of threads. So scripts
-//! that loop occupy the pool, but delay no lock.
+//! lock libraries. Only a job that exceeds it runs again, on a bounded thread pool. So scripts that
+//! loop occupy the pool, but don't delay lock operations.
 
 use std::time::{Duration, Instant};
 
@@ -14,9 +14,11 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     deadline: Instant,
-    /// The remaining bytes of data, and the most that an interpreter may take.
+    /// The bytes of data that the job may still handle. It is also the memory limit for its Lua
+    /// interpreter.
     pub bytes: usize,
-    /// Lua instructions. They bound a script where the clock stands still, as in the simulation.
+    /// The limit on Lua instructions. It stops a script even if the clock doesn't advance, as in
+    /// the simulation.
     pub instructions: u32,
     pub script_bytes: usize,
 }
@@ -39,7 +41,8 @@ impl Budget {
         Self { deadline, bytes: RUN_BYTES_MAX, instructions: 100_000_000, script_bytes: SCRIPT_BYTES_MAX }
     }
 
-    /// For tests, whose results must not depend on the machine's speed.
+    /// A budget with practically no time limit, for tests whose results must not depend on the
+    /// machine's speed.
     #[cfg(test)]
     pub fn untimed() -> Self {
         Self { deadline: Instant::now() + Duration::from_secs(3600), ..Self::full() }

@@ -1,4 +1,5 @@
-//! Makes a job take effect: runs it until its draft is true of the cluster's state.
+//! Executes a job: runs it on the local state and commits the result, and runs it again if that
+//! state turns out to be outdated.
 
 use std::{num::NonZero, sync::Arc, time::Duration};
 
@@ -21,11 +22,13 @@ use crate::{
     turns::{Turn, Turns},
 };
 
-/// Threads for long jobs. They get at most half of the processors.
+/// Maximum number of threads for long jobs. They also get at most half of the processors.
 const THREADS_MAX: usize = 4;
-/// The longest wait for this member to apply its own write. Going on earlier costs only a rerun.
+/// The longest wait for this member to apply its own write. After a timeout, the next job may see
+/// an old state and have to run again.
 const APPLY_TIMEOUT: Duration = Duration::from_millis(250);
-/// The longest pause for other members, also after a write that waited for an election.
+/// The longest time that this member holds back its next job on a contended key, so that other
+/// members get a chance. The pause grows with the write's duration, which can include an election.
 const YIELD_MAX: Duration = Duration::from_millis(200);
 const CONFLICTS: Error =
     Error::fixed("TRYAGAIN other clients kept changing the command's keys, or the cluster is slow; nothing was done");
@@ -48,12 +51,13 @@ pub struct Done {
     pub revision: Revision,
 }
 
-/// The waits that one job has behind it.
+/// What a job has already waited for or found out, across its runs.
 #[derive(Default)]
 struct Progress {
     /// The member has caught up since the job arrived.
     is_fresh: bool,
-    /// The member has applied a stamp from after the job's arrival.
+    /// The member has applied an entry that was timestamped after the job arrived, so its clock is
+    /// current.
     has_clock: bool,
     /// The job has exceeded the small budget.
     is_long: bool,
@@ -64,7 +68,7 @@ enum Next {
     /// The draft is still valid.
     Proceed,
     Rerun,
-    /// Rerun, unless the job's time is over.
+    /// Run the job again, unless its time for conflicts is used up.
     Conflict,
     Finish(Revision),
 }
@@ -82,7 +86,8 @@ impl Executor {
         }
     }
 
-    /// Runs a job for a caller whose last write made the revision `written`.
+    /// Runs a job until it takes effect. `written` is the revision of the connection's last write,
+    /// which the job must see.
     pub async fn run(&self, service: &Service, job: Job, written: Revision) -> Result<Done, Failure> {
         if self.replica.level() < LEVEL_TREE {
             self.require_level(service).await?;
@@ -101,7 +106,8 @@ impl Executor {
                 }
                 Err(error) => {
                     let Some(pause) = pause(&error) else { return Err(error.into()) };
-                    // Other users must not wait for this one's rate.
+                    // Release the keys before sleeping, so that other users don't wait for this
+                    // user's rate limit.
                     progress.turn = None;
                     sleep(pause).await;
                     give_up = Instant::now() + CONFLICTS_TIMEOUT;
@@ -124,7 +130,8 @@ impl Executor {
 
     async fn require_level(&self, service: &Service) -> Result<(), ServiceError> {
         service.catch_up().await?;
-        // A new cluster's leader raises the level at once, which makes the first revision.
+        // A new cluster's leader raises the level at once, which creates revision 1, so wait
+        // briefly for that.
         let _ = timeout(Duration::from_secs(1), self.replica.wait_revision(1)).await;
         match self.replica.level() {
             LEVEL_TREE.. => Ok(()),
@@ -132,7 +139,8 @@ impl Executor {
         }
     }
 
-    /// Takes the next step that a draft needs.
+    /// Decides what a draft needs next, and does it: catch up, refresh the clock, wait for the
+    /// keys, or commit.
     async fn advance(
         &self,
         service: &Service,
@@ -146,10 +154,9 @@ impl Executor {
             return service.require(need).await.map(|()| Next::Conflict);
         }
         #[cfg(madsim)]
-        {
-            progress.has_clock |= ringfence_probes::on(ringfence_probes::Bug::RedisOldClock);
-            progress.is_fresh |= ringfence_probes::on(ringfence_probes::Bug::RedisStaleRead);
-        }
+        ringfence_probes::plant!(RedisOldClock => progress.has_clock = true);
+        #[cfg(madsim)]
+        ringfence_probes::plant!(RedisStaleRead => progress.is_fresh = true);
         if draft.seen.clock && !progress.has_clock {
             progress.turn = None;
             self.clock.wait(service).await?;
@@ -177,13 +184,15 @@ impl Executor {
             self.end_turn(turn, reply.revision, begun.elapsed());
             return Ok(Next::Finish(reply.revision));
         }
-        // Waiting for the reply's revision isn't enough, because a moved end makes none.
+        // Catch up fully. Waiting for the reply's revision isn't enough, because changing a key's
+        // expiry time creates no revision.
         service.catch_up().await?;
         (progress.turn, progress.is_fresh) = (Some(turn), true);
         Ok(Next::Conflict)
     }
 
-    /// Keeps the turn until this member has applied the write, and longer if others want the key.
+    /// Releases the job's keys once this member has applied the write, or later if other members
+    /// contend for them.
     fn end_turn(&self, turn: Turn, revision: Revision, write_time: Duration) {
         if self.replica.revision() >= revision && !turn.is_contended() {
             return;
@@ -198,7 +207,7 @@ impl Executor {
     }
 
     async fn draft(&self, service: &Service, job: &Arc<Job>, progress: &mut Progress) -> Result<Draft, Failure> {
-        // A short job is late if the system pauses its thread, so it gets a second try.
+        // Try the small budget twice: a short job can exceed it if the OS preempts its thread.
         for _ in (0..2).filter(|_| !progress.is_long) {
             let draft = run_once(job, &self.replica, service, &self.subscribers, Budget::small());
             if !matches!(draft.reply, Err(Halt::Exceeded(_))) {

@@ -1,4 +1,4 @@
-//! Says the service's errors in Redis' words.
+//! Translates the service's errors into Redis' error replies.
 
 use std::time::Duration;
 
@@ -14,18 +14,19 @@ pub const NO_LOGIN: Error = Error::fixed("NOAUTH Authentication required.");
 pub enum Failure {
     /// The command changed nothing.
     Refused(Error),
-    /// The connection must close. Clients take every error reply for "not done", so this is the
-    /// only way to say that a write may be done.
+    /// The connection must close. Clients take every error reply to mean that nothing was done, so
+    /// closing is the only way to report an unknown outcome.
     Close,
 }
 
-/// The error of a member that can't serve now. Most clients retry it, and Jedis and go-redis know
-/// it by its first words.
+/// The error for a member that can't serve now. Most clients retry it. Jedis and go-redis recognize
+/// it by its first words, so those must not change.
 pub fn loading(why: impl std::fmt::Display) -> Error {
     Error::new(format!("LOADING Redis is loading the dataset in memory. Ringfence: {why}. Try again"))
 }
 
-/// Returns how long a command waits after this error, if the cause is a rate or a full queue.
+/// Returns how long to wait before retrying after this error, if its cause is a rate limit or a
+/// full queue.
 pub fn pause(error: &ServiceError) -> Option<Duration> {
     match error {
         ServiceError::Bounded { retry_after_ms, .. }

@@ -18,7 +18,7 @@ use crate::{
 /// Parses the bytes as a connection's requests, and runs their commands on a new state.
 ///
 /// # Panics
-/// If the requests depend on how the bytes arrive, or the state doesn't take a job's transaction.
+/// If parsing depends on how the bytes are split into reads, or a job's transaction fails.
 pub fn redis_requests(bytes: &[u8]) {
     let requests = parse(bytes, bytes.len().max(1));
     assert_eq!(requests, parse(bytes, 3));
@@ -34,7 +34,7 @@ pub fn redis_requests(bytes: &[u8]) {
 /// Runs the bytes as a script.
 ///
 /// # Panics
-/// If the state doesn't take the script's transaction.
+/// If the script's transaction fails.
 pub fn redis_scripts(bytes: &[u8]) {
     let (keys, arguments) = (vec!["a".into(), "b".into()], vec!["owner".into(), "1000".into()]);
     let script = Script { source: Bytes::copy_from_slice(bytes), keys, arguments, writes: true };
@@ -56,7 +56,7 @@ fn parse(bytes: &[u8], piece_bytes: usize) -> Vec<Vec<Bytes>> {
     requests
 }
 
-/// A state that takes each job's transaction at once.
+/// A state without a cluster, which applies each job's transaction at once.
 pub(crate) struct Alone {
     pub state: State,
     pub clock_ms: u64,

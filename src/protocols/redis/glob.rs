@@ -10,7 +10,8 @@ pub fn prefix(pattern: &[u8]) -> Result<&[u8], Error> {
     Ok(pattern.split(|byte| b"*?[\\".contains(byte)).next().unwrap_or_default())
 }
 
-/// Only the last `*` is ever tried again, so the time is never exponential.
+/// Whether a name matches a pattern. It backtracks only to the last `*`, so the time is never
+/// exponential.
 pub fn matches(mut pattern: &[u8], mut name: &[u8]) -> bool {
     let mut retry = None;
     while let [byte, rest @ ..] = name {

@@ -20,7 +20,7 @@ pub enum Step {
     /// Reads the versions of the keys with these names.
     Watch(Vec<Bytes>),
     /// A queued command whose reply is known already.
-    Known(Reply),
+    Answered(Reply),
 }
 
 pub enum Work {
@@ -35,13 +35,14 @@ pub struct Job {
     pub work: Work,
 }
 
-/// The result of one run. It is valid while the keys that the job saw stay as they are.
+/// The result of running a job once. It stays valid as long as the keys that the job read don't
+/// change.
 pub struct Draft {
     pub reply: Result<Reply, Halt>,
-    /// The connection's database afterwards.
+    /// The connection's selected database after the job.
     pub database: u8,
     pub seen: Seen,
-    /// The changed keys in their order, without channels.
+    /// The changed keys, sorted. The keys of channels aren't included.
     pub changed: Vec<Bytes>,
     pub ops: Vec<Op>,
 }
@@ -58,7 +59,7 @@ impl Step {
             Self::Watch(names) => {
                 names.iter().try_for_each(|name| overlay.see(&key_of(overlay.database, name)).map(drop)).map(|()| OK)
             }
-            Self::Known(reply) => Ok(reply.clone()),
+            Self::Answered(reply) => Ok(reply.clone()),
         }
     }
 }
@@ -88,21 +89,21 @@ impl Draft {
         self.seen.keys.iter().all(|(key, version)| Version::of(state, key) == *version)
     }
 
-    /// A transaction's lists are short, so long ones are nested, with all operations inside the
-    /// innermost comparisons.
+    /// Builds the transaction that commits this draft. A transaction's lists have a length limit,
+    /// so long ones are split into nested transactions, with all operations inside the innermost
+    /// comparisons.
     pub fn transaction(&self) -> Txn {
         let mut compare = Vec::with_capacity(2 * self.seen.keys.len());
         for (key, Version { revision, end_ms }) in &self.seen.keys {
             compare.push(Compare::new(key.clone(), Relation::Equal, Target::ModRevision(*revision)));
             #[cfg(madsim)]
-            if ringfence_probes::on(ringfence_probes::Bug::RedisEndNotCompared) {
-                continue;
-            }
+            ringfence_probes::plant!(RedisEndNotCompared => continue);
             if *revision != 0 {
                 compare.push(Compare::new(key.clone(), Relation::Equal, Target::End(*end_ms)));
             }
         }
-        // Otherwise two jobs could both find no key with a prefix, and both create one.
+        // Require that no key was created under a listed prefix since the listing. Otherwise two
+        // jobs could both find no key there, and both create one.
         let is_listed = Target::CreateRevision(self.seen.listed_at + 1);
         compare.extend(self.seen.lists.iter().map(|prefix| Compare {
             span: Span::Prefix(prefix.clone()),

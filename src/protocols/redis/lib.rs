@@ -1,5 +1,5 @@
 //! Serves Redis' lock libraries from the replicated state. Key `x` of database 0 is the key
-//! `redis/0/x`, and a TTL is the key's end.
+//! `redis/0/x`, and a TTL is the key's expiry time.
 //!
 //! **A command**, an `EXEC` or a script is one *job*. The member runs it on an *overlay* over its
 //! replica, which gives a *draft*: the reply, the keys that the job saw, and its changes. A draft
@@ -10,12 +10,11 @@
 //!
 //! - A job has no effect but its draft, so the member may run it any number of times.
 //! - A job sees no key that its caller may not read, and every write passes `Service::write`.
-//! - A job that reads the clock sees a stamp from after its arrival.
+//! - A job that reads the clock sees a timestamp from after its arrival.
 //! - A key with a new owner has a new creation revision, which is its token.
 //! - A connection closes rather than skip a message or guess a write's outcome.
 //!
-//! | files | job |
-//! |---|---|
+//! | files | job | |---|---|
 //! | `request`, `reply`, `numbers`, `glob` | the protocol's syntax |
 //! | `value`, `overlay`, `budget`, `commands`, `sandbox`, `job` | run a job, without any waiting |
 //! | `turns`, `executor`, `failure` | make a job take effect |

@@ -6,50 +6,60 @@ use ringfence_core::{levels::LEVEL_TREE, limits};
 
 /// The number of databases, as in Redis.
 pub const DATABASES: u8 = 16;
-/// Bytes of a request's arguments: no more fit into a transaction. More close the connection.
+/// Maximum total bytes of a request's arguments, which is what fits into a transaction. A larger
+/// request closes the connection.
 pub const REQUEST_BYTES_MAX: usize = limits::REQUEST_BYTES_MAX;
-/// Arguments of a request. Each takes memory, even an empty one. More close the connection.
+/// Maximum number of arguments in a request, since even an empty one takes memory. A request with
+/// more closes the connection.
 pub const ARGUMENTS_MAX: usize = 1 << 16;
-/// Bytes of an inline request, as in Redis.
+/// Maximum bytes of an inline request, as in Redis.
 pub const LINE_BYTES_MAX: usize = 64 << 10;
-/// About the memory of an argument or an element, without its bytes.
+/// The approximate memory overhead of an argument or an element, beyond its own bytes.
 pub const ITEM_BYTES: usize = 32;
 
-/// Keys and channels of one job. Two comparisons and an operation for each fit into a transaction.
+/// Maximum number of keys and channels in one job. Each needs two comparisons and an operation, and
+/// all must fit into a transaction.
 pub const KEYS_MAX: usize = 800;
-/// The state's longest TTL, 285 years. Longer ones are shortened.
+/// The longest TTL that the state allows, 285 years. Longer TTLs are shortened to it.
 pub const TTL_MS_MAX: u64 = limits::at(LEVEL_TREE).ttl_ms_max;
-/// An absolute deadline that is further ahead, ten years, surely comes from a wall clock.
+/// An absolute expiry time more than this far (ten years) ahead of the state's clock must have been
+/// computed from a wall clock.
 pub const DEADLINE_AHEAD_MS_MAX: i64 = 10 * 365 * 86_400_000;
-/// Bytes of a pattern. Matching takes up to this many steps for each byte of a name.
+/// Maximum bytes of a pattern. Matching takes up to this many steps for each byte of a name.
 pub const PATTERN_BYTES_MAX: usize = 1024;
-/// Time for a job's conflicts with others. Then the member answers `TRYAGAIN`.
+/// How long a job is retried while it conflicts with other writes. After that the member answers
+/// `TRYAGAIN`.
 pub const CONFLICTS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time for one run of a job.
+/// The time limit for one run of a job.
 pub const RUN_TIME_MAX: Duration = Duration::from_millis(250);
-/// Bytes of a script's interpreter, and also of all data that a job reads, writes and returns.
+/// The memory limit for a script's interpreter, and also the limit on all data that a job reads,
+/// writes and returns.
 pub const RUN_BYTES_MAX: usize = 16 << 20;
-/// Bytes of a script's source. Lua's parser can't be interrupted, and is quadratic at worst.
+/// Maximum bytes of a script's source. Lua's parser can't be interrupted, and takes quadratic time
+/// in the worst case.
 pub const SCRIPT_BYTES_MAX: usize = 64 << 10;
-/// Bytes of a member's cached scripts. Beyond it the member forgets the oldest.
+/// Maximum bytes of a member's script cache. Beyond it the oldest scripts are evicted.
 pub const SCRIPT_CACHE_BYTES_MAX: usize = 16 << 20;
 /// How long the cluster keeps a loaded script, for the members that haven't cached it.
 pub const SCRIPT_KEPT_MS: u64 = 86_400_000;
-/// How long the key with a channel's last messages lives. Subscribers read its changes.
+/// The TTL of the key that holds a channel's latest messages. Subscribers receive messages by
+/// watching that key.
 pub const MESSAGES_KEPT_MS: u64 = 10_000;
 
-/// Channels and patterns of a connection.
+/// Maximum number of channels and patterns that a connection may subscribe to.
 pub const SUBSCRIPTIONS_MAX: usize = 10_000;
-/// About the memory of a subscription, without its name.
+/// The approximate memory overhead of a subscription, beyond its name.
 pub const SUBSCRIPTION_BYTES: usize = 1024;
-/// With so many unsent bytes, the member runs no further command until the client reads.
+/// Once this many bytes are unsent, the member runs no further command until the client reads.
 pub const OUTPUT_BYTES_MAX: usize = 64 << 10;
-/// Bytes of a pipeline that wait, and of the commands after a `MULTI`.
+/// Maximum bytes of pipelined requests that wait to run, and also of the commands queued after a
+/// `MULTI`.
 pub const QUEUE_BYTES_MAX: usize = 16 << 20;
-/// Every connection may buffer so many bytes, whatever the others do.
+/// The bytes that every connection may buffer, regardless of the other connections.
 pub const BUFFER_BYTES_FREE: usize = 32 << 10;
-/// All connections together may buffer so many more. Beyond it, one that grows is closed.
+/// The bytes that all connections together may buffer beyond `BUFFER_BYTES_FREE` each. When they
+/// are used up, a connection whose buffers grow is closed.
 pub const BUFFER_BYTES_SHARED: usize = 256 << 20;
-/// Time for a client to read its last reply.
+/// How long a closing connection waits for the client to read its last reply.
 pub const CLOSING_TIMEOUT: Duration = Duration::from_secs(10);

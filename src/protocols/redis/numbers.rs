@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-/// Reads an integer without blanks, a plus sign or leading zeros.
+/// Parses an integer. Like Redis, it refuses blanks, a plus sign and leading zeros.
 pub fn integer(text: &[u8]) -> Option<i64> {
     let is_canonical = matches!(text, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
     std::str::from_utf8(text).ok().filter(|_| is_canonical)?.parse().ok()
@@ -13,7 +13,7 @@ pub fn float(text: &[u8]) -> Option<f64> {
     std::str::from_utf8(text).ok()?.parse().ok().filter(|number: &f64| !number.is_nan())
 }
 
-/// Writes the shortest text that reads as this number.
+/// Formats a number as the shortest text that parses back to it.
 pub fn show(number: f64) -> String {
     if number == 0.0 || !number.is_finite() || (1e-4..1e17).contains(&number.abs()) {
         return number.to_string();
@@ -22,7 +22,8 @@ pub fn show(number: f64) -> String {
     if text.contains("e-") { text } else { text.replace('e', "e+") }
 }
 
-/// Returns the places from `first` to `last` among `len`. Negative ones count from the end.
+/// Converts the inclusive indexes `first` and `last` into a range within `len` elements. Negative
+/// indexes count from the end.
 pub fn places(first: i64, last: i64, len: usize) -> Range<usize> {
     let len = i64::try_from(len).unwrap_or(i64::MAX);
     let place = |index: i64| if index < 0 { index + len } else { index };

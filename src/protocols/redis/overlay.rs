@@ -1,6 +1,7 @@
-//! The keys that one job has touched, over one state.
+//! The overlay: a job's reads and uncommitted writes, on top of one snapshot of the state.
 //!
-//! Invariant: the caller's right to a key is checked before the job learns anything about it.
+//! Invariant: the caller's permission on a key is checked before the job learns anything about the
+//! key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ pub fn key_of(database: u8, name: &[u8]) -> Bytes {
     [format!("redis/{database}/").as_bytes(), name].concat().into()
 }
 
-/// Checks that the state can hold a key, which ends with a client's name for it.
+/// Checks that a key, including its prefix, isn't too long for the state.
 pub fn check_length(key: &[u8]) -> Result<(), Error> {
     match key.len().saturating_sub(KEY_BYTES_MAX) {
         0 => Ok(()),
@@ -34,7 +35,8 @@ pub fn check_length(key: &[u8]) -> Result<(), Error> {
     }
 }
 
-/// Changes with every write to a key. Both parts are 0 for an absent key.
+/// A key's version, which changes with every write to its value or its expiry time. Both fields are
+/// 0 for an absent key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Version {
     pub revision: Revision,
@@ -70,9 +72,9 @@ pub struct Surroundings<'a> {
 #[derive(Default)]
 pub struct Seen {
     pub keys: Versions,
-    /// The prefixes of the keys that it listed.
+    /// The key prefixes that the job listed.
     pub lists: BTreeSet<Bytes>,
-    /// The revision at which it listed them.
+    /// The revision at which the job listed those prefixes.
     pub listed_at: Revision,
     pub clock: bool,
 }
@@ -90,7 +92,7 @@ struct Slot {
     end: PutEnd,
     value_written: bool,
     end_written: bool,
-    /// The key has a new owner, and so needs a new token.
+    /// The key must be created anew, so that the lock's new owner gets a new fencing token.
     anew: bool,
 }
 
@@ -127,7 +129,7 @@ impl<'a> Overlay<'a> {
         if is_within { Ok(()) } else { Err(self.halt(Halt::TooManyKeys)) }
     }
 
-    /// Returns the version of one of the state's keys, on which the job depends from now on.
+    /// Returns a key's version in the state, and records that the job's result depends on it.
     pub fn see(&mut self, key: &Bytes) -> Result<Version, Error> {
         check_length(key)?;
         self.require(Need::Read(Span::Key(key.clone())))?;
@@ -170,7 +172,7 @@ impl<'a> Overlay<'a> {
         }
     }
 
-    /// Reads a collection. An absent key is an empty one.
+    /// Reads a collection. An absent key reads as an empty collection.
     pub fn read<C: Collection, T>(&mut self, name: &[u8], read: impl FnOnce(&C) -> T) -> Result<T, Error> {
         match self.get(name)? {
             None => Ok(read(&C::default())),
@@ -202,7 +204,8 @@ impl<'a> Overlay<'a> {
         Ok(())
     }
 
-    /// Stores a string, and keeps the key's TTL. Another value than before is another owner.
+    /// Stores a string, and keeps the key's TTL. A different value means a new lock owner, so the
+    /// key then gets a new token.
     pub fn replace(&mut self, name: &[u8], text: Bytes) -> Result<(), Error> {
         let (slot, value) = (self.slot(name, true)?, Some(Value::String(text)));
         slot.anew |= slot.value != value;
@@ -210,7 +213,7 @@ impl<'a> Overlay<'a> {
         Ok(())
     }
 
-    /// Returns whether the key existed.
+    /// Deletes a key, and returns whether it existed.
     pub fn delete(&mut self, name: &[u8]) -> Result<bool, Error> {
         let existed = self.exists(name)?;
         if existed {
@@ -251,7 +254,7 @@ impl<'a> Overlay<'a> {
         self.around.state.read(&Stats).map_or(0, |stats| stats.clock_ms.cast_signed())
     }
 
-    /// Returns a key's creation revision.
+    /// Returns a key's fencing token, which is its creation revision.
     pub fn token(&mut self, name: &[u8]) -> Result<Option<Revision>, Error> {
         let slot = self.slot(name, false)?;
         if slot.value_written || slot.end_written {
@@ -280,7 +283,7 @@ impl<'a> Overlay<'a> {
         spent.map_err(|exceeded| self.halt(Halt::Exceeded(exceeded)))
     }
 
-    /// Returns the number of this member's subscribers.
+    /// Publishes a message, and returns the number of the channel's subscribers on this member.
     pub fn publish(&mut self, channel: &Bytes, message: Bytes) -> Result<usize, Error> {
         let key = Bytes::from([CHANNELS, channel].concat());
         check_length(&key)?;
@@ -289,7 +292,8 @@ impl<'a> Overlay<'a> {
         self.check_count().map(|()| self.around.subscribers.count(channel))
     }
 
-    /// Returns the reads, the changed keys, and one operation for each of these and each channel.
+    /// Returns what the job read, the keys that it changed, and one operation for each changed key
+    /// and each channel.
     pub fn finish(self) -> (Seen, Vec<Bytes>, Vec<Op>) {
         let state = self.around.state;
         let changed = self.changes.keys.into_iter().filter_map(|(key, slot)| Some((key.clone(), slot.op(key, state)?)));
@@ -312,9 +316,10 @@ impl Slot {
         };
         let anew = self.anew && stored.is_some();
         #[cfg(madsim)]
-        let anew = anew && !ringfence_probes::on(ringfence_probes::Bug::RedisTokenKept);
+        let anew = anew && !ringfence_probes::plant!(RedisTokenKept);
         Some(match self.end {
-            // A renewal makes no revision.
+            // Only the TTL changes, as when a lock is renewed. Setting just the expiry time creates
+            // no revision.
             PutEnd::AfterMs(ttl_ms) if !anew && stored == Some(&value[..]) => {
                 Op::End(SetEnd { key, after_ms: Some(ttl_ms) })
             }

@@ -37,7 +37,7 @@ impl Error {
     }
 }
 
-/// Returns the start of a client's input, for a message.
+/// Returns the first 128 bytes of a client's input, to quote in an error message.
 pub fn excerpt(input: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(&input[..input.len().min(128)])
 }
@@ -54,9 +54,9 @@ pub enum Reply {
     Nil,
     NilArray,
     Array(Vec<Reply>),
-    /// Keys and values in turn.
+    /// A map, as alternating keys and values.
     Map(Vec<Reply>),
-    /// Members and scores in turn. RESP3 nests each pair.
+    /// Alternating members and scores. RESP3 encodes each pair as a nested array.
     Pairs(Vec<Reply>),
     Push(Vec<Reply>),
     /// Several replies to one request.
@@ -140,11 +140,12 @@ impl From<Answer> for Reply {
 }
 
 fn header(kind: char, rest: impl std::fmt::Display, output: &mut BytesMut) {
-    // The buffer grows as needed.
+    // Writing can't fail, because the buffer grows as needed.
     let _ = write!(output, "{kind}{rest}\r\n");
 }
 
-/// The text may quote a client's input, whose line breaks would forge further replies.
+/// Writes a one-line reply. Line breaks become spaces: the text may quote a client's input, which
+/// could otherwise forge further replies.
 fn line(kind: char, text: &str, output: &mut BytesMut) {
     header(kind, text.replace(['\r', '\n'], " "), output);
 }

@@ -1,6 +1,7 @@
 //! Parses requests: a flat array of strings, or one line of words.
 //!
-//! The parser checks each length before it waits for the bytes, and keeps its place between calls.
+//! The parser checks each length before it waits for the bytes, and resumes where the previous call
+//! stopped.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
@@ -10,7 +11,7 @@ use crate::{
     reply::Error,
 };
 
-/// Longer than any line with a length.
+/// Maximum bytes of a header line such as `*3` or `$5`. No valid header is this long.
 const HEADER_BYTES_MAX: usize = 32;
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -20,7 +21,7 @@ pub struct Parser {
     arguments: Vec<Bytes>,
     missing: usize,
     bytes: usize,
-    /// So many bytes of an inline request have no line break.
+    /// The number of bytes of an inline request that were already searched for a line break.
     searched: usize,
 }
 
@@ -55,7 +56,7 @@ impl Parser {
         Ok(Some(std::mem::take(self).arguments))
     }
 
-    /// The memory of the request so far.
+    /// The approximate memory that the partly parsed request takes.
     pub fn buffered(&self) -> usize {
         self.bytes + self.arguments.len() * ITEM_BYTES
     }
@@ -71,7 +72,7 @@ impl Parser {
         }
         let Some(whole) = input.get(used..used + len + 2) else { return Ok(None) };
         let argument = whole.strip_suffix(b"\r\n").ok_or_else(|| broken("a string is longer than its length"))?;
-        // A slice would keep the whole buffer in memory.
+        // Copy the argument: a slice would keep the whole input buffer in memory.
         let argument = Bytes::copy_from_slice(argument);
         input.advance(used + len + 2);
         Ok(Some(argument))

@@ -1,7 +1,7 @@
 //! Remembers scripts by their hashes.
 //!
-//! Behind a balancer, a client's `SCRIPT LOAD` and `EVALSHA` can reach different members. So the
-//! cluster also keeps each loaded script for a day.
+//! Behind a load balancer, a client's `SCRIPT LOAD` and `EVALSHA` can reach different members. So
+//! the cluster also keeps each loaded script for a day.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -17,7 +17,7 @@ use crate::limits::{SCRIPT_BYTES_MAX, SCRIPT_CACHE_BYTES_MAX};
 
 /// The prefix of the keys of loaded scripts.
 pub const SCRIPTS: &str = "redis/script/";
-/// About the memory of a cached script, without its source.
+/// The approximate memory overhead of a cached script, beyond its source.
 const ENTRY_BYTES: usize = 256;
 
 pub fn hash_of(source: &[u8]) -> String {
@@ -62,8 +62,9 @@ impl Scripts {
         self.0.lock().sources.get(hash).cloned()
     }
 
-    /// Caches the script that another member has stored. Any client with the right to write can
-    /// store something else there, so the script counts only under its true hash.
+    /// Loads a script that another member has stored in the state, and caches it. The source must
+    /// match the hash, because any client with write permission could have stored something else
+    /// under that key.
     pub fn fetch(&self, hash: &str, state: &State) -> Option<Bytes> {
         let stored = state.key_ref(&key_of_script(hash)).filter(|stored| stored.value.len() <= SCRIPT_BYTES_MAX)?;
         let source = Bytes::copy_from_slice(stored.value);

@@ -1,6 +1,6 @@
 //! Answers as a Sentinel, so that clients with a list of all members find one that serves.
 //!
-//! Every member takes writes. Each still names the leader as the master, because some clients
+//! Every member accepts writes, but each still names the leader as the master, because some clients
 //! reconnect whenever two Sentinels disagree. There are no replicas.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -20,9 +20,11 @@ use crate::{
     reply::{Answer, Error, Reply},
 };
 
-/// How often a member asks the others for their addresses, while Sentinel clients ask it.
+/// How often a member refreshes the other members' addresses, as long as Sentinel clients keep
+/// asking.
 const REFRESH_EVERY: Duration = Duration::from_secs(2);
-/// The master's name in Redis' own examples. The cluster's name works too.
+/// The master name that Redis' documentation uses. Clients may ask for this name or for the
+/// cluster's.
 const USUAL_NAME: &str = "mymaster";
 
 /// Each member's address without and with TLS.
@@ -81,7 +83,8 @@ impl Sentinel {
     /// Returns the master's id, and the host and port of each member that has this kind of port.
     async fn survey(&self, tls: bool) -> Result<(u64, BTreeMap<u64, (String, String)>), Error> {
         let refresh = self.refresh();
-        // A silent member delays the refresh, so only a client that needs it waits for it.
+        // Wait for the refresh only if the master's address is unknown, because an unresponsive
+        // member makes the refresh slow.
         if !self.addresses.lock().contains_key(&self.members.leadership().leader.unwrap_or(self.own)) {
             refresh.await;
         }

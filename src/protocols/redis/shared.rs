@@ -32,14 +32,15 @@ pub struct Shared {
     pub(crate) executor: Executor,
     pub(crate) scripts: Scripts,
     pub(crate) sentinel: Sentinel,
-    /// The bytes that connections buffer beyond their free share.
+    /// The total bytes that connections buffer beyond `BUFFER_BYTES_FREE` each.
     pub(crate) buffered: Arc<AtomicUsize>,
     pub(crate) last_client_id: AtomicI64,
     pub(crate) started: Instant,
 }
 
 impl Shared {
-    /// Observes the replica if a port is configured. Nothing is written until a client writes.
+    /// Creates the shared state, and observes the replica if a port is configured. It writes
+    /// nothing to the cluster until a client does.
     pub fn new(settings: Settings, cluster: &str, member: u64, replica: Arc<Replica>, members: Members) -> Arc<Self> {
         let executor = Executor::new(replica, member);
         if settings.listen.or(settings.tls_listen).is_some() {

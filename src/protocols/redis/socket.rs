@@ -1,4 +1,5 @@
-//! A stream with a buffer for each direction, within the member's bound on all buffers.
+//! A stream with an input and an output buffer, which count against the member's limit on all
+//! buffers.
 
 use std::{
     future::poll_fn,
@@ -18,7 +19,7 @@ use tokio::{
 
 use crate::limits::{BUFFER_BYTES_FREE, BUFFER_BYTES_SHARED, CLOSING_TIMEOUT, QUEUE_BYTES_MAX};
 
-/// Room for one read: dozens of ordinary requests.
+/// The buffer space reserved for one read. It holds dozens of ordinary requests.
 const READ_BYTES: usize = 4096;
 
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -31,7 +32,8 @@ pub struct Socket {
     stream: Box<dyn Stream>,
     pub input: BytesMut,
     pub output: BytesMut,
-    /// The connection's memory outside of these two buffers.
+    /// The bytes that the connection holds outside the input and output buffers. They count against
+    /// the same limit.
     pub held: usize,
     input_ended: bool,
     all_buffered: Arc<AtomicUsize>,
@@ -56,18 +58,19 @@ impl Socket {
         Poll::Ready(if self.input_ended { Err(Closed) } else { Ok(()) })
     }
 
-    /// Reads ahead, and resolves when the client has gone or sends too much. Cancel safe.
+    /// Keeps reading into the input buffer, and resolves when the client has disconnected or has
+    /// sent too much. Cancel safe.
     pub fn poll_closed(&mut self, context: &mut Context<'_>) -> Poll<Closed> {
         while self.input.len() <= QUEUE_BYTES_MAX && ready!(self.poll_receive(context)).is_ok() {}
         Poll::Ready(Closed)
     }
 
-    /// Sends all of the output. It reads meanwhile, because clients send a whole pipeline before
-    /// they read a reply.
+    /// Sends all of the output. It keeps reading meanwhile, or a client that sends a whole pipeline
+    /// before it reads any reply would deadlock.
     pub async fn flush(&mut self) -> Result<(), Closed> {
         poll_fn(|context| {
             let sent = self.poll_send(context);
-            // A client that has only stopped sending still gets its replies.
+            // A client that has only shut down its sending side still gets its replies.
             if sent.is_pending() && self.poll_closed(context).is_ready() && !self.input_ended {
                 return Poll::Ready(Err(Closed));
             }
@@ -87,7 +90,8 @@ impl Socket {
         Pin::new(&mut self.stream).poll_flush(context).map_err(|_| Closed)
     }
 
-    /// Fails if this connection grows while all of them together buffer too much.
+    /// Updates this connection's share of all buffers. Fails if the share grew while the total is
+    /// over its limit.
     fn account(&mut self) -> Result<(), Closed> {
         let now = (self.input.len() + self.output.len() + self.held).saturating_sub(BUFFER_BYTES_FREE);
         let before = std::mem::replace(&mut self.buffered, now);

@@ -11,10 +11,12 @@ use parking_lot::Mutex;
 
 use crate::glob;
 
-/// Enough for thousands of ordinary patterns.
+/// The time limit for matching a channel against patterns. It is enough for thousands of ordinary
+/// patterns.
 const MATCHING_TIME_MAX: Duration = Duration::from_millis(2);
 
-/// The messages of channel `x` are the changes of the key with this prefix and `x`.
+/// The key prefix for channels. A message on channel `x` is a write to the key with this prefix and
+/// `x`.
 pub const CHANNELS: &[u8] = b"redis/channel/";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +28,7 @@ pub enum Kind {
 #[derive(Default)]
 pub struct Subscribers(Mutex<BTreeMap<(Kind, Bytes), usize>>);
 
-/// Counts as a subscriber until it is dropped.
+/// A guard that counts as one subscriber until it is dropped.
 pub struct Subscriber(Arc<Subscribers>, (Kind, Bytes));
 
 impl Subscribers {
@@ -35,8 +37,8 @@ impl Subscribers {
         Subscriber(self.clone(), (kind, name))
     }
 
-    /// Counts a channel's subscribers. Other clients' patterns must not make a job fail, so those
-    /// that take too long to match are left out.
+    /// Counts a channel's subscribers. Patterns that aren't reached within the time limit are left
+    /// out, so that other clients' patterns can't make a job fail.
     pub fn count(&self, channel: &Bytes) -> usize {
         let (all, begun) = (self.0.lock(), Instant::now());
         let patterns = all.range((Kind::Pattern, Bytes::new())..).take_while(|_| begun.elapsed() < MATCHING_TIME_MAX);

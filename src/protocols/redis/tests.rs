@@ -64,13 +64,13 @@ fn commands_answer_as_redis_does() {
 }
 
 #[test]
-fn the_table_is_in_order() {
+fn the_command_table_is_sorted() {
     assert!(commands::ALL.is_sorted_by(|one, next| one.name < next.name));
 }
 
-/// Also shows that no command panics on an argument, or writes before it fails.
+/// This test also checks that no command panics on any argument, or writes before it fails.
 #[test]
-fn only_commands_marked_as_writes_write_and_none_without_the_right() {
+fn only_write_commands_write_and_only_with_permission() {
     let mut alone = Alone::new();
     for line in ["set s 1 px 5000", "hset h 1 1", "rpush l 1", "zadd z 1 1"] {
         alone.ask(line);
@@ -121,7 +121,7 @@ fn a_new_owner_gets_a_higher_token_and_a_renewal_keeps_it() {
 }
 
 #[test]
-fn a_draft_fails_if_any_of_its_keys_or_ends_has_changed() {
+fn a_draft_fails_if_any_of_its_keys_or_expiry_times_has_changed() {
     let (mut alone, names) = (Alone::new(), (0..KEYS_MAX).map(|key| key.to_string()).collect::<Vec<_>>());
     assert_eq!(alone.ask(&format!("mset {} v", names.join(" v "))), "+OK");
     let delete = format!("del {}", names.join(" "));
@@ -165,7 +165,7 @@ fn only_a_command_that_depends_on_the_clock_waits_for_it() {
 }
 
 #[test]
-fn a_scan_returns_each_lasting_key_once_while_others_change() {
+fn a_scan_returns_each_stable_key_once_while_others_change() {
     let (mut alone, mut cursor, mut found) = (Alone::new(), "0".to_owned(), Vec::new());
     for part in ["a", "b"] {
         alone.eval(&format!("for i = 1, 500 do redis.call('set', '{part}' .. i, 1) end"));

@@ -1,8 +1,9 @@
-//! Lets a member's jobs write a key one after another.
+//! Per-key mutexes (turns), so that a member's jobs write a key one after another.
 //!
-//! Without turns, all clients that poll a lock would propose a write at each release. With them,
-//! each member proposes one. The leader's clients see a release first and would nearly always win,
-//! so a member holds its next job back after it has written a key that other members want.
+//! Without turns, all clients that poll a lock would propose a write each time it is released. With
+//! turns, each member proposes only one. The leader's clients see a release first, and would nearly
+//! always win. So after a member has written a key that other members want, it delays its next job
+//! on that key.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -14,21 +15,22 @@ use tokio::{sync::OwnedMutexGuard, time::Instant};
 
 use crate::job::took_effect;
 
-/// A key counts as contended for so long after a transaction on it has failed.
+/// How long a key counts as contended after a transaction on it has failed.
 const CONTENDED_FOR: Duration = Duration::from_secs(1);
-/// The contended keys that a member remembers. Further ones get turns, but no pauses.
+/// Maximum number of contended keys that a member tracks. Jobs on further keys still take turns,
+/// but don't pause for other members.
 const CONTENDED_MAX: usize = 1024;
 
 type Queue = Arc<tokio::sync::Mutex<()>>;
 
 #[derive(Default)]
 pub struct Turns {
-    /// Each queue with the number of jobs that hold it or wait for it.
+    /// Each key's mutex, with the number of jobs that hold it or wait for it.
     queues: Mutex<BTreeMap<Bytes, (Queue, usize)>>,
     conflicts: Mutex<BTreeMap<Bytes, Instant>>,
 }
 
-/// A job's turn on its keys, until it is dropped.
+/// A job's exclusive access to its keys on this member. Dropping it releases them.
 pub struct Turn {
     turns: Arc<Turns>,
     keys: Vec<Bytes>,
@@ -36,8 +38,8 @@ pub struct Turn {
 }
 
 impl Turns {
-    /// Waits for the turn on all keys. They must be in order, or two jobs could deadlock. Cancel
-    /// safe.
+    /// Waits for exclusive access to all these keys. They must be sorted, or two jobs could
+    /// deadlock. Cancel safe.
     pub async fn take(self: &Arc<Self>, keys: &[Bytes]) -> Turn {
         let mut turn = Turn { turns: self.clone(), keys: Vec::new(), guards: Vec::new() };
         for key in keys {
@@ -92,7 +94,8 @@ impl Observer for Turns {
                     && key.starts_with(b"redis/")
                     && conflicts.len() < CONTENDED_MAX
                 {
-                    // A slice would keep the whole entry in memory.
+                    // Copy the key: a slice would keep the whole buffer that it came from in
+                    // memory.
                     conflicts.insert(Bytes::copy_from_slice(key), now);
                 }
             }

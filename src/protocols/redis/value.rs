@@ -1,8 +1,8 @@
 //! Redis' types, and their form in the state.
 //!
 //! A string is stored unchanged. Any other value is [`MAGIC`], a letter for its type, and its
-//! items, each after its length in four big-endian bytes. A string that begins with the magic is
-//! stored as one such item. Stored data depends on this form.
+//! items, each prefixed with its length in four big-endian bytes. A string that begins with the
+//! magic is stored as one such item. Stored data depends on this form.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,7 +18,7 @@ pub enum Value {
     List(List),
 }
 
-/// Fields in the order of their creation, as Redis keeps those of small hashes.
+/// A hash whose fields keep their insertion order, as in Redis' small hashes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Hash {
     fields: BTreeMap<Bytes, (usize, Bytes)>,
@@ -34,7 +34,7 @@ impl Hash {
         self.fields.get(field).map(|(_, value)| value.clone())
     }
 
-    /// Returns whether the field is new.
+    /// Sets a field, and returns whether it is new.
     pub fn set(&mut self, field: Bytes, value: Bytes) -> bool {
         let known = self.fields.get(&field).map(|(place, _)| *place);
         self.fields.insert(field, (known.unwrap_or(self.created), value));
@@ -60,7 +60,7 @@ impl Hash {
 /// A type whose empty value is the same as an absent key.
 pub trait Collection: Clone + Default + PartialEq {
     fn of(value: &Value) -> Option<&Self>;
-    /// Returns `None` if it is empty.
+    /// Converts the collection into a value, or `None` if it is empty.
     fn into_value(self) -> Option<Value>;
 }
 
@@ -114,7 +114,8 @@ impl Value {
         stored.into()
     }
 
-    /// Other protocols can store any bytes, so those without a valid form are a string.
+    /// Decodes a stored value. Bytes that aren't a valid encoding are read as a string, since other
+    /// protocols can store anything.
     pub fn decode(stored: Bytes) -> Self {
         Self::decode_items(&stored).unwrap_or(Self::String(stored))
     }

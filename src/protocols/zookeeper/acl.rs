@@ -8,10 +8,10 @@ use ringfence_core::{
 };
 use ringfence_zookeeper_wire::{self as wire, Id, code};
 
-use crate::{
-    login::{proven, user_of},
-    refusals::{Limit, Refused},
-};
+use crate::refusals::{Limit, Refused};
+
+/// The prefix of a certificate's identity.
+pub const X509: &str = "x509:";
 
 /// Validates an ACL, replaces `auth` by the authenticated identities, and drops duplicates.
 pub fn from_wire(list: &[wire::Acl], ids: &[Identity]) -> Result<Acl, Refused> {
@@ -63,7 +63,8 @@ fn parse(scheme: &str, id: &str) -> Option<Identity> {
     }
 }
 
-/// Returns an ACL as this caller may see it: password hashes need ADMIN.
+/// Converts an ACL for this caller. Password hashes are hidden unless the caller has the ADMIN
+/// permission.
 pub fn to_wire(acl: &Acl, ids: &[Identity]) -> Vec<wire::Acl> {
     let is_admin = acl.allows(ids, permission::ADMIN);
     let convert = |entry: &AclEntry| {
@@ -89,4 +90,19 @@ pub fn to_id(identity: &Identity) -> Id {
         Identity::Named(name) => name.split_once(':').map(|(scheme, id)| (scheme, id.to_owned())).unwrap_or_default(),
     };
     Id { scheme: scheme.to_owned(), id }
+}
+
+/// Returns the identities, except for a certificate's short form `CN=name`, which other
+/// certificates may share.
+fn proven(ids: &[Identity]) -> impl Iterator<Item = &Identity> {
+    let mut has_subject = false;
+    ids.iter().filter(move |id| {
+        let is_certificate = matches!(id, Identity::Named(name) if name.starts_with(X509));
+        !is_certificate || !std::mem::replace(&mut has_subject, true)
+    })
+}
+
+/// Returns the user of `user:password` or `user:hash`.
+pub fn user_of(digest: &str) -> &str {
+    digest.split_once(':').map_or(digest, |(user, _)| user)
 }

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, iter::from_fn, ops::Bound, sync::Arc};
 
-/// A map from the paths of nodes.
+/// A map whose keys are node paths.
 pub type PathMap<T> = BTreeMap<Arc<[u8]>, T>;
 
 /// Returns the entry at the path, or else at its nearest ancestor that has one.
@@ -13,8 +13,8 @@ pub fn nearest<'a, T>(map: &'a PathMap<T>, path: &[u8]) -> Option<&'a T> {
     upwards(map, path, 0).next().map(|(_, value)| value)
 }
 
-/// Looks up many paths. It reuses what a path shares with the one before, so the deletions of a
-/// deep subtree cost one search together.
+/// Looks up the ancestors of many paths in a row. It reuses the results for the prefix that a path
+/// shares with the previous one, so deleting a deep subtree costs about one search in total.
 pub struct Ancestors<'a, T> {
     map: &'a PathMap<T>,
     last: &'a [u8],
@@ -30,7 +30,8 @@ impl<'a, T> Ancestors<'a, T> {
     /// Returns all entries at the path and above it.
     pub fn of(&mut self, path: &'a [u8]) -> impl Iterator<Item = &'a T> {
         if !self.map.is_empty() {
-            // An ancestor is shared only if the slash after it is.
+            // The two paths share an ancestor only if their common prefix also includes the slash
+            // after it.
             let shared = common_bytes(self.last, path).saturating_sub(1);
             let kept = self.found.partition_point(|(bytes, _)| *bytes <= shared);
             self.found.truncate(kept);

@@ -11,7 +11,8 @@ use crate::{limits::EVENT_BYTES_MAX, traffic::Traffic};
 /// Why a connection closes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Closed {
-    /// The client left, closed its session, or sent something after which ZooKeeper closes.
+    /// The client disconnected, closed its session, or sent a request on which ZooKeeper closes the
+    /// connection.
     ByClient,
     /// The client sent nothing for its whole timeout.
     Silent,
@@ -19,18 +20,19 @@ pub enum Closed {
     SessionGone,
     /// This member stops, lacks a majority, or doesn't know a write's outcome.
     Unavailable,
-    /// This member installed a snapshot, so it doesn't know the events before it.
+    /// This member installed a snapshot, so it can't deliver the events that the snapshot skipped.
     Snapshot,
     /// The connection's buffers are past their limit.
     Overflow,
-    /// The connection is read-only, and the cluster takes writes again.
+    /// The connection is read-only, and the cluster accepts writes again, so the client should
+    /// reconnect.
     Writable,
 }
 
 /// An event that isn't sent yet.
 pub struct Notice {
     pub revision: Revision,
-    /// One of the protocol's kinds of events.
+    /// The event type, as ZooKeeper's protocol numbers it.
     pub kind: i32,
     pub path: Arc<[u8]>,
     /// The node's ACL at the moment of the change.

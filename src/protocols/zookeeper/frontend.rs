@@ -28,7 +28,7 @@ pub struct Settings {
     pub request_bytes_max: u64,
     /// How long a container that is created through this member outlives its last child.
     pub container_ms: u64,
-    /// Hard quotas refuse writes. Otherwise they only warn.
+    /// Whether hard quotas refuse writes. If false, they only log a warning.
     pub hard_quotas: bool,
     /// The users and superusers.
     pub logins: Logins,
@@ -58,13 +58,14 @@ pub struct Frontend {
     pub(crate) readiness: Readiness,
     pub(crate) watches: Arc<Watches>,
     pub(crate) quotas: Arc<Quotas>,
-    /// The bytes that connections buffer beyond their free share.
+    /// The total bytes that connections buffer beyond `BUFFER_BYTES_FREE` each.
     pub(crate) buffered: AtomicUsize,
     pub(crate) log: Log,
 }
 
 impl Frontend {
-    /// Observes the replica if a port is configured. Nothing is written until a client connects.
+    /// Creates the shared state, and observes the replica if a port is configured. It writes
+    /// nothing to the cluster until a client connects.
     pub fn new(settings: Settings, replica: Arc<Replica>, members: Members, readiness: Readiness) -> Arc<Self> {
         let (watches, quotas) = (Arc::new(Watches::default()), Arc::new(Quotas::default()));
         if settings.listen.or(settings.tls_listen).is_some() {

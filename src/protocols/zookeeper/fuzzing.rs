@@ -40,7 +40,8 @@ pub fn zookeeper_requests(bytes: &[u8]) {
     let (mut input, mut login) = (BytesMut::from(bytes), Login::new(Ipv4Addr::LOCALHOST.into(), None, &logins));
     while let Ok(Some(body)) = take_frame(&mut input, FRAME_BYTES_MAX) {
         let _ = (ConnectRequest::decode(&body), ConnectResponse::decode(&body));
-        // Fuzz replies too, because the import decodes those of other servers.
+        // Fuzz the decoding of replies too, because the import tool decodes replies from real
+        // ZooKeeper servers.
         let _ = Reply::decode(&body, body.last().copied().map_or(0, i32::from));
         let Ok((xid, Ok(request))) = Request::decode(&body) else { continue };
         let (op, mut encoded) = (request.op(), BytesMut::new());

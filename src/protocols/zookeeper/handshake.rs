@@ -20,12 +20,12 @@ use crate::{
 
 const PASSWORD_BYTES: usize = 16;
 
-/// A client that has its session and its place in the table of watches.
+/// A client that has a session, and is registered in the table of watches.
 pub struct Admitted {
     pub client: Arc<Client>,
-    /// The number of its next write.
+    /// The sequence number of the client's next write.
     pub sequence: u64,
-    /// The newest zxid that it has seen. It may have missed the events of later ones.
+    /// The newest zxid that the client has seen. It may have missed the events of later zxids.
     pub seen: Revision,
     /// The session lives for at least its timeout from this moment.
     pub renewed: Instant,
@@ -37,11 +37,12 @@ enum Greeting {
 }
 
 enum Denied {
-    /// The session surely doesn't exist, or has another password.
+    /// The session certainly doesn't exist, or the password is wrong. The client is told that it
+    /// has expired.
     Expired,
     /// The connection closes without an answer, and the client tries another member.
     Unavailable,
-    /// Like `Unavailable`, with a reason to log for the operator.
+    /// The connection closes without an answer, and this reason is logged for the operator.
     Because(String),
 }
 
@@ -153,7 +154,8 @@ async fn admit(
         if !accepts_read_only || is_ahead || frontend.replica.read(&NodeCount) == Ok(0) {
             return Err(Denied::Unavailable);
         }
-        // A quarantined member's state is wrong, not merely old.
+        // Even a read-only session needs a member that takes part in the cluster: a quarantined
+        // member's state is wrong, not merely old.
         service.taking_part().await?;
     } else {
         // This member has caught up, so a session that it doesn't know is gone. Report the expiry
@@ -172,7 +174,8 @@ async fn admit(
         {
             (client.timeout, sequence) = (Duration::from_millis(ttl_ms), last + 1);
         }
-        // The client must see every write of its former connection, even an unanswered one.
+        // Catch up, so that the client sees every write from its former connection, even an
+        // unanswered one.
         service.catch_up().await?;
     }
     let client = Arc::new(client);

@@ -1,7 +1,8 @@
-//! Keeps a connection's session alive while its client sends anything.
+//! Keeps a connection's session alive as long as its client sends messages.
 //!
-//! A renewal follows every message within a third of the timeout. If it takes another third, the
-//! connection closes, which leaves the client the last third to reach another member.
+//! After each message, a renewal starts within a third of the session timeout. If the renewal takes
+//! another third, the connection closes, which leaves the client the last third to reach another
+//! member.
 
 use std::{
     pin::Pin,
@@ -16,7 +17,7 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use crate::client::{Client, Closed};
 
-/// The pause after a renewal without an answer.
+/// The pause before retrying a renewal that got no answer.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 pub struct Lease {
@@ -37,8 +38,8 @@ impl Lease {
         Self { service, client, renewed, heard: false, renewal: None, alarm, timer: Box::pin(sleep_until(alarm)) }
     }
 
-    /// Whether a ping may be answered. The client then trusts its session for two thirds of the
-    /// timeout, so no renewal may be due.
+    /// Whether a ping may be answered now. After the answer, the client trusts its session for two
+    /// thirds of the timeout, so the answer must wait while a renewal is in flight.
     pub fn is_fresh(&self) -> bool {
         self.renewal.is_none()
     }
@@ -70,8 +71,8 @@ impl Lease {
         }
     }
 
-    /// Returns the renewal that a closing connection still owes its client. Without it the session
-    /// would end less than a timeout after the client's last message.
+    /// Returns the last renewal for a closing connection, if one is due or in flight. Without it,
+    /// the session would expire less than a full timeout after the client's last message.
     pub fn owed(&mut self) -> Option<BoxFuture<'static, Result<Instant, Closed>>> {
         if self.heard { Some(self.renew()) } else { self.renewal.take() }
     }

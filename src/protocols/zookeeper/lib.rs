@@ -1,8 +1,9 @@
 //! ZooKeeper's client protocol, served from the core's tree of nodes. A zxid is a revision.
 //!
 //! **A connection** is one task. Its handshake opens or attaches a session. Then requests enter a
-//! queue, and only the first in the queue is answered. Writes leave for the log earlier, one group
-//! at a time. An observer of applied entries puts events into the mailboxes of watching clients.
+//! queue, and only the first in the queue is answered. Writes are proposed before they reach the
+//! head of the queue, one group at a time. An observer of applied entries puts events into the
+//! mailboxes of watching clients.
 //!
 //! **Invariants.**
 //!
@@ -12,8 +13,7 @@
 //! - A client gets an event only if it could read the node at the moment of the change.
 //! - A connection closes rather than skip an event or guess a write's outcome.
 //!
-//! | files | job |
-//! |---|---|
+//! | files | job | |---|---|
 //! | `acl`, `reads`, `writes` | translate between the protocol and the core |
 //! | `login`, `sasl` | turn credentials into identities |
 //! | `client`, `watches`, `quotas`, `ancestors`, `frontend` | the state that connections share |
@@ -48,7 +48,7 @@ pub use limits::{REQUEST_BYTES_DEFAULT, REQUEST_BYTES_MAX};
 pub use login::{Certificate, Logins};
 pub use sasl::SaslUsers;
 
-// Names from earlier releases.
+// Aliases for names that earlier releases exported.
 #[doc(hidden)]
 pub use frontend::Frontend as Door;
 #[doc(hidden)]

@@ -1,7 +1,7 @@
-//! Tells the operator why a client was refused, since the protocol has only codes.
+//! Logs why a client was refused, since the protocol can only send an error code.
 //!
-//! Clients retry many times a second. So each cause has its own budget of lines, and one that
-//! floods the log can't hide another.
+//! Clients retry many times a second. So each cause has its own rate limit, and a frequent cause
+//! can't hide the others.
 
 use std::{
     fmt::Display,
@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::refusals::{Limit, Refused, setting_of};
 
-/// Lines of one cause in a [`WINDOW`].
+/// Maximum number of log lines for one cause in a [`WINDOW`].
 const LINES_MAX: u64 = 10;
 const WINDOW: Duration = Duration::from_secs(10);
 
@@ -52,7 +52,7 @@ impl Log {
         self.warn(cause, client, format_args!("refused a ZooKeeper client's request: {limit}"));
     }
 
-    /// Logs the refusal if it is at a limit, and returns its code.
+    /// Returns a refusal's error code, and logs the refusal if it is about a limit.
     pub fn refused(&self, client: SocketAddr, refused: &Refused) -> i32 {
         if let Refused::Over(limit) = refused {
             self.limit(client, limit);
@@ -62,7 +62,7 @@ impl Log {
 
     pub fn failed_write(&self, client: SocketAddr, error: &ServiceError) {
         let setting = setting_of(error);
-        // An error can name a key, which may be long.
+        // Truncate the error, because it can quote a long key.
         let why = format!("{:.400}", error.to_string());
         let why = setting.map_or_else(|| why.clone(), |setting| format!("{why}; {setting}"));
         self.warn(Cause::Write(setting), client, format_args!("refused a ZooKeeper client's write: {why}"));
@@ -76,7 +76,8 @@ impl Log {
         }
     }
 
-    /// Takes a line from the budget, and returns how many were skipped before it.
+    /// If this cause may log another line now, returns how many of its lines were suppressed since
+    /// the last one.
     fn spend(&self, cause: Cause) -> Option<u64> {
         let (mut budgets, now) = (self.0.lock(), Instant::now());
         let index = budgets.iter().position(|budget| budget.cause == cause).unwrap_or_else(|| {

@@ -9,13 +9,11 @@ use ringfence_zookeeper_wire::code;
 use sha1::{Digest as _, Sha1};
 
 use crate::{
-    acl::to_id,
+    acl::{X509, to_id, user_of},
     limits::USER_BYTES_MAX,
     refusals::{Limit, Refused},
     sasl::{Exchange, Failure, SaslUsers, Step},
 };
-
-const X509: &str = "x509:";
 
 /// The settings for logins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,7 +37,7 @@ impl Logins {
         text.split_once(':').is_some_and(|(_, hash)| STANDARD.decode(hash).is_ok_and(|hash| hash.len() == 20))
     }
 
-    /// Whether a client that expects this ensemble has reached it.
+    /// Whether this cluster has the ensemble name that a client expects.
     pub(crate) fn is_ensemble(&self, name: &[u8]) -> bool {
         let names = &self.ensemble_names;
         name.is_empty() || names.is_empty() || names.iter().any(|own| own.as_bytes() == name)
@@ -49,9 +47,9 @@ impl Logins {
 /// A client's verified certificate.
 #[derive(Clone, Debug)]
 pub struct Certificate {
-    /// The whole subject, as ZooKeeper writes it. It may be empty.
+    /// The certificate's full subject, formatted as ZooKeeper does. It may be empty.
     pub subject: String,
-    /// The name that identifies the client to roles. It may be empty.
+    /// The user name under which Ringfence's roles apply to the client. It may be empty.
     pub name: String,
 }
 
@@ -65,8 +63,9 @@ impl Login {
     pub fn new(address: IpAddr, certificate: Option<&Certificate>, settings: &Logins) -> Self {
         let mut ids = vec![Identity::Network(address.to_canonical(), None)];
         if let Some(Certificate { subject, name }) = certificate {
-            // An entry `CN=name` matches the name alone. A name with these characters could spell
-            // the whole subject of another certificate.
+            // Add the short form `CN=name`, so that an ACL entry can match the name alone. Skip it
+            // if the name contains `=` or a backslash, with which it could imitate the whole
+            // subject of another certificate.
             let short = (!name.is_empty() && !name.contains(['=', '\\'])).then(|| format!("CN={name}"));
             let both = Some(subject).filter(|subject| !subject.is_empty()).into_iter().chain(&short);
             ids.extend(both.map(|id| Identity::Named(format!("{X509}{id}"))));
@@ -87,7 +86,7 @@ impl Login {
                 Ok(self.add(user, format!("digest:{id}"), is_superuser)?)
             }
             "ensemble" => Ok(()),
-            // The connection has its address and certificate from the start.
+            // There is nothing to add: the connection got these identities when it was opened.
             "ip" | "x509" if self.ids.iter().any(|id| to_id(id).scheme == scheme) => Ok(()),
             _ => Err(code::AUTH_FAILED.into()),
         }
@@ -116,20 +115,6 @@ impl Login {
     }
 }
 
-/// Returns the identities without a certificate's short form, which other certificates may share.
-pub fn proven(ids: &[Identity]) -> impl Iterator<Item = &Identity> {
-    let mut has_subject = false;
-    ids.iter().filter(move |id| {
-        let is_certificate = matches!(id, Identity::Named(name) if name.starts_with(X509));
-        !is_certificate || !std::mem::replace(&mut has_subject, true)
-    })
-}
-
-/// Returns the user of `user:password` or `user:hash`.
-pub fn user_of(digest: &str) -> &str {
-    digest.split_once(':').map_or(digest, |(user, _)| user)
-}
-
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;
@@ -147,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_its_whole_subject() {
+    fn a_certificate_is_identified_by_its_whole_subject() {
         let callers = [
             ids("CN=kafka,O=prod", "kafka"),
             ids("CN=kafka,O=test", "kafka"),

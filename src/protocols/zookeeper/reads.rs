@@ -18,7 +18,7 @@ use crate::{
 /// A request's response, or its error code.
 pub type Answer = Result<Response, i32>;
 
-/// A read, for the check of the caller's roles.
+/// Wraps a read request, so that the service can check it against the caller's roles.
 pub struct Read<'a>(pub &'a Request);
 
 impl Guarded for Read<'_> {
@@ -41,7 +41,8 @@ impl Guarded for Read<'_> {
                 let below = set.child.iter().flat_map(|path| children(path));
                 nodes.flat_map(|path| node(path)).chain(below).chain([Need::Role]).collect()
             }
-            // These reveal only the cluster's revision, and the caller's own watches and nodes.
+            // These requests reveal only the cluster's revision, and the caller's own watches and
+            // nodes.
             Request::Sync { .. }
             | Request::CheckWatches { .. }
             | Request::RemoveWatches { .. }
@@ -76,7 +77,7 @@ pub fn path_bytes(request: &Request) -> usize {
     }
 }
 
-/// The longest path of any level. No node has a longer one.
+/// The maximum path length at the newest feature level. No node can have a longer path.
 pub const PATH_BYTES_MAX: usize = limits::at(LEVEL_NEWEST).path_bytes_max;
 
 /// A state, as one connection may see it.
@@ -84,12 +85,14 @@ pub const PATH_BYTES_MAX: usize = limits::at(LEVEL_NEWEST).path_bytes_max;
 pub struct View<'a> {
     pub state: &'a State,
     pub ids: &'a [Identity],
-    /// `None` for a read-only connection, which hasn't proved that its session is its own.
+    /// The connection's session. `None` for a read-only connection, whose session password hasn't
+    /// been verified.
     pub session: Option<SessionId>,
 }
 
 impl View<'_> {
-    /// Answers any request but a write. The caller has made the request's changes to watches.
+    /// Answers any request but a write. The caller must already have set or removed the request's
+    /// watches.
     pub fn answer(self, request: &Request) -> Answer {
         Ok(match request {
             Request::Exists { path, .. } => Response::Stat(stat(&self.readable(path)?.stat)),
@@ -136,7 +139,8 @@ impl View<'_> {
             }
             let response = self.answer(part)?;
             bytes += match (&response, part) {
-                // A quota's stats node has little data, but computing it visits a whole subtree.
+                // Charge a quota's stats node a fixed share of the limit: it has little data, but
+                // computing it visits a whole subtree.
                 (_, Request::GetData { path, .. }) if quotas::measured_by(path).is_some() => MULTI_READ_BYTES_MAX / 64,
                 (Response::Data(Some(data), _), _) => data.len(),
                 (Response::Children(names), _) => names.iter().map(|name| size_of::<String>() + name.len()).sum(),
@@ -186,7 +190,7 @@ pub fn text(bytes: &[u8]) -> String {
     str::from_utf8(bytes).unwrap_or_default().to_owned()
 }
 
-/// Converts a node's counters. Those of 32 bits wrap around, as in ZooKeeper.
+/// Converts a node's `Stat`. The 32-bit counters wrap around, as in ZooKeeper.
 pub fn stat(stat: &tree::Stat) -> Stat {
     Stat {
         czxid: stat.create_revision.cast_signed(),

@@ -14,7 +14,7 @@ use crate::limits::{MULTI_READ_BYTES_MAX, USER_BYTES_MAX, WATCH_BYTES_EACH, WATC
 
 const FIXED: &str = "no setting changes this limit";
 
-/// A limit that a request has exceeded. A number is the limit's value.
+/// A limit that a request has exceeded. A number in a variant is the limit's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Limit {
     RequestBytes(u64),
@@ -106,7 +106,8 @@ impl From<Limit> for Refused {
     }
 }
 
-/// Returns the setting behind a limit of the service or the state, if the error is about one.
+/// Returns a hint that names the setting behind this error, if the error is about a limit of the
+/// service or the state.
 pub fn setting_of(error: &ServiceError) -> Option<&'static str> {
     match error {
         ServiceError::Full { what: "keys", .. } => Some("the setting is keys_each"),

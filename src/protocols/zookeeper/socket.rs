@@ -17,7 +17,7 @@ use crate::{
     limits::{BUFFER_BYTES_FREE, GREETING_TIMEOUT},
 };
 
-/// Room for one read: dozens of ordinary requests.
+/// The buffer space reserved for one read. It holds dozens of ordinary requests.
 const READ_BYTES: usize = 4096;
 
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}

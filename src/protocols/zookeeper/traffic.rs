@@ -26,7 +26,7 @@ pub struct Traffic {
 #[derive(Clone, Copy, Default)]
 pub struct LastReply {
     op: Option<i32>,
-    /// The last xid that the client has chosen itself.
+    /// The xid of the last ordinary request. Reserved xids, such as that of pings, are skipped.
     pub xid: i32,
     pub zxid: i64,
     pub wall_ms: u64,
@@ -66,7 +66,7 @@ impl Traffic {
         self.latency_max = self.latency_max.max(other.latency_max);
     }
 
-    /// Returns the minimum, mean and maximum.
+    /// Returns the minimum, mean and maximum latency in milliseconds.
     pub fn latency_ms(&self) -> (u128, f64, u128) {
         let mean = self.latency_sum.as_secs_f64() * 1000.0 / self.answered.max(1) as f64;
         (self.latency_min.unwrap_or_default().as_millis(), mean, self.latency_max.as_millis())

@@ -29,7 +29,7 @@ use crate::{
     traffic::Traffic,
 };
 
-/// The kinds of watches. The first two fire once.
+/// The kinds of watches. `Data` and `Children` watches fire only once.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Data,
@@ -42,7 +42,7 @@ impl Kind {
     pub const ALL: [Self; 4] = [Self::Data, Self::Children, Self::Persistent, Self::Recursive];
 }
 
-/// A map from paths for each [`Kind`].
+/// One map by path for each [`Kind`] of watch.
 type ByPath<T> = [PathMap<T>; Kind::ALL.len()];
 
 /// The connections that watch a path.
@@ -52,11 +52,12 @@ struct Watcher {
     client: Arc<Client>,
     watches: ByPath<Option<Box<WatchPlace>>>,
     bytes: usize,
-    /// The number of its last event. A client gets an event once, however many watches match.
+    /// The number of the last event sent to this client. It keeps the client from getting an event
+    /// twice when several of its watches match.
     last_event: u64,
 }
 
-/// Clients and watches. Clients go by the numbers of their connections.
+/// The clients and their watches. A client is identified by its connection's id.
 #[derive(Default)]
 pub struct Table {
     watchers: BTreeMap<u64, Watcher>,
@@ -139,8 +140,8 @@ impl Table {
     fn fire_all(&mut self, outcome: &Outcome) {
         let nodes: BTreeMap<_, _> = outcome.nodes.iter().map(|node| ((node.revision, &node.key[..]), node)).collect();
         let open = NodeChange::default();
-        // Firing changes the table but never a recursive watch, so those can be moved out
-        // meanwhile.
+        // Move the recursive watches out of the table, to borrow them while firing. That is safe,
+        // because firing never changes a recursive watch.
         let recursive = std::mem::take(&mut self.paths[Kind::Recursive as usize]);
         let mut above = Ancestors::new(&recursive);
         for change in &outcome.changes {
@@ -161,7 +162,8 @@ impl Table {
     ) {
         let Some(path) = path_of(change.key()) else { return };
         let deletes = change.kind() == EventKind::Delete;
-        // The root always exists, even when its key comes or goes.
+        // The root always exists for clients, so report the creation or deletion of its key as a
+        // change of data.
         let Some(parent) = parent_of(path).filter(|_| deletes || change.creates()) else {
             return self.fire(revision, event::DATA, path, &acls.after, above.of(path));
         };
@@ -200,10 +202,7 @@ impl Table {
             for connection in self.paths[watch as usize].remove(path).unwrap_or_default() {
                 notify(self.watchers.get_mut(&connection));
                 #[cfg(madsim)]
-                if ringfence_probes::on(ringfence_probes::Bug::ZkWatchStays) {
-                    self.paths[watch as usize].entry(path.into()).or_default().insert(connection);
-                    continue;
-                }
+                ringfence_probes::plant!(ZkWatchStays => { self.put_back(connection, watch, path); continue });
                 self.release(connection, watch, path);
             }
         }
@@ -213,6 +212,12 @@ impl Table {
         for connection in recursive.into_iter().flatten() {
             notify(self.watchers.get_mut(connection));
         }
+    }
+
+    /// Planted mistake: keeps a one-shot watch that has fired.
+    #[cfg(madsim)]
+    fn put_back(&mut self, connection: u64, watch: Kind, path: &[u8]) {
+        self.paths[watch as usize].entry(path.into()).or_default().insert(connection);
     }
 
     pub fn clients(&self) -> impl ExactSizeIterator<Item = &Arc<Client>> {
@@ -239,7 +244,8 @@ impl Table {
 pub struct Watches(pub Mutex<Table>);
 
 impl Watches {
-    /// Removes a client. Locks the table for one watch at a time, since entries wait for the lock.
+    /// Removes a client and its watches. It locks the table anew for each watch, because applying
+    /// entries needs the same lock.
     pub fn leave(&self, client: &Client) {
         let Some(watcher) = self.0.lock().leave(client) else { return };
         for (kind, watches) in Kind::ALL.into_iter().zip(watcher.watches) {
@@ -256,8 +262,8 @@ impl Observer for Watches {
         if table.watchers.is_empty() {
             return;
         }
-        // Close the connections of expired sessions. A closed session needs no notice, because only
-        // its own connection can close it.
+        // Close the connections of expired sessions. Closed sessions need no handling here, because
+        // only a session's own connection can close it.
         for client in outcome.expired.iter().filter_map(|id| table.sessions.get(id)) {
             client.close(Closed::SessionGone);
         }

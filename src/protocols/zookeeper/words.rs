@@ -12,13 +12,14 @@ use tokio::time::timeout;
 
 use crate::{client::Client, frontend::Frontend, limits::READ_ONLY_AFTER, traffic::LastReply};
 
-/// The release whose behaviour clients can expect. Some clients need the date to parse the line.
+/// The ZooKeeper release that this server reports, and whose behaviour clients can expect. Some
+/// clients can't parse the line without the date.
 const VERSION: &str = "3.8.4-ringfence, built on 01/01/1970 00:00 UTC";
 
 /// Probes consider a member ready unless it returns this text.
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
-/// Returns the answer to a word in lower case.
+/// Returns the answer to a four-letter word, which must be in lower case.
 pub async fn answer(word: &str, frontend: &Frontend, service: &Service) -> String {
     let has_majority = async || matches!(timeout(READ_ONLY_AFTER, service.catch_up()).await, Ok(Ok(())));
     match word {

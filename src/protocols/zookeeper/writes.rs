@@ -20,13 +20,13 @@ use crate::{
 
 /// ZooKeeper's longest TTL, about 35 years.
 const TTL_MS_MAX: i64 = (1 << 40) - 1;
-/// The number at the end of a sequential node's name.
+/// The number of digits at the end of a sequential node's name.
 const SEQUENCE_DIGITS: usize = 10;
 const CONFIG: &str = "/zookeeper/config";
 const SYSTEM_PATHS: [&str; 3] = ["/zookeeper", CONFIG, quotas::ROOT];
 
-/// Returns the nodes that always exist. Clients can't write `config`, since Curator would take its
-/// data for the list of servers.
+/// Returns the nodes that always exist. Clients can't write `config`, since Curator would read its
+/// data as the list of servers.
 pub fn system_nodes() -> [(&'static str, Acl); 3] {
     let read_only = || vec![AclEntry { permissions: permission::READ, identity: Identity::Anyone }].into();
     SYSTEM_PATHS.map(|path| (path, if path == CONFIG { read_only() } else { Acl::default() }))
@@ -46,7 +46,7 @@ pub fn is_write(request: &Request) -> bool {
     )
 }
 
-/// The parts of a write that its reply depends on.
+/// What is needed of a write to translate its reply later.
 pub struct Form {
     ops: Ops,
     stop: Option<Stop>,
@@ -57,8 +57,9 @@ enum Ops {
     Multi(Vec<i32>),
 }
 
-/// An operation that this member refuses. A check of roles, ACLs or versions may fail first. So the
-/// command ends with an operation that always fails, whose failure stands for the refusal.
+/// An operation that this member refuses itself. An earlier check of roles, ACLs or versions may
+/// still fail first, and its error takes precedence. So the command is proposed anyway, and ends
+/// with an operation that always fails. That failure is then reported as this refusal.
 #[derive(Clone, Copy)]
 struct Stop {
     /// The index of the operation that always fails.
@@ -85,8 +86,8 @@ impl<'a> Writer<'a> {
         Self { session, ids, limits: limits::at(level), container, exceeded: Vec::new() }
     }
 
-    /// Translates a write to nodes, or refuses it with a code. `over_quota` has the index of an
-    /// operation that would exceed a hard quota.
+    /// Translates a write into a tree command, or refuses it with an error code. `over_quota` has
+    /// the index of an operation that would exceed a hard quota.
     pub fn translate(&mut self, write: Request, over_quota: Option<(usize, Limit)>) -> Result<(Tree, Form), i32> {
         let (kinds, parts) = match write {
             Request::Multi(parts) => (Ops::Multi(parts.iter().map(Request::op).collect()), parts),
@@ -106,7 +107,8 @@ impl<'a> Writer<'a> {
                 Err(refused) if matches!(kinds, Ops::Single(_)) => return Err(self.refuse(refused)),
                 Err(refused) => Some(refused),
             };
-            // `auth` expands, so a short request could otherwise take much memory.
+            // Limit the ACLs' total size: each `auth` entry expands to all of the client's
+            // identities, so a short request could take much memory.
             if acl_bytes > self.limits.tree_bytes_max {
                 return Err(self.refuse(Limit::AclBytesOfMulti(self.limits.tree_bytes_max).into()));
             }
@@ -177,13 +179,15 @@ impl Form {
         Self { ops: Ops::Single(op), stop: None }
     }
 
-    /// Translates the reply, and returns it with the revision at which it was decided, or 0.
+    /// Translates the service's reply into ZooKeeper's answer. Also returns the revision at which
+    /// the write was decided, or 0 if there is none.
     pub fn answer(&self, reply: Result<Reply, ServiceError>) -> (Revision, Answer) {
         let TreeReply { revision, results } = match reply {
             Ok(Reply::Tree(reply)) => reply,
             Ok(_) => return (0, Ok(Response::Empty)),
             Err(ServiceError::Forbidden { .. } | ServiceError::Unidentified(_)) => return (0, Err(code::NO_AUTH)),
-            // Java clients throw on codes that they don't know, such as that for quotas.
+            // Use the generic system error: Java clients throw on codes that they don't know, such
+            // as the code for exceeded quotas.
             Err(_) => return (0, Err(code::SYSTEM)),
         };
         let results = results.map_err(|Failure { op, error }| match self.stop {
@@ -209,7 +213,7 @@ impl Form {
     }
 }
 
-/// Returns an operation's response, and the number that it has in the reply to a multi.
+/// Returns an operation's response, and the opcode that precedes it in the reply to a multi.
 fn response(op: i32, done: &Done) -> (i32, Response) {
     match op {
         op::CREATE => (op, Response::Path(text(&done.path))),

@@ -23,29 +23,29 @@ use super::{Event, Trail};
 /// The number of queues or sessions to read at a time after a snapshot is installed.
 const PAGE: usize = 1000;
 
-/// Follows the claims, and records the events of the entries that this member appended.
+/// Tracks all claims, and records audit events for the entries that this member appended as leader.
 pub struct Claims {
     trail: Trail,
     member: u64,
-    /// The index of the last entry that was recorded before this start.
+    /// The index of the last entry that was recorded before this process started.
     recorded: u64,
     replica: Weak<Replica>,
-    known: Mutex<Known>,
+    tracker: Mutex<Tracker>,
 }
 
-/// Facts about claims that an outcome lacks.
+/// Facts that audit events need and an entry's `Outcome` lacks, carried over from earlier entries.
 #[derive(Default)]
-struct Known {
+struct Tracker {
     revision: Revision,
     waiting: BTreeSet<(Token, Bytes)>,
-    /// The users of the sessions that have one.
+    /// The user of each session. Anonymous sessions are left out.
     principals: BTreeMap<SessionId, String>,
 }
 
 impl Claims {
     /// Starts observing the replica, which must not have applied anything yet.
     pub fn follow(trail: Trail, member: u64, recorded: u64, replica: &Arc<Replica>) {
-        let claims = Self { trail, member, recorded, replica: Arc::downgrade(replica), known: Mutex::default() };
+        let claims = Self { trail, member, recorded, replica: Arc::downgrade(replica), tracker: Mutex::default() };
         replica.observe(Arc::new(claims));
     }
 }
@@ -55,26 +55,26 @@ impl Observer for Claims {
 
     fn decided(&self, leader: u64, index: u64, entry: &Entry, outcome: &Outcome) {
         let Some(replica) = self.replica.upgrade() else { return };
-        let events = self.known.lock().events(&replica, entry, outcome);
+        let events = self.tracker.lock().events(&replica, entry, outcome);
         if leader == self.member && index > self.recorded && !events.is_empty() {
             self.trail.record_entry(index, events);
         }
     }
 
     fn installed(&self, _index: u64, state: &State) {
-        *self.known.lock() = Known::of(state);
+        *self.tracker.lock() = Tracker::of(state);
     }
 }
 
-impl Known {
+impl Tracker {
     fn of(state: &State) -> Self {
         let revision = state.read(&Stats).unwrap_or_default().revision;
-        let mut known = Self { revision, ..Self::default() };
+        let mut tracker = Self { revision, ..Self::default() };
         let mut after = Bytes::new();
         while let Ok(queues) = state.read(&Queues { prefix: Bytes::new(), after: after.clone(), limit: PAGE }) {
             for queue in queues.iter().filter(|queue| queue.waiting > 0) {
                 let all = state.read(&Queue { name: queue.name.clone(), limit: usize::MAX }).unwrap_or_default();
-                known.waiting.extend(all.waiters.into_iter().map(|claim| (claim.token, claim.key)));
+                tracker.waiting.extend(all.waiters.into_iter().map(|claim| (claim.token, claim.key)));
             }
             let Some(last) = queues.last() else { break };
             after = last.name.clone();
@@ -83,13 +83,13 @@ impl Known {
         while let Ok(sessions) = state.read(&Sessions { after, limit: PAGE }) {
             let Some(last) = sessions.last() else { break };
             after = last.id.0;
-            let somebodys = sessions.into_iter().filter(|session| !session.principal.is_empty());
-            known.principals.extend(somebodys.map(|session| (session.id, session.principal)));
+            let with_user = sessions.into_iter().filter(|session| !session.principal.is_empty());
+            tracker.principals.extend(with_user.map(|session| (session.id, session.principal)));
         }
-        known
+        tracker
     }
 
-    /// The events of an entry, in the order of the claims.
+    /// Returns an entry's audit events, sorted by their claims' tokens.
     fn events(&mut self, replica: &Replica, entry: &Entry, outcome: &Outcome) -> Vec<Event> {
         let Causes { waits, released, closed } = self.causes(replica, entry, outcome);
         let mut events = Vec::new();
@@ -148,7 +148,8 @@ impl Known {
                 (Command::CloseSession { id }, Ok(Reply::SessionClosed { .. })) => {
                     causes.closed.insert(*id);
                 }
-                // A retry returns the earlier claim, which must not be recorded again.
+                // Check the token: the reply to a retry holds the earlier claim, which must not be
+                // recorded again.
                 (_, Ok(Reply::Claimed(claim))) if !claim.owner && claim.token > self.revision => {
                     causes.waits.push(grant(&claim.name, &claim.key, claim.session, claim.token));
                 }

@@ -27,13 +27,13 @@ pub struct Event {
     pub token: Option<Token>,
     /// The newest revision after the event.
     pub revision: Option<Revision>,
-    /// The user, role or member.
+    /// The user, role or member that the event is about.
     pub name: Option<String>,
     /// Human-readable details.
     pub what: Option<String>,
-    /// Why it happened.
+    /// The event's cause, such as `released` or `forbidden`.
     pub why: Option<&'static str>,
-    /// The outcome is unknown.
+    /// The request's outcome is unknown: it may or may not have been applied.
     pub unsure: bool,
 }
 

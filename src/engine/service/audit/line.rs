@@ -10,11 +10,11 @@ use serde::Serialize;
 
 use super::Event;
 
-/// The fields, in their order. None is ever renamed.
+/// The JSON fields, in output order. Operators' tools parse them, so never rename one.
 #[derive(Default, Serialize)]
 struct Line<'a> {
     time: String,
-    /// The member that records it.
+    /// The id of the member that records the event.
     member: u64,
     event: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -44,7 +44,7 @@ struct Line<'a> {
     unsure: bool,
 }
 
-/// Appends the event's JSON line, with this member as its recorder.
+/// Appends the event to `lines` as one line of JSON. `member` is the recording member's id.
 pub(super) fn add(lines: &mut String, member: u64, event: &Event) {
     let lock = event.lock.as_deref();
     let name = lock.and_then(|name| std::str::from_utf8(name).ok());

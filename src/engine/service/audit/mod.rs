@@ -30,6 +30,6 @@ pub use self::{claims::Claims, event::Event, queue::Trail};
 pub enum AuditLog {
     /// Standard error, among the logs.
     Stderr,
-    /// The end of a file, which may be moved away at any time.
+    /// A file to append to. Log rotation may move it away at any time.
     File(PathBuf),
 }

@@ -1,4 +1,4 @@
-//! Events that wait to be written.
+//! The queue of audit events that wait for the writer thread.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ const WAITING_BYTES_MAX: usize = 8 << 20;
 #[derive(Clone, Default)]
 pub struct Trail(Arc<Sender>);
 
-/// Dropping it stops the writer.
+/// The sending end of the queue. Dropping it stops the writer thread.
 #[derive(Default)]
 struct Sender(Arc<Queue>);
 
@@ -46,16 +46,17 @@ pub struct Batch {
     pub events: Vec<Event>,
     /// The number of events that were dropped because the queue was full.
     pub dropped: u64,
-    /// This batch and earlier ones cover the log up to this index.
+    /// This batch and earlier ones hold the events of all log entries up to this index.
     pub index: Option<u64>,
 }
 
 impl Trail {
     /// Records an event of a request.
     pub(super) fn record(&self, event: Event) {
-        // Repeated refusals must not push out other events.
-        let room = if event.event == "refused" { WAITING_BYTES_MAX / 2 } else { WAITING_BYTES_MAX };
-        self.push([event], room, None);
+        // Refusals may fill only half of the queue, so that a flood of them can't push out other
+        // events.
+        let capacity = if event.event == "refused" { WAITING_BYTES_MAX / 2 } else { WAITING_BYTES_MAX };
+        self.push([event], capacity, None);
     }
 
     /// Records the events of the log entry at this index.
@@ -63,12 +64,12 @@ impl Trail {
         self.push(events, WAITING_BYTES_MAX, Some(index));
     }
 
-    fn push(&self, events: impl IntoIterator<Item = Event>, room: usize, index: Option<u64>) {
+    fn push(&self, events: impl IntoIterator<Item = Event>, capacity: usize, index: Option<u64>) {
         let queue = &self.0.0;
         let mut waiting = queue.waiting.lock();
         for event in events {
             let weight = event.weight();
-            if waiting.bytes + weight > room {
+            if waiting.bytes + weight > capacity {
                 waiting.batch.dropped += 1;
             } else {
                 waiting.bytes += weight;
@@ -96,7 +97,7 @@ impl Trail {
 }
 
 impl Queue {
-    /// Waits for something to write; `None` at the end.
+    /// Blocks until there is a batch to write. Returns `None` once the trail has ended.
     pub fn next(&self) -> Option<Batch> {
         let mut waiting = self.waiting.lock();
         self.changed.wait_while(&mut waiting, |waiting| waiting.batch == Batch::default() && !waiting.ending);
@@ -105,7 +106,7 @@ impl Queue {
         (batch != Batch::default()).then_some(batch)
     }
 
-    /// Takes the events that wait now.
+    /// Takes the queued events without blocking.
     #[cfg(test)]
     pub fn next_now(&self) -> Option<Batch> {
         let is_empty = self.waiting.lock().batch == Batch::default();

@@ -1,7 +1,7 @@
 //! Audit events for the requests that this member serves, with their caller and trace.
 //!
-//! [`super::claims`] records what happens to locks. The log has no traces, so a request about a
-//! lock that has a trace gets a line here, too.
+//! [`super::claims`] records what happens to locks. Log entries carry no trace ids, so a traced
+//! request about a lock also gets a line here.
 
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ use crate::{
 
 /// Maximum length of a refusal's text, which may quote the caller's input.
 const REFUSED_BYTES_MAX: usize = 1000;
-/// How long a stopping server waits for the last lines.
+/// How long a stopping server waits for the remaining audit lines to be written.
 const END_PATIENCE: Duration = Duration::from_millis(500);
-/// A request about a lock, which is recorded only if it has a trace.
-const LOCK_ASKED: &str = "lock.asked";
+/// The event name for a request about a lock. Only traced requests are recorded.
+const LOCK_REQUESTED: &str = "lock.asked";
 
 /// Records requests in the audit trail. Does nothing on a member without one.
 pub(crate) struct Audit(pub Option<Trail>);
@@ -35,7 +35,8 @@ impl Audit {
         }
     }
 
-    /// Records an error if its cause is a missing permission.
+    /// Records an error if it is a failure of authentication or authorization, and ignores other
+    /// errors.
     pub fn record_refusal(&self, principal: &Principal, error: &ServiceError) {
         let Some(trail) = &self.0 else { return };
         let why = Some(match error {
@@ -52,7 +53,7 @@ impl Audit {
     /// Prepares the event of a command for [`Self::record_write`]. Most commands have none.
     pub fn prepare(&self, principal: &Principal, command: &Command) -> Option<Event> {
         self.0.as_ref()?;
-        let event = of_command(command).filter(|event| event.event != LOCK_ASKED || principal.trace().is_some());
+        let event = of_command(command).filter(|event| event.event != LOCK_REQUESTED || principal.trace().is_some());
         event.map(|event| by(principal, event))
     }
 
@@ -133,8 +134,8 @@ fn of_admin(admin: &Admin) -> Event {
 fn of_command(command: &Command) -> Option<Event> {
     let of_lock = |event, name: &bytes::Bytes| Event { event, lock: Some(name.clone()), ..Event::default() };
     Some(match command {
-        Command::Claim(claim) => Event { what: Some("claim".to_owned()), ..of_lock(LOCK_ASKED, &claim.name) },
-        Command::Release { name, .. } => Event { what: Some("release".to_owned()), ..of_lock(LOCK_ASKED, name) },
+        Command::Claim(claim) => Event { what: Some("claim".to_owned()), ..of_lock(LOCK_REQUESTED, &claim.name) },
+        Command::Release { name, .. } => Event { what: Some("release".to_owned()), ..of_lock(LOCK_REQUESTED, name) },
         Command::ForceRelease { name, token, reason } => Event {
             token: Some(*token),
             what: (!reason.is_empty()).then(|| reason.clone()),

@@ -38,10 +38,10 @@ fn entry(commands: Vec<Command>) -> Entry {
 }
 
 /// The recorded events, each with its session and reason.
-fn told(trail: &Trail) -> Vec<(&'static str, u64, &'static str)> {
+fn recorded(trail: &Trail) -> Vec<(&'static str, u64, &'static str)> {
     let Some(batch) = trail.queue().next_now() else { return Vec::new() };
-    let told = |event: Event| (event.event, event.session.map_or(0, |id| id.0), event.why.unwrap_or_default());
-    batch.events.into_iter().map(told).collect()
+    let recorded = |event: Event| (event.event, event.session.map_or(0, |id| id.0), event.why.unwrap_or_default());
+    batch.events.into_iter().map(recorded).collect()
 }
 
 #[test]
@@ -56,20 +56,20 @@ fn each_lock_event_is_recorded_once_by_the_member_that_led() {
     };
     apply(ME, vec![Command::RaiseLevel { level: 2 }, open(1, "alice"), open(2, ""), open(3, ""), open(4, "")]);
     apply(ME, vec![claim(1), claim(2), claim(2)]);
-    assert_eq!(told(&trail), [("lock.taken", 1, ""), ("lock.waits", 2, "")]);
-    // A retry finds its claim.
+    assert_eq!(recorded(&trail), [("lock.taken", 1, ""), ("lock.waits", 2, "")]);
+    // A retry finds its existing claim, and records no event.
     apply(ME, vec![claim(2)]);
-    assert_eq!(told(&trail), []);
+    assert_eq!(recorded(&trail), []);
 
     let release =
         |id| Command::Release { name: "l".into(), session: SessionId(id), which: Which::Suffix(Bytes::new()) };
     apply(ME, vec![claim(3), release(1)]);
-    assert_eq!(told(&trail), [("lock.released", 1, "released"), ("lock.granted", 2, ""), ("lock.waits", 3, "")]);
+    assert_eq!(recorded(&trail), [("lock.released", 1, "released"), ("lock.granted", 2, ""), ("lock.waits", 3, "")]);
     // Another member leads and records these events. This member still tracks the claims.
     apply(2, vec![claim(4), Command::CloseSession { id: SessionId(2) }]);
-    assert_eq!(told(&trail), []);
+    assert_eq!(recorded(&trail), []);
     apply(ME, vec![Command::CloseSession { id: SessionId(4) }]);
-    assert_eq!(told(&trail), [("lock.withdrawn", 4, "closed")]);
+    assert_eq!(recorded(&trail), [("lock.withdrawn", 4, "closed")]);
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn waits_of_other_protocols_are_recorded_and_old_entries_are_skipped() {
         for (index, entry) in (1..).zip(&entries) {
             replica.apply_of(ME, index, Some(entry));
         }
-        assert_eq!(told(&trail), expected, "{before}");
+        assert_eq!(recorded(&trail), expected, "{before}");
     }
 }
 
@@ -105,12 +105,12 @@ fn an_installed_snapshot_restores_waiters_and_their_users() {
     replica.install(1, source.state().1);
     replica.apply_of(ME, 2, Some(&entry(vec![Command::CloseSession { id: SessionId(1) }])));
     let events = trail.queue().next_now().unwrap().events;
-    let told: Vec<_> = events.iter().map(|event| (event.event, event.principal.as_deref().unwrap())).collect();
-    assert_eq!(told, [("lock.lost", "alice"), ("lock.granted", "bob")]);
+    let recorded: Vec<_> = events.iter().map(|event| (event.event, event.principal.as_deref().unwrap())).collect();
+    assert_eq!(recorded, [("lock.lost", "alice"), ("lock.granted", "bob")]);
 }
 
 #[test]
-fn a_slow_disk_costs_lines_and_their_number_is_known() {
+fn a_slow_disk_drops_events_and_counts_them() {
     let trail = Trail::default();
     let long = || Event { event: "user.put", what: Some("x".repeat(1 << 20)), ..Event::default() };
     let refused = || Event { event: "refused", ..long() };
@@ -118,7 +118,7 @@ fn a_slow_disk_costs_lines_and_their_number_is_known() {
     (0..10).for_each(|_| trail.record(long()));
     let Batch { events, dropped, .. } = trail.queue().next_now().unwrap();
     assert_eq!((events.len() as u64 + dropped, events.len()), (20, 7));
-    // Repeated refusals leave room for other events.
+    // Refusals fill at most half of the queue, so other events still fit.
     assert_eq!(events.iter().filter(|event| event.event == "refused").count(), 3);
     trail.record(long());
     assert_eq!(trail.queue().next_now().unwrap().dropped, 0);
@@ -127,19 +127,19 @@ fn a_slow_disk_costs_lines_and_their_number_is_known() {
 #[tokio::test]
 async fn changes_and_refusals_are_recorded_with_caller_and_trace() {
     let trail = Trail::default();
-    let (world, service) = crate::authorization::tests::audited_service(Some(trail.clone()));
+    let (cluster, service) = crate::authorization::tests::audited_service(Some(trail.clone()));
     let trace = Trace::of_header("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01");
-    let alice = service.asked_by(Principal::named("alice").in_trace(trace));
+    let alice = service.for_principal(Principal::named("alice").in_trace(trace));
     let user = User { name: "bob".to_owned(), password: Bytes::from_static(b"a record"), roles: Vec::new() };
     alice.change_access(|_| Ok(AccessChange::PutUser(user.clone()))).await.unwrap();
-    crate::authorization::tests::enforce(&world, Vec::new());
+    crate::authorization::tests::enforce(&cluster, Vec::new());
     let refused = alice.write(Command::ForceRelease { name: "l".into(), token: 1, reason: String::new() }, None).await;
     assert!(matches!(refused, Err(ServiceError::Forbidden { .. })), "{refused:?}");
     let events = trail.queue().next_now().unwrap().events;
     assert!(events.iter().all(|event| event.principal.as_deref() == Some("alice") && event.trace == trace));
-    let told: Vec<_> = events.iter().map(|event| (event.event, event.what.as_deref().unwrap())).collect();
+    let recorded: Vec<_> = events.iter().map(|event| (event.event, event.what.as_deref().unwrap())).collect();
     let refused = "alice may not administer the cluster";
-    assert_eq!(told, [("user.put", "with a password; roles: "), ("refused", refused)]);
+    assert_eq!(recorded, [("user.put", "with a password; roles: "), ("refused", refused)]);
 }
 
 #[cfg(not(madsim))]

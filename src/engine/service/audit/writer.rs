@@ -12,7 +12,7 @@ use super::{AuditLog, Event, Trail, line, queue::Batch};
 use crate::proposer::wall_ms;
 
 /// The file beside a member's data that holds the index of the last recorded log entry.
-const TOLD: &str = ".audit-told";
+const PROGRESS_FILE: &str = ".audit-told";
 
 /// The reason why the audit trail can't be started.
 #[derive(Debug, thiserror::Error)]
@@ -36,10 +36,11 @@ impl Trail {
                 Place::File { path: path.clone(), opened }
             }
         };
-        let told = directory.map(|directory| directory.join(TOLD));
-        let before = told.as_deref().and_then(read_told).unwrap_or_default();
+        let progress = directory.map(|directory| directory.join(PROGRESS_FILE));
+        let before = progress.as_deref().and_then(read_progress).unwrap_or_default();
         let trail = Self::default();
-        let (queue, mut writer) = (trail.queue(), Writer { member, place, told, told_file: None, is_broken: false });
+        let (queue, mut writer) =
+            (trail.queue(), Writer { member, place, progress, progress_file: None, is_broken: false });
         let thread = thread::Builder::new().name("audit".to_owned()).spawn(move || {
             while let Some(batch) = queue.next() {
                 writer.write(&batch);
@@ -51,17 +52,17 @@ impl Trail {
     }
 }
 
-fn read_told(path: &Path) -> Option<u64> {
+fn read_progress(path: &Path) -> Option<u64> {
     std::fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
 struct Writer {
     member: u64,
     place: Place,
-    told: Option<PathBuf>,
+    progress: Option<PathBuf>,
     /// Opened on first use, because a new member's directory doesn't exist at the start.
-    told_file: Option<File>,
-    /// The last lines weren't written, or not all of them.
+    progress_file: Option<File>,
+    /// The last write failed, perhaps in the middle of a line.
     is_broken: bool,
 }
 
@@ -87,25 +88,25 @@ impl Writer {
         if let Err(error) = &written
             && !self.is_broken
         {
-            tracing::error!(%error, "the audit trail can't be written, and has a gap from now on");
+            tracing::error!(%error, "the audit trail can't be written, so events are being lost");
         }
         self.is_broken = written.is_err();
         if let Some(index) = batch.index
-            && let Err(error) = self.note_told(index)
+            && let Err(error) = self.save_progress(index)
         {
             tracing::debug!(%error, "after the next start the audit trail will repeat lines");
         }
     }
 
-    fn note_told(&mut self, index: u64) -> io::Result<()> {
-        let Some(path) = &self.told else { return Ok(()) };
-        let file = match self.told_file.take() {
+    fn save_progress(&mut self, index: u64) -> io::Result<()> {
+        let Some(path) = &self.progress else { return Ok(()) };
+        let file = match self.progress_file.take() {
             Some(file) => file,
             None => OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?,
         };
-        // The fixed width lets one write replace the whole value.
+        // The index has a fixed width, so that one write overwrites the previous index completely.
         file.write_all_at(format!("{index:020}\n").as_bytes(), 0)?;
-        self.told_file = Some(file);
+        self.progress_file = Some(file);
         Ok(())
     }
 }
@@ -124,7 +125,9 @@ impl Place {
                     // If reopening fails, keep writing to the moved file.
                     match Opened::new(path) {
                         Ok(new) => *opened = new,
-                        Err(error) => tracing::warn!(%error, "the audit trail goes on in the file that was moved away"),
+                        Err(error) => {
+                            tracing::warn!(%error, "the audit trail can't be reopened, and continues in the file that was moved away")
+                        }
                     }
                 }
                 opened.file.write_all(lines)

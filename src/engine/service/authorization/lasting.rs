@@ -1,4 +1,4 @@
-//! Permissions for watches and waits.
+//! Permissions that must stay valid for as long as a watch or a wait runs.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ impl Lasting {
         let now = self.replica.rules();
         if now.rules != self.rules {
             if now.enforced {
-                self.principal.judge(&self.replica, std::slice::from_ref(&self.need))?;
+                self.principal.authorize(&self.replica, std::slice::from_ref(&self.need))?;
             }
             self.rules = now.rules;
         }

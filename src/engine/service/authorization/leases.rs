@@ -1,15 +1,16 @@
-//! Decides which leases a caller may act for.
+//! Decides which leases a caller may use.
 //!
-//! A lease is a session that an etcd client opened. A caller may renew it, end it and bind keys to
-//! it if it may write all keys that are bound to it. Below feature level 3 the state lets every
-//! caller bind keys, so this module checks that before the request is proposed. It also refuses a
-//! key that the lease's owner may not write, since the owner could then no longer renew the lease.
+//! A lease is a session that an etcd client opened. A caller may renew a lease, revoke it and bind
+//! keys to it if the caller may write all keys that are bound to it. Below feature level 3 the
+//! state machine lets every caller bind keys, so this module checks the rule before the request is
+//! proposed. It also refuses a key that the lease's owner may not write, since the owner could then
+//! no longer renew the lease.
 //!
-//! The owner of a lease never changes, and the state refuses a request if the rules have changed
-//! since the check. So the checks about the owner still hold when the request is applied. Those
-//! about the keys may not: below level 3, two other users can bind keys to the same lease at the
-//! same moment, and then only the owner may renew it. Only leases that were opened before there
-//! were any roles have no owner.
+//! A lease's owner never changes, and the state machine refuses a request if the rules have changed
+//! since the check. So the checks about the owner still hold when the request is applied. The
+//! checks about the keys may not: below level 3, two other users can bind keys to the same lease at
+//! the same moment, and then only the owner may renew it. A lease has no owner only if it was
+//! opened before any role existed.
 
 use ringfence_core::{
     Claim, Command, Op, Put, Refusal, Request, SessionId, SessionKind, Span, State, Txn,
@@ -55,9 +56,10 @@ fn each_session(request: &Request, check: &mut Check<'_>) -> Result<(), ServiceE
         }
         Command::Compact { .. }
         | Command::OpenSession(_)
-        // Members batch the renewals of all their callers; `allow_renewal` checks those.
+        // Skipped here: one command renews the sessions of many callers, and `allow_renewal` has
+        // checked each caller.
         | Command::RenewSessions { .. }
-        // The session's password authorizes this.
+        // Skipped here: the session's password authorizes attaching.
         | Command::AttachSession { .. }
         | Command::ForceRelease { .. }
         | Command::SetPermits { .. }
@@ -92,9 +94,9 @@ pub(super) async fn allow(member: &Member, principal: &Principal, request: &Requ
 
 /// Whether the request names no other user's lease. That is the usual case, so this must be cheap.
 fn names_only_own(member: &Member, principal: &Principal, request: &Request) -> bool {
-    let mut known = None;
+    let mut cached = None;
     let checked = each_session(request, &mut |id, _| {
-        let state = known.get_or_insert_with(|| member.replica.state().1);
+        let state = cached.get_or_insert_with(|| member.replica.state().1);
         let is_own =
             state.read(&SessionOwner(id)).is_ok_and(|session| !is_lease(&session) || owns(member, principal, &session));
         if is_own { Ok(()) } else { Err(Refusal::SessionForeign(id).into()) }
@@ -118,7 +120,8 @@ fn may_act_for(
 ) -> Result<(), ServiceError> {
     let lease = match state.read(&SessionOwner(id)) {
         Ok(session) if is_lease(&session) && !owns(member, principal, &session) => session,
-        // The state machine checks other sessions, and refuses unknown ones.
+        // Only leases are checked here. The state machine checks other kinds of session, and
+        // refuses unknown sessions.
         _ => return Ok(()),
     };
     may_use(member, principal, state, id, &lease)?;
@@ -132,7 +135,7 @@ fn may_act_for(
     if takes_it_away { Err(Refusal::SessionForeign(id).into()) } else { Ok(()) }
 }
 
-/// Checks the right to renew a lease.
+/// Checks that the caller may use this lease, for example to renew it.
 fn may_use(
     member: &Member,
     principal: &Principal,
@@ -141,7 +144,7 @@ fn may_use(
     lease: &SessionOwnerAnswer,
 ) -> Result<(), ServiceError> {
     if principal.name().is_empty() {
-        principal.judge(&member.replica, &[Need::Login])?;
+        principal.authorize(&member.replica, &[Need::Login])?;
     }
     // Anonymous clients may use only leases that were opened anonymously.
     let is_shared = !principal.name().is_empty() || lease.principal.is_empty();
@@ -175,13 +178,14 @@ pub(crate) async fn allow_renewal(
     Ok(())
 }
 
-/// Finds a session that only its own connection may renew.
+/// Returns the first of these sessions that is attached to a connection. Only that connection may
+/// renew it.
 pub(crate) fn find_attached(member: &Member, ids: &[SessionId]) -> Option<SessionId> {
     let (_, state) = member.replica.state();
     ids.iter().copied().find(|id| state.read(&SessionOwner(*id)).is_ok_and(|owner| owner.kind == SessionKind::Attached))
 }
 
-/// Checks the right to renew one session. `None` if there is no such session.
+/// Checks that the caller may renew one session. Returns `None` if there is no such session.
 fn may_renew_one(
     member: &Member,
     principal: &Principal,
@@ -215,9 +219,9 @@ pub struct SessionTerm(pub SessionId);
 /// Answers [`SessionTerm`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionTermAnswer {
-    /// Its TTL.
+    /// The session's TTL, in milliseconds.
     pub ttl_ms: u64,
-    /// Time to its deadline by the state's clock.
+    /// The time until the session expires, in milliseconds on the state's clock.
     pub remaining_ms: u64,
 }
 

@@ -10,15 +10,15 @@ use super::{
     Principal, SessionIds, SessionTerm,
     tests::{apply, enforce, role, rule, service},
 };
-use crate::{Freshness, Service, ServiceError, proposer::fake::World};
+use crate::{Freshness, Service, ServiceError, proposer::fake::FakeCluster};
 
 const LEASE: SessionId = SessionId(77);
 
 /// Enforces rules under which alice may use `a/`, bob `b/`, carol both, root everything, and
 /// anonymous clients `free/`.
-fn users() -> (World, impl Fn(&str) -> Service) {
-    let (world, service) = service();
-    enforce(&world, vec![rule("a/", "rwl")]);
+fn users() -> (FakeCluster, impl Fn(&str) -> Service) {
+    let (cluster, service) = service();
+    enforce(&cluster, vec![rule("a/", "rwl")]);
     let rules = [
         ("bob", vec![rule("b/", "rwl")]),
         ("carol", vec![rule("a/", "rwl"), rule("b/", "rwl")]),
@@ -27,9 +27,9 @@ fn users() -> (World, impl Fn(&str) -> Service) {
     for (name, rules) in rules {
         let of = format!("role of {name}");
         let user = User { name: name.to_owned(), password: Bytes::new(), roles: vec![of.clone()] };
-        apply(&world, vec![role(&of, rules), Command::ChangeAccess(AccessChange::PutUser(user))]);
+        apply(&cluster, vec![role(&of, rules), Command::ChangeAccess(AccessChange::PutUser(user))]);
     }
-    (world, move |name| service.asked_by(Principal::named(name)))
+    (cluster, move |name| service.for_principal(Principal::named(name)))
 }
 
 async fn grant(by: &Service) {
@@ -76,11 +76,11 @@ fn requests() -> Vec<(Command, Option<RequestId>)> {
 
 #[tokio::test]
 async fn another_user_cannot_keep_the_owner_from_renewing_its_lease() {
-    let (world, by) = users();
+    let (cluster, by) = users();
     let (alice, bob, carol, root) = (by("alice"), by("bob"), by("carol"), by("root"));
     grant(&alice).await;
-    // Others may use a lease without keys, as in etcd, but may not bind keys that would keep its
-    // owner from renewing it.
+    // As in etcd, other users may use a lease that has no keys. But they may not bind keys that
+    // would stop the owner from renewing it.
     for put in [bound("b/x"), Put { sequential: true, ..bound("b/x") }] {
         is_foreign(carol.write(txn(vec![Op::Put(put)]), None).await);
     }
@@ -88,13 +88,13 @@ async fn another_user_cannot_keep_the_owner_from_renewing_its_lease() {
     carol.write(txn(vec![Op::Put(bound("a/of-carol"))]), None).await.unwrap();
     alice.write(txn(vec![Op::Put(bound("a/service"))]), None).await.unwrap();
 
-    let entries = world.fake.entries.lock().len();
+    let entries = cluster.fake.entries.lock().len();
     for (command, id) in requests() {
         is_foreign(bob.write(command, id).await);
     }
     is_foreign(bob.claim(claim("b/l"), None).await);
     is_foreign(bob.renew(vec![LEASE]).await);
-    assert_eq!(world.fake.entries.lock().len(), entries, "nothing of it came into the log");
+    assert_eq!(cluster.fake.entries.lock().len(), entries, "no refused write reached the log");
     assert_eq!(alice.renew(vec![LEASE]).await.unwrap(), [Some(60_000)]);
     assert_eq!(carol.renew(vec![LEASE]).await.unwrap(), [Some(60_000)]);
     // An admin may bind any key.
@@ -103,25 +103,25 @@ async fn another_user_cannot_keep_the_owner_from_renewing_its_lease() {
 
 #[tokio::test]
 async fn anonymous_clients_cannot_act_for_a_users_lease() {
-    let (world, by) = users();
+    let (cluster, by) = users();
     let (alice, nobody) = (by("alice"), by(""));
     grant(&alice).await;
-    let entries = world.fake.entries.lock().len();
+    let entries = cluster.fake.entries.lock().len();
     is_foreign(nobody.renew(vec![LEASE]).await);
     is_foreign(nobody.write(Command::CloseSession { id: LEASE }, None).await);
     is_foreign(nobody.write(txn(vec![Op::Put(bound("free/x"))]), None).await);
-    apply(&world, vec![Command::ChangeAccess(AccessChange::DeleteUser(String::new()))]);
+    apply(&cluster, vec![Command::ChangeAccess(AccessChange::DeleteUser(String::new()))]);
     let anonymous = |error| assert!(matches!(error, ServiceError::Forbidden { principal, .. } if principal.is_empty()));
     anonymous(nobody.renew(vec![LEASE]).await.unwrap_err());
     anonymous(nobody.write(Command::CloseSession { id: LEASE }, None).await.unwrap_err());
     anonymous(nobody.read(&SessionTerm(LEASE), Freshness::Linearizable).await.unwrap_err());
-    assert_eq!(world.fake.entries.lock().len(), entries + 1, "nothing of it came into the log");
+    assert_eq!(cluster.fake.entries.lock().len(), entries + 1, "no refused write reached the log");
     alice.write(Command::CloseSession { id: LEASE }, None).await.unwrap();
 }
 
 #[tokio::test]
 async fn anonymous_clients_can_have_leases_if_their_role_allows_it() {
-    let (_world, by) = users();
+    let (_cluster, by) = users();
     let nobody = by("");
     grant(&nobody).await;
     nobody.write(txn(vec![Op::Put(bound("free/x"))]), None).await.unwrap();
@@ -132,7 +132,7 @@ async fn anonymous_clients_can_have_leases_if_their_role_allows_it() {
 
 #[tokio::test]
 async fn a_leases_ttl_needs_a_login_and_its_keys_need_read_permission() {
-    let (_world, by) = users();
+    let (_cluster, by) = users();
     let (alice, bob) = (by("alice"), by("bob"));
     grant(&alice).await;
     alice.write(txn(vec![Op::Put(bound("a/x"))]), None).await.unwrap();
@@ -146,27 +146,28 @@ async fn a_leases_ttl_needs_a_login_and_its_keys_need_read_permission() {
     assert_eq!(all, ["a/x"]);
 }
 
-/// The lease may have a new key that this member hasn't applied yet.
+/// The lease may have a new key that this member hasn't applied yet, so the member must catch up
+/// before it checks.
 #[tokio::test]
 async fn using_another_users_lease_needs_a_linearizable_read() {
-    let (world, by) = users();
+    let (cluster, by) = users();
     grant(&by("alice")).await;
-    let rounds = || *world.fake.read_rounds.lock();
+    let rounds = || *cluster.fake.read_rounds.lock();
     let before = rounds();
     by("alice").write(txn(vec![Op::Put(bound("a/x"))]), None).await.unwrap();
     by("alice").write(txn(vec![Op::Put(Put::new("a/y", "v"))]), None).await.unwrap();
-    assert_eq!(rounds(), before, "her own lease needs no look");
+    assert_eq!(rounds(), before, "the caller's own lease needs no read round");
     by("carol").write(txn(vec![Op::Put(bound("a/z"))]), None).await.unwrap();
     assert!(rounds() > before);
 }
 
 #[tokio::test]
 async fn a_deleted_user_cannot_renew_its_sessions() {
-    let (world, by) = users();
-    let carol = by("").asked_by(Principal::proven("carol", u64::MAX, Box::new(|_| true)));
+    let (cluster, by) = users();
+    let carol = by("").for_principal(Principal::proven("carol", u64::MAX, Box::new(|_| true)));
     let id = carol.open_session(10_000, String::new(), None).await.unwrap();
     assert_eq!(carol.renew(vec![id]).await.unwrap(), [Some(10_000)]);
-    apply(&world, vec![Command::ChangeAccess(AccessChange::DeleteUser("carol".to_owned()))]);
+    apply(&cluster, vec![Command::ChangeAccess(AccessChange::DeleteUser("carol".to_owned()))]);
     let refused = carol.renew(vec![id]).await;
     assert!(matches!(refused, Err(ServiceError::Unidentified(_))), "{refused:?}");
 }

@@ -1,7 +1,7 @@
 //! Checks a caller's permissions. Every request of every protocol passes through here.
 //!
-//! The check uses the access rules in the locally applied state. Before it refuses, it catches up
-//! with the cluster and checks again, since the permission may be new.
+//! The check uses the access rules in the locally applied state. Before a member refuses, it
+//! catches up with the cluster and checks again, since the permission may be new.
 //!
 //! - A write carries the revision of the rules that allowed it. The state refuses the write if the
 //!   rules have changed since, and the service then checks it again.
@@ -43,8 +43,8 @@ use crate::{errors::ServiceError, headers::Header, member::Member};
 ///
 /// # Errors
 /// [`ServiceError::Forbidden`], [`ServiceError::Unidentified`].
-pub(crate) fn check(member: &Member, principal: &Principal, asked: &dyn Guarded) -> Result<(), ServiceError> {
-    if member.replica.rules().enforced { principal.judge(&member.replica, &asked.needs()) } else { Ok(()) }
+pub(crate) fn check(member: &Member, principal: &Principal, request: &dyn Guarded) -> Result<(), ServiceError> {
+    if member.replica.rules().enforced { principal.authorize(&member.replica, &request.needs()) } else { Ok(()) }
 }
 
 /// Stamps a write with its caller and the rules' revision, and checks its permissions. Returns the
@@ -71,15 +71,15 @@ pub(crate) async fn allow(
     Ok(allowed)
 }
 
-/// Answers a write that [`allow()`] refused. If it is a retry of a write that was applied while the
-/// rules allowed it, returns the first reply. Otherwise the caller would think that the write
-/// failed.
+/// Answers a write that [`allow()`] refused. If the write is a retry, and its first attempt was
+/// applied while the rules still allowed it, returns that attempt's reply. An error would wrongly
+/// tell the caller that the write had failed.
 pub(crate) fn refuse(member: &Member, request: &Request, error: ServiceError) -> Result<Reply, ServiceError> {
     let is_forbidden =
         matches!(error, ServiceError::Forbidden { .. } | ServiceError::Refused(Refusal::SessionForeign(_)));
     match is_forbidden.then(|| member.replica.read(&FirstAnswer(request))) {
         #[cfg(madsim)]
-        Some(Ok(Some(_))) if ringfence_probes::on(ringfence_probes::Bug::FirstAnswerForgotten) => Err(error),
+        Some(Ok(Some(_))) if ringfence_probes::plant!(FirstAnswerForgotten) => Err(error),
         Some(Ok(Some(first))) => {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::RETRY_AFTER_REVOCATION);
@@ -89,8 +89,9 @@ pub(crate) fn refuse(member: &Member, request: &Request, error: ServiceError) ->
     }
 }
 
-/// Clients of etcd release locks by deleting keys. If the caller may not release the claims in a
-/// deletion's range, the state refuses the deletion when it finds any.
+/// Clears `release_claims` on each deletion whose caller may not lock the deleted range. The state
+/// machine then refuses the deletion if it would remove a claim. This matters because etcd's
+/// clients release locks by deleting keys.
 fn spare_claims(member: &Member, principal: &Principal, txn: &mut Txn) {
     for op in txn.then.iter_mut().chain(&mut txn.otherwise) {
         match op {
@@ -106,7 +107,8 @@ fn spare_claims(member: &Member, principal: &Principal, txn: &mut Txn) {
 /// Returns the caller to record in the log, with the revision of the rules that allowed the
 /// command.
 pub(crate) fn caller(principal: &Principal, command: &Command, rules: u64) -> Option<Caller> {
-    // Name no caller for the machine token, so that the state's lockout check doesn't apply to it.
+    // When the machine token switches enforcement, record no caller. The state machine then skips
+    // its check that the caller keeps admin rights.
     let enforces = matches!(command, Command::ChangeAccess(AccessChange::Enforce(_)));
     (!enforces || !principal.has_the_machine()).then(|| Caller { principal: principal.name().to_owned(), rules })
 }

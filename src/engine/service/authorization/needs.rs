@@ -16,26 +16,27 @@ use ringfence_core::{
 /// A permission that a request needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// Read all of these keys.
+    /// Permission to read all of these keys.
     Read(Span),
-    /// Write all of these keys.
+    /// Permission to write all of these keys.
     Write(Span),
-    /// Claim all of these names.
+    /// Permission to claim all of these lock names.
     Lock(Span),
-    /// See the owners and waiters of these names. Read or lock permission grants this.
+    /// Permission to see the owners and waiters of these lock names. Read or lock permission grants
+    /// it.
     See(Span),
-    /// Be logged in, or be anonymous while the anonymous user has a role.
+    /// The caller must be logged in, unless the anonymous user has a role.
     Login,
-    /// Be a user with a role.
+    /// The caller must be a user with a role.
     Role,
-    /// Administer the cluster.
+    /// Permission to administer the cluster.
     Admin,
 }
 
 /// A command or query that says which permissions it needs.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` doesn't say which rights it needs",
-    note = "questions of the core are in src/engine/service/authorization/needs.rs; several of them of one state are a tuple"
+    note = "the core's queries implement it in src/engine/service/authorization/needs.rs; combine several queries in a tuple"
 )]
 pub trait Guarded {
     /// Returns all required permissions.
@@ -65,7 +66,7 @@ impl Need {
             Self::Write(keys) => grants.allow(keys, WRITE),
             Self::Lock(names) => grants.allow(names, LOCK),
             Self::See(names) => grants.allow(names, READ) || grants.allow(names, LOCK),
-            // `Principal::judge` also accepts `Login` from any caller with a name.
+            // `Principal::authorize` also accepts `Login` from any caller with a name.
             Self::Login | Self::Role => grants.known,
             Self::Admin => grants.allow(&everything(), ADMIN),
         }
@@ -105,20 +106,22 @@ impl Guarded for Command {
                 needs
             }
             Self::Tree(tree) if tree.is_repair() => vec![Need::Admin],
-            // An operation without a path fails in every state. Even an empty command creates a
-            // revision, so it needs a role.
+            // An operation without a path always fails, so it needs no permission. Even an empty
+            // command creates a revision, so every command needs a role.
             Self::Tree(tree) => {
                 tree.ops.iter().filter(|op| !op.path.is_empty()).map(node_need).chain([Need::Role]).collect()
             }
-            // The client of an attached session authenticates only after connecting.
+            // Opening an attached session needs no permission, because ZooKeeper's clients
+            // authenticate only after they have a session.
             Self::OpenSession(session) if session.kind == SessionKind::Attached => Vec::new(),
             Self::OpenSession(_) => vec![Need::Role],
-            // The state checks these itself, since it knows the sessions' owners and passwords.
+            // The state machine authorizes these commands itself, since it knows the sessions'
+            // owners and passwords.
             Self::RenewSessions { .. } | Self::CloseSession { .. } | Self::AttachSession { .. } => Vec::new(),
             Self::Claim(claim) => vec![Need::Lock(name(&claim.name))],
             Self::Release { name: released, .. } => vec![Need::Lock(name(released))],
             Self::Proclaim { name: proclaimed, .. } => vec![Need::Lock(name(proclaimed))],
-            // This affects other users' claims, so it needs write permission too.
+            // Setting the permits affects other users' claims, so it also needs write permission.
             Self::SetPermits { name: set, .. } => vec![Need::Lock(name(set)), Need::Write(name(set))],
             Self::ForceRelease { .. }
             | Self::Compact { .. }
@@ -141,8 +144,8 @@ fn node_need(TreeOp { path, action }: &TreeOp) -> Need {
     }
 }
 
-/// Returns the keys that a node's permission covers. Access to the root needs a right on all nodes,
-/// so a role on `zk/` is enough.
+/// Returns the keys that a caller needs a permission on to access this node. For the root these are
+/// the keys of all nodes, so that a role on `zk/` covers it.
 fn node_keys(path: &[u8]) -> Span {
     if path == b"/" { keys_below(path) } else { Span::Key(key_of(path)) }
 }
@@ -183,7 +186,8 @@ fn put_needs(put: &Put, needs: &mut Vec<Need>) {
     let (Put { key, prev, claim, .. }, keys) = (put, put_keys(put));
     needs.extend(prev.then(|| Need::Read(keys.clone())));
     needs.push(match claim {
-        // `Change` can modify only the caller's own claims, so write permission is enough.
+        // With `PutClaim::Change`, a put can modify only the caller's own claims, so write
+        // permission is enough.
         PutClaim::Refuse | PutClaim::Change => Need::Write(keys),
         PutClaim::Join => {
             let name = key.iter().rposition(|&byte| byte == b'/').map_or_else(|| key.clone(), |end| key.slice(..end));
@@ -202,10 +206,10 @@ fn selected(select: &Select) -> Span {
 
 /// Implements `Guarded` for a table of queries and their permissions.
 macro_rules! questions {
-    ($($question:ty: $asked:pat => $needs:expr,)*) => {
+    ($($question:ty: $this:pat => $needs:expr,)*) => {
         $(impl Guarded for $question {
             fn needs(&self) -> Vec<Need> {
-                let $asked = self;
+                let $this = self;
                 $needs
             }
         })*

@@ -12,8 +12,9 @@ use crate::{errors::ServiceError, proposer::wall_ms, trace::Trace};
 /// The caller of a request. Clones share its cached grants.
 #[derive(Clone, Default)]
 pub struct Principal {
-    known: Arc<Known>,
-    /// Stored behind a pointer, since few requests have a trace.
+    identity: Arc<Identity>,
+    /// The request's trace. It is behind a pointer to keep `Principal` small, since few requests
+    /// have one.
     trace: Option<Arc<Trace>>,
 }
 
@@ -28,8 +29,8 @@ pub type Rejection = Cow<'static, str>;
 pub type Recheck = Box<dyn Fn() -> Result<(), Rejection> + Send + Sync>;
 
 #[derive(Default)]
-struct Known {
-    /// Empty for an anonymous caller.
+struct Identity {
+    /// The user's name; empty for an anonymous caller.
     name: String,
     has_the_machine: bool,
     /// The reason why the caller's credentials were rejected, if they were.
@@ -40,12 +41,12 @@ struct Known {
     leeway: u64,
     proof: Option<Proof>,
     recheck: Option<Recheck>,
-    standing: RwLock<Arc<Standing>>,
+    cached_grants: RwLock<Arc<CachedGrants>>,
 }
 
 /// The caller's grants, cached for one revision of the rules.
 #[derive(Default)]
-struct Standing {
+struct CachedGrants {
     grants: Grants,
     disproved: bool,
     /// The caller logged in with a password, and its user has since been deleted.
@@ -55,33 +56,33 @@ struct Standing {
 impl Principal {
     /// Creates a principal from a certificate's name, a token's subject, or a user name.
     pub(crate) fn named(name: impl Into<String>) -> Self {
-        Known { name: name.into(), ..Known::default() }.into()
+        Identity { name: name.into(), ..Identity::default() }.into()
     }
 
     /// Creates the principal of an external issuer's token. It expires at `until`, in seconds since
     /// 1970, and is accepted for `leeway` seconds more.
     pub fn of_issuer(name: impl Into<String>, until: u64, leeway: u64, recheck: Recheck) -> Self {
         let (until, recheck) = (Some(until), Some(recheck));
-        Known { name: name.into(), until, leeway, recheck, ..Known::default() }.into()
+        Identity { name: name.into(), until, leeway, recheck, ..Identity::default() }.into()
     }
 
     /// Creates the principal of a password login. It is valid until `until`, and while `proof`
     /// matches the user's password.
     pub fn proven(name: impl Into<String>, until: u64, proof: Proof) -> Self {
-        Known { name: name.into(), until: Some(until), proof: Some(proof), ..Known::default() }.into()
+        Identity { name: name.into(), until: Some(until), proof: Some(proof), ..Identity::default() }.into()
     }
 
     /// Creates an operator with the machine token, who may do everything. Operators use it to
     /// recover from a lockout.
     #[cfg(any(test, not(madsim)))]
     pub(crate) fn of_the_machine() -> Self {
-        Known { has_the_machine: true, ..Known::default() }.into()
+        Identity { has_the_machine: true, ..Identity::default() }.into()
     }
 
     /// Creates a caller whose credentials were rejected. Its requests fail with this reason once
     /// rules are enforced.
     pub fn rejected(why: impl Into<Rejection>) -> Self {
-        Known { rejected: Some(why.into()), ..Known::default() }.into()
+        Identity { rejected: Some(why.into()), ..Identity::default() }.into()
     }
 
     /// Returns the same caller, for a request in this trace.
@@ -95,20 +96,20 @@ impl Principal {
         self.trace.as_deref().copied()
     }
 
-    /// Empty for an anonymous caller.
+    /// The user's name; empty for an anonymous caller.
     pub fn name(&self) -> &str {
-        &self.known.name
+        &self.identity.name
     }
 
     /// Whether the caller has the machine token, which allows everything regardless of the rules.
     pub fn has_the_machine(&self) -> bool {
-        self.known.has_the_machine
+        self.identity.has_the_machine
     }
 
     /// The token's expiry time, in milliseconds since 1970. `None` without a token, and for the
     /// machine token.
     pub fn until_wall_ms(&self) -> Option<u64> {
-        Some(self.known.until?.saturating_mul(1000))
+        Some(self.identity.until?.saturating_mul(1000))
     }
 
     /// Checks the caller's credentials against the locally applied state.
@@ -117,75 +118,79 @@ impl Principal {
     /// [`ServiceError::Unidentified`].
     pub(crate) fn check(&self, replica: &Replica) -> Result<(), ServiceError> {
         let unidentified = |why| Err(ServiceError::Unidentified(why));
-        let Known { rejected, until, leeway, proof, recheck, .. } = &*self.known;
+        let Identity { rejected, until, leeway, proof, recheck, .. } = &*self.identity;
         if let Some(why) = rejected {
             return unidentified(why.clone());
         }
         if until.is_some_and(|until| until.saturating_add(*leeway) < now()) {
             return unidentified("the token has expired".into());
         }
-        if proof.is_some() && self.standing(replica).disproved {
-            return unidentified("the token was given for a password that isn't the user's any more".into());
+        if proof.is_some() && self.cached_grants(replica).disproved {
+            return unidentified(
+                "the token is no longer valid: the user's password has changed, or the user was deleted".into(),
+            );
         }
         recheck.as_ref().map_or(Ok(()), |recheck| recheck()).map_err(ServiceError::Unidentified)
     }
 
     /// Checks the caller's credentials and these permissions against the locally applied rules.
-    pub(crate) fn judge(&self, replica: &Replica, needs: &[Need]) -> Result<(), ServiceError> {
+    pub(crate) fn authorize(&self, replica: &Replica, needs: &[Need]) -> Result<(), ServiceError> {
         if self.has_the_machine() {
             return Ok(());
         }
         self.check(replica)?;
-        let standing = self.standing(replica);
-        let is_met = |need: &Need| need.is_met(&standing.grants) || (*need == Need::Login && !self.name().is_empty());
+        let cached_grants = self.cached_grants(replica);
+        let is_met =
+            |need: &Need| need.is_met(&cached_grants.grants) || (*need == Need::Login && !self.name().is_empty());
         match needs.iter().find(|need| !is_met(need)) {
             Some(need) => Err(ServiceError::Forbidden { principal: self.name().to_owned(), what: need.to_string() }),
             None => Ok(()),
         }
     }
 
-    /// Whether the caller's user was deleted. Its sessions then expire, even those that hold locks.
+    /// Whether the caller logged in as a user that has since been deleted. Such a caller can't
+    /// renew its sessions, even if they hold locks.
     pub(crate) fn is_deleted(&self, replica: &Replica) -> bool {
-        self.known.proof.is_some() && self.standing(replica).deleted
+        self.identity.proof.is_some() && self.cached_grants(replica).deleted
     }
 
     pub(crate) fn is_admin(&self, replica: &Replica) -> bool {
-        Need::Admin.is_met(&self.standing(replica).grants)
+        Need::Admin.is_met(&self.cached_grants(replica).grants)
     }
 
     /// Whether the locally applied rules grant this permission, even if they aren't enforced.
     pub(crate) fn has(&self, replica: &Replica, need: &Need) -> bool {
-        self.has_the_machine() || need.is_met(&self.standing(replica).grants)
+        self.has_the_machine() || need.is_met(&self.cached_grants(replica).grants)
     }
 
-    fn standing(&self, replica: &Replica) -> Arc<Standing> {
+    fn cached_grants(&self, replica: &Replica) -> Arc<CachedGrants> {
         let rules = replica.rules().rules;
-        let known = self.known.standing.read().clone();
-        // The initial cache entry is valid for a cluster without rules, but hasn't checked any
-        // proof.
-        if known.grants.rules == rules && (rules != 0 || self.known.proof.is_none()) {
-            return known;
+        let cached = self.identity.cached_grants.read().clone();
+        // The initial cache entry has revision 0, which matches a cluster without rules. It can't
+        // serve a password login, whose proof hasn't been checked yet.
+        if cached.grants.rules == rules && (rules != 0 || self.identity.proof.is_none()) {
+            return cached;
         }
         let grants = replica.read(&GrantsOf(self.name())).unwrap_or_default();
         let (mut disproved, mut deleted) = (false, false);
-        if let Some(proof) = &self.known.proof {
+        if let Some(proof) = &self.identity.proof {
             let user = replica.read(&UserNamed(self.name().to_owned()));
             deleted = user.is_err();
             disproved = !user.is_ok_and(|user| proof(&user.password));
         }
-        let standing = Arc::new(Standing { grants, disproved, deleted });
+        let cached_grants = Arc::new(CachedGrants { grants, disproved, deleted });
         // Keep the newer entry: a lookup that began earlier may finish later.
-        let mut last = self.known.standing.write();
-        if last.grants.rules < standing.grants.rules {
-            *last = standing.clone();
+        let mut last = self.identity.cached_grants.write();
+        if last.grants.rules < cached_grants.grants.rules {
+            *last = cached_grants.clone();
         }
-        standing
+        cached_grants
     }
 }
 
-impl From<Known> for Principal {
-    fn from(known: Known) -> Self {
-        Self { known: Arc::new(known), trace: None }
+impl From<Identity> for Principal {
+    fn from(identity: Identity) -> Self {
+        Self { identity: Arc::new(identity), trace: None }
     }
 }
 

@@ -16,13 +16,13 @@ use super::{Guarded, Principal};
 use crate::{
     Callers, Freshness, Headers, Member, Service, ServiceError,
     audit::Trail,
-    proposer::fake::{ME, World, world},
+    proposer::fake::{FakeCluster, ME, fake_cluster},
     watch::{Begin, End, Filter, Hub, Mailbox, Step},
 };
 
-/// The anonymous caller's service in this world.
-pub fn service_in(world: &World, trail: Option<Trail>) -> Service {
-    let World { fake, proposer, reader, stopping } = world;
+/// Builds the anonymous caller's service on this fake cluster.
+pub fn service_in(cluster: &FakeCluster, trail: Option<Trail>) -> Service {
+    let FakeCluster { fake, proposer, reader, stopping } = cluster;
     let (hub, headers) = (Hub::new(fake.replica.clone()), Headers::new(1, 1, fake.clone(), fake.replica.clone()));
     let member = Member::new(proposer.clone(), reader.clone(), hub, headers, stopping.clone());
     Callers::new(
@@ -36,20 +36,20 @@ pub fn service_in(world: &World, trail: Option<Trail>) -> Service {
     .clone()
 }
 
-pub fn service() -> (World, Service) {
+pub fn service() -> (FakeCluster, Service) {
     audited_service(None)
 }
 
-pub fn audited_service(trail: Option<Trail>) -> (World, Service) {
-    let world = world(ME, 1 << 20);
-    let service = service_in(&world, trail);
-    apply(&world, vec![Command::RaiseLevel { level: 2 }]);
-    (world, service)
+pub fn audited_service(trail: Option<Trail>) -> (FakeCluster, Service) {
+    let cluster = fake_cluster(ME, 1 << 20);
+    let service = service_in(&cluster, trail);
+    apply(&cluster, vec![Command::RaiseLevel { level: 2 }]);
+    (cluster, service)
 }
 
-pub fn apply(world: &World, commands: Vec<Command>) {
+pub fn apply(cluster: &FakeCluster, commands: Vec<Command>) {
     let requests = commands.into_iter().map(Into::into).collect();
-    let replies = world.fake.apply(&Entry { requests, ..Entry::default() });
+    let replies = cluster.fake.apply(&Entry { requests, ..Entry::default() });
     assert!(replies.iter().all(Result::is_ok), "{replies:?}");
 }
 
@@ -63,12 +63,12 @@ pub fn role(name: &str, rules: Vec<Rule>) -> Command {
 }
 
 /// Enforces rules under which root may do everything, and alice what `rules` allow.
-pub fn enforce(world: &World, rules: Vec<Rule>) {
+pub fn enforce(cluster: &FakeCluster, rules: Vec<Rule>) {
     let all =
         Rule { span: Span::From(Bytes::new()), rights: Rights { read: true, write: true, lock: true, admin: true } };
     let enforce = Command::ChangeAccess(AccessChange::Enforce(true));
     apply(
-        world,
+        cluster,
         vec![role("all", vec![all]), role("some", rules), user("root", "all"), user("alice", "some"), enforce],
     );
 }
@@ -83,9 +83,9 @@ fn put(key: &'static str) -> Command {
     Command::Txn(Txn { then: vec![Op::Put(Put::new(key, "v"))], ..Txn::default() })
 }
 
-/// The model: a rule is a prefix and a verb. A request is allowed if each key and verb that it
-/// touches matches a rule. A `*` after a key means the whole prefix, which a single rule must
-/// cover: no two rules in this test combine into a range.
+/// The reference model: a rule is a key prefix and a verb. A request is allowed if a rule matches
+/// each (key, verb) pair that the request touches. A key that ends in `*` stands for a whole
+/// prefix. One rule must cover that prefix, since no two rules in this test add up to a range.
 fn model(rules: &[(String, char)], touched: &[(String, char)]) -> bool {
     touched.iter().all(|(keys, verb)| {
         let keys = keys.trim_end_matches('*');
@@ -138,9 +138,9 @@ fn part(random: &mut SmallRng, depth: usize, touched: &mut Vec<(String, char)>) 
 
 #[tokio::test]
 async fn random_requests_are_authorized_as_in_the_model() {
-    let (world, service) = service();
-    enforce(&world, Vec::new());
-    let alice = service.asked_by(Principal::named("alice"));
+    let (cluster, service) = service();
+    enforce(&cluster, Vec::new());
+    let alice = service.for_principal(Principal::named("alice"));
     let (mut random, mut allowed) = (SmallRng::seed_from_u64(1), 0);
     for _ in 0..300 {
         let rules: Vec<(String, char)> = (0..random.random_range(0..7))
@@ -152,24 +152,25 @@ async fn random_requests_are_authorized_as_in_the_model() {
             let span = Span::Prefix(prefix.clone().into());
             Rule { span, rights: Rights { read: *verb == 'r', write: *verb == 'w', lock: *verb == 'l', admin: false } }
         });
-        apply(&world, vec![role("some", stated.collect())]);
+        apply(&cluster, vec![role("some", stated.collect())]);
         for _ in 0..20 {
             let mut touched = Vec::new();
             let then = (0..random.random_range(1..3)).map(|_| part(&mut random, 2, &mut touched)).collect();
             let command = Command::Txn(Txn { then, ..Txn::default() });
             let expected = model(&rules, &touched);
-            assert_eq!(alice.judge(&command).is_ok(), expected, "{rules:?}: {command:?}");
+            assert_eq!(alice.check_locally(&command).is_ok(), expected, "{rules:?}: {command:?}");
             allowed += usize::from(expected);
         }
     }
-    assert!((500..5500).contains(&allowed), "{allowed} of 6000 say little");
+    assert!((500..5500).contains(&allowed), "{allowed} of 6000 allowed: too one-sided for a useful test");
 }
 
 #[tokio::test]
 async fn every_service_call_checks_permissions() {
-    let (world, service) = service();
-    enforce(&world, vec![rule("a/", "rwl")]);
-    let (alice, root) = (service.asked_by(Principal::named("alice")), service.asked_by(Principal::named("root")));
+    let (cluster, service) = service();
+    enforce(&cluster, vec![rule("a/", "rwl")]);
+    let (alice, root) =
+        (service.for_principal(Principal::named("alice")), service.for_principal(Principal::named("root")));
     let forbidden = |error: ServiceError| assert!(matches!(error, ServiceError::Forbidden { .. }), "{error:?}");
     alice.write(put("a/1"), None).await.unwrap();
     forbidden(alice.write(put("b"), None).await.unwrap_err());
@@ -189,7 +190,7 @@ async fn every_service_call_checks_permissions() {
     forbidden(service.open_session(10_000, String::new(), None).await.unwrap_err());
     assert_eq!(alice.renew(vec![id]).await.unwrap(), [Some(10_000)]);
     let foreign = ServiceError::Refused(Refusal::SessionForeign(id));
-    let stranger = service.asked_by(Principal::named("bob"));
+    let stranger = service.for_principal(Principal::named("bob"));
     assert_eq!(stranger.renew(vec![id]).await, Err(foreign.clone()));
     assert_eq!(stranger.write(Command::CloseSession { id }, None).await, Err(foreign));
     let claim = |name: &'static str| Claim {
@@ -208,9 +209,9 @@ async fn every_service_call_checks_permissions() {
 
 #[tokio::test]
 async fn watches_and_waits_end_when_the_rules_forbid_them() {
-    let (world, service) = service();
-    enforce(&world, vec![rule("a/", "rwl")]);
-    let alice = service.asked_by(Principal::named("alice"));
+    let (cluster, service) = service();
+    enforce(&cluster, vec![rule("a/", "rwl")]);
+    let alice = service.for_principal(Principal::named("alice"));
     let open = |id| {
         Command::OpenSession(OpenSession {
             principal: "alice".to_owned(),
@@ -241,8 +242,8 @@ async fn watches_and_waits_end_when_the_rules_forbid_them() {
     assert!(matches!(watching.step(), Step::Events(_)));
     alice.write(put("a/2"), None).await.unwrap();
 
-    apply(&world, vec![role("some", Vec::new())]);
-    assert!(matches!(watching.step(), Step::Over(End::Forbidden)), "not even what was on its way");
+    apply(&cluster, vec![role("some", Vec::new())]);
+    assert!(matches!(watching.step(), Step::Over(End::Forbidden)), "not even events that were already queued");
     let ended = timeout(Duration::from_secs(60), waiting).await.unwrap().unwrap();
     assert!(matches!(ended, Err(ServiceError::Forbidden { .. })), "{ended:?}");
     assert!(alice.watch(filter, Begin::Next, &mailbox, 2).await.is_err());
@@ -250,15 +251,15 @@ async fn watches_and_waits_end_when_the_rules_forbid_them() {
 
 #[tokio::test]
 async fn a_write_is_checked_again_if_the_rules_change_in_flight() {
-    let (world, service) = service();
-    enforce(&world, vec![rule("a", "w")]);
-    let alice = service.asked_by(Principal::named("alice"));
+    let (cluster, service) = service();
+    enforce(&cluster, vec![rule("a", "w")]);
+    let alice = service.for_principal(Principal::named("alice"));
     alice.write(put("a"), None).await.unwrap();
-    // Hold the write in flight while the rules change: first so that they still allow it, then so
-    // that they don't.
+    // Hold the write in flight while the rules change. In the first round the new rules allow the
+    // write, and in the second they forbid it.
     for (rules, allowed) in [(vec![rule("a", "wr")], true), (vec![rule("b", "w")], false)] {
-        let permits = world.fake.gate.available_permits();
-        world.fake.gate.acquire_many(u32::try_from(permits).unwrap()).await.unwrap().forget();
+        let permits = cluster.fake.proposal_permits.available_permits();
+        cluster.fake.proposal_permits.acquire_many(u32::try_from(permits).unwrap()).await.unwrap().forget();
         let write = tokio::spawn({
             let alice = alice.clone();
             async move { alice.write(put("a"), None).await }
@@ -266,27 +267,26 @@ async fn a_write_is_checked_again_if_the_rules_change_in_flight() {
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
-        apply(&world, vec![role("some", rules)]);
-        world.fake.gate.add_permits(permits);
+        apply(&cluster, vec![role("some", rules)]);
+        cluster.fake.proposal_permits.add_permits(permits);
         assert_eq!(write.await.unwrap().is_ok(), allowed);
     }
 }
 
-/// From simulation seed 100710: a client saw a refusal, although an earlier attempt had been
-/// applied.
+/// Guards against a client that sees a refusal although an earlier attempt was applied.
 #[tokio::test]
 async fn a_write_is_checked_again_if_the_first_rules_arrive_in_flight() {
     for (key, allowed) in [("a", true), ("b", false)] {
-        let (world, service) = service();
-        let alice = service.asked_by(Principal::named("alice"));
-        let permits = world.fake.gate.available_permits();
-        world.fake.gate.acquire_many(u32::try_from(permits).unwrap()).await.unwrap().forget();
+        let (cluster, service) = service();
+        let alice = service.for_principal(Principal::named("alice"));
+        let permits = cluster.fake.proposal_permits.available_permits();
+        cluster.fake.proposal_permits.acquire_many(u32::try_from(permits).unwrap()).await.unwrap().forget();
         let write = tokio::spawn(async move { alice.write(put(key), None).await });
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
-        enforce(&world, vec![rule("a", "w")]);
-        world.fake.gate.add_permits(permits);
+        enforce(&cluster, vec![rule("a", "w")]);
+        cluster.fake.proposal_permits.add_permits(permits);
         let written = write.await.unwrap();
         match written {
             Ok(_) => assert!(allowed),
@@ -297,14 +297,14 @@ async fn a_write_is_checked_again_if_the_first_rules_arrive_in_flight() {
 
 #[tokio::test]
 async fn a_retry_of_an_applied_write_gets_its_reply_after_revocation() {
-    let (world, service) = service();
-    enforce(&world, vec![rule("a", "w")]);
-    let [alice, bob] = ["alice", "bob"].map(|name| service.asked_by(Principal::named(name)));
+    let (cluster, service) = service();
+    enforce(&cluster, vec![rule("a", "w")]);
+    let [alice, bob] = ["alice", "bob"].map(|name| service.for_principal(Principal::named(name)));
     let session = alice.open_session(10_000, String::new(), None).await.unwrap();
     let id = |sequence| Some(RequestId { session, sequence });
     let done = alice.write(put("a"), id(1)).await.unwrap();
-    apply(&world, vec![role("some", vec![rule("b", "w")])]);
-    let entries = world.fake.entries.lock().len();
+    apply(&cluster, vec![role("some", vec![rule("b", "w")])]);
+    let entries = cluster.fake.entries.lock().len();
     assert_eq!(alice.write(put("a"), id(1)).await.unwrap(), done);
     for (caller, command, id) in
         [(&alice, put("a"), id(2)), (&alice, put("a/1"), id(1)), (&alice, put("a"), None), (&bob, put("a"), id(1))]
@@ -312,14 +312,14 @@ async fn a_retry_of_an_applied_write_gets_its_reply_after_revocation() {
         let refused = caller.write(command, id).await.unwrap_err();
         assert!(matches!(refused, ServiceError::Forbidden { .. }), "{refused:?}");
     }
-    assert_eq!(world.fake.entries.lock().len(), entries, "nothing of it came into the log");
+    assert_eq!(cluster.fake.entries.lock().len(), entries, "no refused write reached the log");
 }
 
 #[tokio::test]
 async fn a_deletion_releases_only_claims_that_its_caller_may_release() {
-    let (world, service) = service();
-    enforce(&world, vec![rule("", "w"), rule("a", "l")]);
-    let [alice, root] = ["alice", "root"].map(|name| service.asked_by(Principal::named(name)));
+    let (cluster, service) = service();
+    enforce(&cluster, vec![rule("", "w"), rule("a", "l")]);
+    let [alice, root] = ["alice", "root"].map(|name| service.for_principal(Principal::named(name)));
     let session = root.open_session(10_000, String::new(), None).await.unwrap();
     let claim = async |name: &'static str| {
         let (suffix, value) = (Bytes::new(), Bytes::new());
@@ -340,11 +340,11 @@ async fn a_deletion_releases_only_claims_that_its_caller_may_release() {
 
 #[tokio::test]
 async fn without_rules_requests_stay_readable_by_older_members() {
-    let (world, service) = service();
-    let alice = service.asked_by(Principal::named("alice"));
+    let (cluster, service) = service();
+    let alice = service.for_principal(Principal::named("alice"));
     let session = alice.open_session(10_000, String::new(), None).await.unwrap();
     service.write(put("a"), Some(RequestId { session, sequence: 1 })).await.unwrap();
-    let entries = world.fake.entries.lock();
+    let entries = cluster.fake.entries.lock();
     let requests = entries.iter().flat_map(|entry| &entry.requests);
     assert!(requests.skip(1).all(|request| request.level() == 0), "{entries:?}");
 }

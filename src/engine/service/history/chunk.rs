@@ -1,4 +1,5 @@
-//! Packs ended holds into two buffers, so that recording one needs no allocation of its own.
+//! Packs the records of ended claims (holds) into chunks of two buffers each, so that recording a
+//! hold doesn't allocate.
 
 use ringfence_core::{SessionId, Token};
 use xxhash_rust::xxh3::xxh3_64;
@@ -15,13 +16,14 @@ pub enum Ending {
     Released,
     /// An operator released it by force.
     Forced,
-    /// Its session expired.
+    /// The claim's session expired.
     Expired,
     /// A client closed its session.
     Closed,
 }
 
-/// A claim that has ended. Times are the leaders' wall clock; `T` is the type of its texts.
+/// A claim that has ended. Times are the leaders' wall clock; `T` represents a text field, either
+/// as bytes or as offsets into a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hold<T> {
     /// The lock's name.
@@ -81,7 +83,8 @@ impl Chunk {
         full
     }
 
-    /// Iterates over the holds whose name's hash passes the filter, with that hash.
+    /// Iterates, newest first, over the holds whose name hash passes `wanted`. Yields each hold
+    /// with that hash.
     pub fn newest_first(&self, wanted: impl Fn(u64) -> bool) -> impl Iterator<Item = (u64, Hold<&[u8]>)> {
         let text = |&(start, end): &Place| &self.text[start as usize..end as usize];
         let records = self.records.iter().rev().filter(move |(hash, _)| wanted(*hash));

@@ -1,7 +1,7 @@
-//! The names that clients use as elections.
+//! Tracks which lock names clients use as elections.
 //!
-//! The state doesn't tell elections from locks. So the member that serves a campaign marks the
-//! name, and members pass their marks on for as long as the name has a queue.
+//! The state doesn't distinguish elections from locks. So the member that serves a campaign marks
+//! the name as an election, and members share their marks for as long as the name has claims.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,9 +11,11 @@ use ringfence_core::{Span, State};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Maximum number of marks, which fit in a report of 400 KB. Further elections appear as locks.
+/// Maximum number of marked names. That many fit into a report of 400 KB. Further elections are
+/// shown as locks.
 const MARKS_MAX: usize = 50_000;
-/// A mark outlasts its queue by this time, since a campaign marks the name before it claims it.
+/// How long a mark is kept while its name has no claims. A campaign marks the name before it claims
+/// it, so the mark must survive that gap.
 const GRACE: Duration = Duration::from_secs(15);
 
 /// The names that are marked as elections, keyed by their hashes.
@@ -22,8 +24,8 @@ pub(crate) struct Elections(Mutex<BTreeMap<u64, Mark>>);
 
 struct Mark {
     seen: Instant,
-    /// This member saw the campaign or the queue itself. It passes on only such marks, or members
-    /// would keep each other's marks alive for ever.
+    /// This member saw the campaign or the name's claims itself. It shares only confirmed marks;
+    /// otherwise members would keep each other's marks alive forever.
     is_confirmed: bool,
 }
 
@@ -63,7 +65,8 @@ impl Elections {
         }
     }
 
-    /// Confirms the marks that have a queue, and drops the old ones. Call it on a blocking thread.
+    /// Confirms the marks whose names have claims, and drops expired marks. Call it on a blocking
+    /// thread.
     pub(super) fn review(&self, state: &State) {
         let names = self.names();
         if names.0.is_empty() {

@@ -1,7 +1,7 @@
-//! The history of all locks, built from the applied log.
+//! The history of all locks, built from the applied log. A hold is the record of an ended claim.
 //!
-//! Applying only appends to a chunk. A background task later drops each lock's holds beyond its
-//! newest hundred, so that one busy lock doesn't push out the history of the others.
+//! Applying an entry only appends to a chunk. A background task later prunes each lock to its
+//! newest hundred holds, so that one busy lock doesn't push out the history of the others.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -16,15 +16,16 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::chunk::{Chunk, Ending, Hold};
 use crate::proposer::wall_ms;
 
-/// The number of holds kept per lock. As many waits that ended without the lock are kept too.
+/// The number of holds kept per lock. The same number of waits that never got the lock is kept in
+/// addition.
 pub(super) const HOLDS_PER_LOCK: usize = 100;
 /// Maximum number of chunks for all locks, 80 KiB each. Beyond that the oldest is dropped.
 pub(super) const CHUNKS_MAX: usize = 200;
-/// The number of new chunks after which old holds are pruned, so that pruning visits each hold only
-/// a few times.
+/// Pruning runs after this many new chunks. Running it so rarely means that it visits each hold
+/// only a few times.
 const CHUNKS_PER_THINNING: usize = CHUNKS_MAX / 4;
-/// Maximum number of forced releases kept as events, and of expiries. They have separate limits,
-/// since one dead client can cause thousands of expiries.
+/// Maximum number of forced releases kept as events, and likewise of expiries. Each kind has its
+/// own limit, since one dead client can cause thousands of expiries.
 const INCIDENTS_MAX: usize = 1000;
 /// A wildcard for all claims of a session. No claim has this token.
 const ALL_CLAIMS: Token = 0;
@@ -106,8 +107,9 @@ impl Log {
     }
 }
 
-/// The requests of one entry that end claims: session, token and position, sorted. An expiry has
-/// no position. All entries reuse the buffer.
+/// An index of the requests in one log entry that end claims, as sorted (session, token, position
+/// in the entry). An expiry has no request, and so no position. The buffer is reused for every
+/// entry.
 #[derive(Default)]
 struct Causes(Vec<(SessionId, Token, Option<usize>)>);
 
@@ -151,7 +153,8 @@ impl Causes {
 }
 
 impl Holds {
-    /// Shares the full chunks and copies the open one, so that readers never delay applying.
+    /// Returns a snapshot that shares the full chunks and copies the open one, so that readers
+    /// don't hold the lock while entries are applied.
     pub fn snapshot(&self) -> HoldsSnapshot {
         let log = self.0.lock();
         HoldsSnapshot {
@@ -165,7 +168,7 @@ impl Holds {
         self.0.lock().chunks_since_thinning >= CHUNKS_PER_THINNING
     }
 
-    /// Drops the holds that no lock's history shows any more. Call it on a blocking thread.
+    /// Prunes each lock's holds to `HOLDS_PER_LOCK`. Call it on a blocking thread.
     pub(super) fn thin(&self) {
         let old = {
             let mut log = self.0.lock();
@@ -174,7 +177,7 @@ impl Holds {
         };
         let (Some(last), Some(thinned)) = (old.back(), thinned(&old)) else { return };
         let mut log = self.0.lock();
-        // Applying may have added and dropped chunks meanwhile.
+        // Chunks may have been added or dropped while the lock was released.
         if let Some(position) = log.full.iter().position(|chunk| Arc::ptr_eq(chunk, last)) {
             let newer = log.full.split_off(position + 1);
             log.full = thinned.into_iter().chain(newer).collect();

@@ -13,20 +13,20 @@ const FINE_PER_COARSE: u32 = 6;
 const FINE_SAMPLES: u32 = 360;
 const COARSE_SAMPLES: u32 = 24 * 60;
 
-/// The load during one step.
+/// The cluster's load during one sampling interval.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Load {
-    /// The end of the step.
+    /// The end of the interval, in milliseconds since 1970.
     pub wall_ms: u64,
-    /// Revisions a second.
+    /// New revisions per second.
     pub writes: f64,
-    /// Reads a second.
+    /// Reads per second.
     pub reads: f64,
-    /// The 99th percentile from a log entry's proposal until the leader has applied it.
+    /// The 99th percentile of the time from proposing a log entry until the leader has applied it.
     pub write_p99_ms: Option<f64>,
-    /// The 99th percentile of all members' log syncs.
+    /// The 99th percentile of the log sync time, over all members.
     pub sync_p99_ms: Option<f64>,
-    /// Waiting claims at the end of the step.
+    /// The number of waiting claims at the end of the interval.
     pub waiting: Option<u64>,
 }
 
@@ -35,7 +35,7 @@ pub struct Load {
 pub(super) struct Latencies(Vec<u64>);
 
 impl Latencies {
-    /// Adds the growth of a histogram between two readings.
+    /// Adds the values that a histogram has recorded between the readings `before` and `now`.
     pub fn add(&mut self, now: &[u64], before: &[u64]) {
         self.0.resize(Bounds::LATENCY.limits.len() + 1, 0);
         for (bucket, (sum, now)) in self.0.iter_mut().zip(now).enumerate() {
@@ -43,7 +43,8 @@ impl Latencies {
         }
     }
 
-    /// Interpolates within the bucket, as Prometheus does. `None` without values.
+    /// Returns the 99th percentile, interpolated within its bucket as in Prometheus. `None` if the
+    /// histogram is empty.
     pub fn p99_ms(&self) -> Option<f64> {
         let rank = *self.0.last().filter(|count| **count > 0)? as f64 * 0.99;
         let (mut start_ms, mut below) = (0.0, 0.0);
@@ -95,13 +96,13 @@ type Sample = (Load, Arc<Waiters>);
 pub(crate) struct Samples {
     fine: VecDeque<Sample>,
     coarse: VecDeque<Sample>,
-    /// The work since the last coarse sample.
+    /// The cluster's writes, reads and latencies since the last coarse sample.
     minute: Work,
     steps: u32,
 }
 
 impl Samples {
-    /// Adds the sample for a fine step that has just ended.
+    /// Adds the sample for the `FINE_STEP` interval that has just ended.
     pub(super) fn push(&mut self, wall_ms: u64, work: &Work, waiters: Waiters) {
         let waiters = Arc::new(waiters);
         let push = |series: &mut VecDeque<Sample>, most: u32, work: &Work| {
@@ -118,7 +119,8 @@ impl Samples {
         }
     }
 
-    /// Returns the step and the samples of the finest series that covers a time.
+    /// Returns the samples in this time range and their interval. Uses the fine series if the range
+    /// is short enough, and else the coarse one.
     pub fn between(&self, from_wall_ms: u64, to_wall_ms: u64, names: &KeySet) -> (Duration, Vec<Load>) {
         let is_short = Duration::from_millis(to_wall_ms.saturating_sub(from_wall_ms)) <= FINE_STEP * FINE_SAMPLES;
         let (step, series) =

@@ -1,8 +1,7 @@
-//! The recent past, for operators. It lives in bounded memory, and no decision depends on it. The
-//! simulation doesn't have it.
+//! The cluster's recent history, for operators. It is kept in bounded memory and is only displayed.
+//! It isn't compiled into the simulation.
 //!
-//! | file | job |
-//! |---|---|
+//! | file | job | |---|---|
 //! | `holds`, `chunk` | ended holds of locks, from the applied log |
 //! | `elections` | the names that clients use as elections |
 //! | `load`, `waiters` | samples of the cluster's load |

@@ -28,14 +28,16 @@ use crate::{
     service::Callers,
 };
 
-/// The time between two polls of the other members. The page refreshes as often.
+/// The time between two polls of the other members. The status page refreshes at the same rate.
 const POLL_EVERY: Duration = Duration::from_secs(2);
-/// A change of leader causes a poll after this time, so that the poll doesn't delay the election.
+/// The delay between a change of leader and the extra poll that follows it, so that the poll
+/// doesn't slow the election down.
 const SETTLE: Duration = Duration::from_millis(200);
-/// The timeout for announcing a stop, so that a hung member doesn't delay it for long.
+/// The timeout for announcing this member's shutdown, so that a hung peer can't delay the shutdown
+/// for long.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_millis(300);
-/// The interval between checks for pruning. Even at the highest lock rate, the history takes longer
-/// to fill.
+/// How often to check whether the lock history needs pruning. Even at the highest lock rate, the
+/// history takes longer than this to fill.
 const THIN_EVERY: Duration = Duration::from_millis(500);
 /// The interval between measurements of the disk's size, which rarely changes.
 const DISK_EVERY: Duration = Duration::from_secs(60);
@@ -60,14 +62,15 @@ pub async fn record(history: Arc<History>, account: Account, data_dir: Option<Pa
     }
 }
 
-/// Tells the other members that this one stops on purpose.
+/// Tells the other members that this member is shutting down cleanly.
 pub async fn announce_stop(callers: &Callers, node: &dyn Membership) {
     let history = &callers.anonymous().member().history;
     history.stopping.store(true, Ordering::Relaxed);
     exchange(history, node, ANNOUNCE_TIMEOUT).await;
 }
 
-/// Returns the reports of this member and of all that answer, by node id.
+/// Exchanges reports with the other members. Returns the reports received and this member's own, by
+/// node id.
 async fn exchange(history: &History, node: &dyn Membership, deadline: Duration) -> BTreeMap<u64, Report> {
     let (own_id, own) = (node.status().id, &history.report());
     let others = node.members().into_iter().map(|member| member.id).filter(|id| *id != own_id);
@@ -84,7 +87,7 @@ async fn thin(history: &History) {
         sleep(THIN_EVERY).await;
         if history.holds.needs_thinning() {
             let holds = history.holds.clone();
-            // This fails only when the runtime shuts down.
+            // Ignore the error: `blocking` fails only when the runtime shuts down.
             let _ = blocking(move || holds.thin()).await;
         }
     }
@@ -99,7 +102,8 @@ async fn measure_disk(history: &History, data_dir: Option<PathBuf>) {
     }
 }
 
-/// Records each election that this member wins. Reports carry the record to the others.
+/// Records each raft election that this member wins. The other members learn of it from this
+/// member's reports.
 async fn record_takeovers(history: &History, node: &dyn Membership) {
     let (mut seen, mut led_until, own_id) = (node.leadership(), None::<Instant>, node.status().id);
     loop {
@@ -146,11 +150,11 @@ fn cause(
     (reason, Some(handover.map_or(silence, |(_, began)| began.elapsed())))
 }
 
-/// Polls the members, and adds their work up to samples.
+/// Polls the members, and aggregates their counters into load samples.
 struct Recorder {
     history: Arc<History>,
     account: Account,
-    /// The work since the last sample.
+    /// The cluster's writes, reads and latencies since the last sample.
     work: Work,
     /// Each member's log syncs since the last sample.
     syncs: BTreeMap<u64, Latencies>,
@@ -190,7 +194,7 @@ impl Recorder {
 
         let mut roster = self.history.roster.lock();
         if let Some(leader) = leader {
-            // A leader of an earlier version doesn't report its takeover.
+            // Record the takeover here, because leaders that run an older version don't report it.
             roster.took_over(Takeover { term: leader.term, leader: leader.leader, wall_ms, ..Takeover::default() });
         }
         roster.list(wall_ms, &statuses.iter().map(id_of).collect::<Vec<_>>(), self.was_caught_up);
@@ -202,7 +206,8 @@ impl Recorder {
         self.reports = reports;
     }
 
-    /// Adds the work between two polls. Work during a gap is left out: it would show as a peak.
+    /// Adds the work done since the previous poll. Work from a time without polls is left out,
+    /// because it would show as a false peak.
     fn count(&mut self, revision: Option<u64>, reports: &BTreeMap<u64, Report>) {
         self.work.writes += revision.zip(self.revision).map_or(0, |(now, before)| now.saturating_sub(before));
         self.revision = revision;

@@ -11,16 +11,16 @@ use ringfence_proto::{
 const CHANGES_MAX: usize = 1440;
 /// Maximum number of leader changes kept.
 const TAKEOVERS_MAX: usize = 100;
-/// A member that has never answered doesn't count as down before this time, since members start one
-/// after the other.
+/// How long a member that has never answered isn't counted as down, since members start one after
+/// the other.
 const START_GRACE_MS: u64 = 10_000;
 
 /// A member's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
-    /// It is the leader.
+    /// The member is the leader.
     Leads,
-    /// It answers.
+    /// The member answers, and isn't the leader.
     Up,
     /// The member announced a clean shutdown.
     Stopped,
@@ -31,26 +31,26 @@ pub enum MemberState {
 /// The kind of a [`MemberEvent`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// It stopped answering.
+    /// The member stopped answering.
     Down,
-    /// It stopped cleanly.
+    /// The member shut down cleanly.
     Stopped,
-    /// It answers again.
+    /// The member answers again.
     Up,
-    /// A new process answers, with its version if that has changed.
+    /// The member was restarted. Holds its new version, if the version has changed.
     Restarted(Option<String>),
-    /// It joined the cluster.
+    /// The member joined the cluster.
     Added,
-    /// It left the cluster.
+    /// The member left the cluster.
     Removed,
 }
 
 /// A change of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberEvent {
-    /// The time by this member's clock.
+    /// When the change happened, by the recording member's wall clock.
     pub wall_ms: u64,
-    /// The node id.
+    /// The id of the member that changed.
     pub node: u64,
     /// The change.
     pub change: MemberChange,
@@ -63,27 +63,27 @@ pub struct MemberRecord {
     pub states: VecDeque<(u64, MemberState)>,
     /// The newest status, or the reason why there is none.
     pub status: MemberStatus,
-    /// The size of its disk, if it reports one.
+    /// The size of the member's disk, if the member reports it.
     pub disk_total_bytes: Option<u64>,
-    /// The 99th percentile of its log syncs, in the last step that had any.
+    /// The 99th percentile of the member's log sync time, in the last interval that had any syncs.
     pub sync_p99_ms: Option<f64>,
     listed_wall_ms: u64,
     last_answer: Option<Answer>,
-    /// The process that announced its stop.
+    /// The id of the member's last process that announced its shutdown.
     stopped_process: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
 struct Answer {
     wall_ms: u64,
-    /// `None` for members of earlier versions, which don't identify their process.
+    /// Identifies the process that answered. `None` for older versions, which don't report it.
     process: Option<u64>,
     uptime_ms: u64,
     version: String,
 }
 
 impl MemberRecord {
-    /// The present state.
+    /// The member's current state.
     pub fn state(&self) -> Option<MemberState> {
         self.states.back().map(|(_, state)| *state)
     }
@@ -113,7 +113,7 @@ impl MemberRecord {
         }
         let change = if let Some(last) = restarted {
             if self.is_up() {
-                // It crashed and came back between two polls.
+                // The member crashed and came back between two polls.
                 self.enter(wall_ms.saturating_sub(answer.uptime_ms), MemberState::Down);
             }
             Some(MemberChange::Restarted((last.version != answer.version).then(|| answer.version.clone())))
@@ -127,10 +127,10 @@ impl MemberRecord {
     }
 }
 
-/// The history of the cluster's members. Any caller may see it, like their status.
+/// The history of the cluster's members. Like their status, it needs no permission to read.
 #[derive(Clone, Debug, Default)]
 pub struct Roster {
-    /// The present members by node id.
+    /// The current members by node id.
     pub members: BTreeMap<u64, MemberRecord>,
     /// The members' changes, oldest first.
     pub events: VecDeque<MemberEvent>,
@@ -139,7 +139,8 @@ pub struct Roster {
 }
 
 impl Roster {
-    /// Sets the list of members. A member that replays old changes passes `is_news: false`.
+    /// Sets the list of members, and records additions and removals as events if `is_news`. Pass
+    /// false while this member is still replaying old log entries.
     pub(super) fn list(&mut self, wall_ms: u64, ids: &[u64], is_news: bool) {
         let removed = self.members.keys().filter(|id| !ids.contains(id)).map(|id| (*id, MemberChange::Removed));
         let added = ids.iter().filter(|id| !self.members.contains_key(id)).map(|id| (*id, MemberChange::Added));
@@ -152,7 +153,7 @@ impl Roster {
         }
     }
 
-    /// Records the result of asking a member.
+    /// Records the result of polling a member.
     pub(super) fn observe(&mut self, wall_ms: u64, node: u64, status: MemberStatus, report: Option<&Report>) {
         let Some(member) = self.members.get_mut(&node) else { return };
         if status.reachable {
@@ -164,8 +165,8 @@ impl Roster {
             }
             member.disk_total_bytes = report.map(|report| report.disk_total_bytes).filter(|bytes| *bytes > 0);
         } else if member.is_up() {
-            // If this member was the leader that failed, its successor's report has the more exact
-            // time.
+            // If `node` is a leader that failed, use the time from its successor's report, which is
+            // more exact.
             let seen_ms = member.last_answer.as_ref().map_or(0, |answer| answer.wall_ms);
             let lost = self.takeovers.values().next_back().filter(|takeover| {
                 takeover.previous == node && takeover.reason() == TakeoverReason::Lost && takeover.wall_ms > seen_ms
@@ -189,7 +190,8 @@ impl Roster {
         }
     }
 
-    /// Adds a change of leader. A record with a reason replaces one without.
+    /// Adds a change of leader. If the term already has a record without a reason, a record with a
+    /// reason replaces it.
     pub(super) fn took_over(&mut self, takeover: Takeover) {
         let known = self.takeovers.entry(takeover.term).or_insert(takeover);
         if known.reason() == TakeoverReason::Unknown && takeover.reason() != TakeoverReason::Unknown {

@@ -14,7 +14,8 @@ use tokio::time::Instant;
 use super::{elections::Elections, holds::Holds, load::Samples, roster::Roster};
 use crate::proposer::wall_ms;
 
-/// The number of leader changes in a report. Passing them on lets them survive a rolling restart.
+/// The number of leader changes in a report. Members pass them to each other, so that they survive
+/// a rolling restart.
 const TAKEOVERS_REPORTED: usize = 16;
 
 /// One member's record of the recent past.
@@ -28,7 +29,7 @@ pub struct History {
     pub(crate) reads: Counter,
     pub(super) disk_total_bytes: AtomicU64,
     pub(super) stopping: AtomicBool,
-    /// The last term whose leader began to hand over, and when.
+    /// The last term in which the leader began a leadership transfer, and when it began.
     pub(super) handover: Mutex<Option<(u64, Instant)>>,
 }
 
@@ -40,7 +41,7 @@ impl History {
         Arc::new(history)
     }
 
-    /// Takes another member's report, and returns this member's.
+    /// Merges another member's report, and returns this member's own.
     pub(crate) fn exchange(&self, from: u64, theirs: &Report) -> Report {
         self.learn(from, theirs);
         let mut own = self.report();

@@ -57,7 +57,7 @@ fn holds_from_before_a_snapshot_end_with_their_times_and_causes() {
     assert_eq!(snapshot.incidents.len(), 2);
 }
 
-/// Ends a hold whose long description fills chunks quickly.
+/// Records an ended hold with a long session description, so that chunks fill quickly.
 fn end(holds: &Holds, name: String, token: u64) {
     let ended = vec![Grant { name: name.into(), key: Bytes::new(), session: SessionId(1), token }];
     let tenure = Tenure { session_owner: Arc::from("x".repeat(4000)), claimed_wall_ms: 1, granted_wall_ms: Some(1) };
@@ -69,7 +69,7 @@ fn end(holds: &Holds, name: String, token: u64) {
 }
 
 #[test]
-fn a_busy_lock_spares_the_others_and_many_locks_push_out_the_oldest() {
+fn a_busy_lock_evicts_only_its_own_holds_and_many_locks_evict_the_oldest() {
     let holds = Holds::default();
     end(&holds, "quiet".to_owned(), 1);
     (2..=4000).for_each(|token| end(&holds, "busy".to_owned(), token));
@@ -142,7 +142,7 @@ fn clean_stops_crashes_and_partitions_are_told_apart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_election_is_passed_on_and_forgotten_with_its_queue() {
+async fn election_marks_are_shared_and_expire_without_claims() {
     let (replica, first, second) = (Replica::new(), History::default(), History::default());
     apply(&replica, 1, open_and_claim(1));
     first.elections.mark(b"l");

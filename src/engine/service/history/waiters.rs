@@ -1,7 +1,8 @@
-//! Counts waiting claims so that each role can later get its own total, without keeping names.
+//! Counts waiting claims without storing their names, in a form that later gives each caller the
+//! total that it may see.
 //!
-//! The edges of all access rules cut the names into sections. A role's total is the sum of the
-//! sections that it may see completely.
+//! The start and end keys of all access rules divide the lock names into sections, and each section
+//! has a count. A caller's total is the sum over the sections that it may see completely.
 
 use std::{collections::BTreeSet, ops::Bound};
 
@@ -11,7 +12,7 @@ use ringfence_core::{Span, State, access::Access};
 use super::elections::ElectionNames;
 use crate::keyset::{Interval, KeySet, interval};
 
-/// If more sections have waiters, a sample keeps only the total.
+/// Maximum number of sections with waiters in a sample. Beyond it, the sample keeps only the total.
 const SECTIONS_MAX: usize = 64;
 
 /// The claims that waited for locks at one moment. Candidates of elections don't count.

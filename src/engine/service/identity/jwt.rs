@@ -1,4 +1,4 @@
-//! Turns another issuer's JSON web tokens into principals.
+//! Turns JSON web tokens from an external issuer into principals.
 
 use std::sync::{
     Arc,
@@ -17,7 +17,7 @@ use crate::{
 pub struct Issuer(ringfence_jwt::Issuer);
 
 impl Issuer {
-    /// Reads its keys.
+    /// Creates the issuer, and reads its keys.
     ///
     /// # Errors
     /// An unusable key file, or an unknown algorithm.
@@ -25,7 +25,7 @@ impl Issuer {
         ringfence_jwt::Issuer::new(&settings.keys, &settings.issuer, &settings.audience, &settings.algorithms).map(Self)
     }
 
-    /// The principal that a token names.
+    /// Verifies a token, and returns the principal that it names.
     pub(super) fn principal(self: &Arc<Self>, token: &str) -> Result<Principal, Rejection> {
         let generation = self.0.generation();
         let (subject, until) = self.0.verify(token)?;
@@ -87,7 +87,7 @@ mod tests {
         }
     }
 
-    /// An issuer whose keys are in this file.
+    /// Writes the keys of `givers` to this file, and returns an issuer that reads them from there.
     fn issuer(file: &Path, givers: &[&Giver]) -> Arc<Issuer> {
         write_keys(file, givers);
         Arc::new(Issuer::new(&settings(file)).unwrap())
@@ -120,7 +120,7 @@ mod tests {
         let good = good_claims();
         assert_eq!(issuer.principal(&giver.give("ES256", &good)).unwrap().name(), "alice");
         let why = |token: &str| issuer.principal(token).map(|_| ()).unwrap_err().into_owned();
-        for (claim, value, told) in [
+        for (claim, value, expected) in [
             ("exp", Value::Null, "lacks its end: exp must be a number of seconds"),
             ("exp", json!("soon"), r#"exp is "soon", and must be a number of seconds"#),
             ("exp", json!(now() - 3600), "the token has expired"),
@@ -136,7 +136,7 @@ mod tests {
             let mut claims = good.clone();
             claims[claim] = value;
             let why = why(&giver.give("ES256", &claims));
-            assert!(why.contains(told), "{why}, not {told}");
+            assert!(why.contains(expected), "{why}, not {expected}");
         }
         assert!(why(&stranger.give("ES256", &good)).contains("signed by no key that is known here"));
         assert!(why(&giver.give("ES384", &good)).contains("signed by ES384, and must be by one of ES256"));
@@ -150,15 +150,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_known_token_is_refused_once_its_key_is_taken_out() {
+    async fn a_cached_token_is_refused_once_its_key_is_removed() {
         let (old, new) = (Giver::new(), Giver::new());
         let file = tempfile::NamedTempFile::new().unwrap();
         let issuer = issuer(file.path(), &[&old, &new]);
-        let (world, service) = service();
-        enforce(&world, Vec::new());
-        let by = |giver: &Giver| service.asked_by(issuer.principal(&giver.give("ES256", &good_claims())).unwrap());
+        let (cluster, service) = service();
+        enforce(&cluster, Vec::new());
+        let by = |giver: &Giver| service.for_principal(issuer.principal(&giver.give("ES256", &good_claims())).unwrap());
         let (by_old, by_new) = (by(&old), by(&new));
-        let is_taken = |by: &Service| by.judge(&Need::Login).is_ok();
+        let is_taken = |by: &Service| by.check_locally(&Need::Login).is_ok();
         assert!(is_taken(&by_old) && is_taken(&by_new));
         for (keys, old_is_taken, new_is_taken) in
             [(&[&new][..], false, true), (&[&old], true, false), (&[], false, false)]

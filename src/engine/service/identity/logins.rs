@@ -32,10 +32,11 @@ use tokio::{
 use super::passwords::{PASSWORD_BYTES_MAX, Password};
 use crate::{limits::RETRY_AFTER_MS, reader::ReadError};
 
-/// Bounds of the number of concurrent password checks. Each takes a CPU and 19 MiB.
+/// The minimum and maximum for the number of concurrent password checks. Each check takes a CPU and
+/// 19 MiB.
 const TRIED_MIN: usize = 2;
 const TRIED_MAX: usize = 4;
-/// Maximum number of waiting logins. The last one waits for about a minute.
+/// Maximum number of queued logins. At the end of a full queue, a login waits about a minute.
 const WAITING_MAX: usize = 4096;
 /// How long a verified password stays cached.
 const REMEMBERED_FOR: Duration = Duration::from_secs(5 * 60);
@@ -46,7 +47,7 @@ const REMEMBERED_MAX: usize = 4096;
 pub(super) struct Logins {
     turns: Arc<Semaphore>,
     places: Semaphore,
-    /// `None` if the system provides no random numbers. Nothing is cached then.
+    /// The MAC key. `None` if the system provides no random numbers, which disables the cache.
     key: Option<hmac::Key>,
     remembered: Arc<Mutex<HashMap<Mac, Remembered>>>,
 }
@@ -77,20 +78,20 @@ impl Logins {
     /// # Errors
     /// [`ReadError::Overloaded`], [`ReadError::Stopping`].
     pub async fn open(&self, user: &User, password: String) -> Result<Option<Arc<Password>>, ReadError> {
-        // No stored password is this long.
+        // Reject it without hashing: no stored password is this long.
         if password.len() > PASSWORD_BYTES_MAX {
             return Ok(None);
         }
         let mac = self.mac(user, &password);
-        if let Some(known) = self.known(mac.as_ref()) {
-            return Ok(Some(known));
+        if let Some(cached) = self.cached(mac.as_ref()) {
+            return Ok(Some(cached));
         }
         let overloaded = ReadError::Overloaded { retry_after_ms: RETRY_AFTER_MS };
         let _place = self.places.try_acquire().map_err(|_| overloaded)?;
         let turn = self.turn().await?;
         // Another login of the same user may have filled the cache meanwhile.
-        if let Some(known) = self.known(mac.as_ref()) {
-            return Ok(Some(known));
+        if let Some(cached) = self.cached(mac.as_ref()) {
+            return Ok(Some(cached));
         }
         let record = user.password.clone();
         let opened = in_turn(turn, move || Password::open(&password, &record)).await?.map(Arc::new);
@@ -126,10 +127,10 @@ impl Logins {
 
     /// Looks up the cache. The timing reveals nothing about passwords, because nobody can choose a
     /// MAC without the key.
-    fn known(&self, mac: Option<&Mac>) -> Option<Arc<Password>> {
+    fn cached(&self, mac: Option<&Mac>) -> Option<Arc<Password>> {
         let remembered = self.remembered.lock();
-        let known = remembered.get(mac?).filter(|known| known.since.elapsed() < REMEMBERED_FOR);
-        known.map(|known| known.password.clone())
+        let cached = remembered.get(mac?).filter(|cached| cached.since.elapsed() < REMEMBERED_FOR);
+        cached.map(|cached| cached.password.clone())
     }
 
     fn remember(&self, mac: Mac, password: Arc<Password>) {
@@ -138,7 +139,7 @@ impl Logins {
             tokio::spawn(forget(self.remembered.clone()));
         }
         if remembered.len() >= REMEMBERED_MAX
-            && let Some(oldest) = remembered.iter().min_by_key(|(_, known)| known.since).map(|(mac, _)| *mac)
+            && let Some(oldest) = remembered.iter().min_by_key(|(_, cached)| cached.since).map(|(mac, _)| *mac)
         {
             remembered.remove(&oldest);
         }
@@ -146,7 +147,8 @@ impl Logins {
     }
 }
 
-/// Holds the permit until the work ends, even if the caller is cancelled.
+/// Runs `work` on a blocking thread. The permit is held until the work ends, even if the caller is
+/// cancelled.
 async fn in_turn<T: Send + 'static>(
     turn: OwnedSemaphorePermit,
     work: impl FnOnce() -> T + Send + 'static,
@@ -159,12 +161,12 @@ async fn in_turn<T: Send + 'static>(
     blocking(work).await.map_err(|_| ReadError::Stopping)
 }
 
-/// Evicts expired entries until the cache is empty.
+/// Periodically evicts expired entries. Returns when the cache is empty.
 async fn forget(remembered: Arc<Mutex<HashMap<Mac, Remembered>>>) {
     loop {
         sleep(REMEMBERED_FOR / 5).await;
         let mut remembered = remembered.lock();
-        remembered.retain(|_, known| known.since.elapsed() < REMEMBERED_FOR);
+        remembered.retain(|_, cached| cached.since.elapsed() < REMEMBERED_FOR);
         if remembered.is_empty() {
             return;
         }
@@ -183,11 +185,11 @@ mod tests {
         let logins = Logins::default();
         let user =
             User { name: "alice".to_owned(), password: record("secret").unwrap(), roles: vec!["app".to_owned()] };
-        let is_known = |user: &User, password| logins.known(logins.mac(user, password).as_ref()).is_some();
+        let is_cached = |user: &User, password| logins.cached(logins.mac(user, password).as_ref()).is_some();
         assert!(logins.open(&user, "Secret".to_owned()).await.unwrap().is_none());
-        assert!(!is_known(&user, "Secret") && !is_known(&user, "secret"), "a wrong one isn't");
+        assert!(!is_cached(&user, "Secret") && !is_cached(&user, "secret"), "a wrong password isn't cached");
         assert!(logins.open(&user, "secret".to_owned()).await.unwrap().is_some());
-        assert!(is_known(&user, "secret") && !is_known(&user, "Secret"));
+        assert!(is_cached(&user, "secret") && !is_cached(&user, "Secret"));
         let password = record("secret").unwrap();
         for changed in [
             User { name: "bob".to_owned(), ..user.clone() },
@@ -195,16 +197,16 @@ mod tests {
             User { roles: Vec::new(), ..user.clone() },
             User { roles: vec!["app".to_owned(), "more".to_owned()], ..user.clone() },
         ] {
-            assert!(!is_known(&changed, "secret"), "{changed:?}");
+            assert!(!is_cached(&changed, "secret"), "{changed:?}");
         }
-        let old = logins.remembered.lock().values().next().map(|known| known.password.clone()).unwrap();
+        let old = logins.remembered.lock().values().next().map(|cached| cached.password.clone()).unwrap();
         for number in 0..=REMEMBERED_MAX {
             let mut mac = [0; 32];
             mac[..8].copy_from_slice(&number.to_be_bytes());
             logins.remember(mac, old.clone());
         }
         assert_eq!(logins.remembered.lock().len(), REMEMBERED_MAX);
-        assert!(!is_known(&user, "secret"), "the oldest one made room");
+        assert!(!is_cached(&user, "secret"), "the oldest login was evicted");
     }
 
     #[tokio::test]

@@ -1,5 +1,5 @@
-//! The machine token: a file that only the server's own user can read. A user who can read it can
-//! read all data, too, and so may do everything through this member.
+//! The machine token, which grants all permissions on this member. It is stored in a file that only
+//! the server's OS user can read. That user can read all data files anyway.
 
 use std::{
     fs::{self, OpenOptions},
@@ -32,7 +32,8 @@ pub(super) fn write(directory: &Path) -> io::Result<String> {
     Ok(token)
 }
 
-/// Compares hashes, so that the timing reveals nothing about the token.
+/// Whether `token` is the machine token. Compares hashes, so that the timing reveals nothing about
+/// the token.
 pub(super) fn is(machine: &str, token: &str) -> bool {
     digest(&SHA256, machine.as_bytes()).as_ref() == digest(&SHA256, token.as_bytes()).as_ref()
 }

@@ -1,8 +1,7 @@
 //! Authentication: finds the [`Principal`] for the credentials of a request or a connection.
 //!
-//! | credential | principal |
-//! |---|---|
-//! | a token that this cluster gave for a password | the user, until its password changes |
+//! | credential | principal | |---|---|
+//! | a token that this cluster issued for a password | the user, until its password changes |
 //! | a token of another issuer (JWT) | its subject |
 //! | a client certificate | its name |
 //! | the machine's token | an operator who can read this member's files |
@@ -30,8 +29,8 @@ use self::{logins::Logins, passwords::Password};
 use crate::{ServiceError, audit::Audit, authorization::Principal, issuer::JwtSettings, member::Member};
 
 /// Maximum number of cached credentials. The cache avoids verifying a token on each request.
-const KNOWN_MAX: usize = 10_000;
-/// Longest life of a token that is given for a password.
+const CACHED_MAX: usize = 10_000;
+/// Maximum lifetime of a token that a password login issues.
 pub const TOKEN_LIFE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// Checks credentials, and caches their principals.
@@ -39,7 +38,7 @@ pub const TOKEN_LIFE_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 pub struct Identities {
     jwt: Option<Arc<Issuer>>,
     machine: Option<String>,
-    known: Mutex<HashMap<String, Principal>>,
+    cache: Mutex<HashMap<String, Principal>>,
     logins: Logins,
 }
 
@@ -52,12 +51,13 @@ pub fn check(issuer: &JwtSettings) -> Result<(), JwtError> {
 }
 
 impl Identities {
-    /// Accepts tokens from this issuer, and writes the machine token into this directory.
+    /// Creates the authenticator. It accepts JWTs from `jwt`, and writes a new machine token into
+    /// `directory`.
     pub fn new(jwt: Option<Issuer>, directory: Option<&PathBuf>) -> Self {
         let machine = directory.and_then(|directory| match machine::write(directory) {
             Ok(token) => Some(token),
             Err(error) => {
-                tracing::warn!(%error, "the token of the machine can't be written: nobody gets back in by it");
+                tracing::warn!(%error, "the machine token can't be written, so it can't be used to regain access");
                 None
             }
         });
@@ -65,8 +65,8 @@ impl Identities {
     }
 
     fn by_token(&self, token: &str) -> Principal {
-        if let Some(known) = self.known.lock().get(token) {
-            return known.clone();
+        if let Some(cached) = self.cache.lock().get(token) {
+            return cached.clone();
         }
         let principal = match &self.machine {
             Some(machine) if machine::is(machine, token) => Principal::of_the_machine(),
@@ -85,10 +85,10 @@ impl Identities {
     }
 
     fn by_certificate(&self, name: &str) -> Principal {
-        // Tokens contain no spaces, so this cache key can't collide with one.
+        // Tokens contain no spaces, so this cache key can't collide with a token.
         let shown = format!("certificate {name}");
-        if let Some(known) = self.known.lock().get(&shown) {
-            return known.clone();
+        if let Some(cached) = self.cache.lock().get(&shown) {
+            return cached.clone();
         }
         let principal = Principal::named(name);
         self.remember(&shown, &principal);
@@ -96,14 +96,14 @@ impl Identities {
     }
 
     fn remember(&self, shown: &str, principal: &Principal) {
-        let mut known = self.known.lock();
-        if known.len() >= KNOWN_MAX {
-            known.clear();
+        let mut cache = self.cache.lock();
+        if cache.len() >= CACHED_MAX {
+            cache.clear();
         }
-        known.insert(shown.to_owned(), principal.clone());
+        cache.insert(shown.to_owned(), principal.clone());
     }
 
-    /// The principal that has these credentials.
+    /// Returns the principal for these credentials. A token takes precedence over a certificate.
     pub(crate) fn identify(&self, token: Option<&str>, certificate: Option<&str>) -> Principal {
         match (token, certificate) {
             (Some(token), _) => self.by_token(token),
@@ -146,8 +146,9 @@ impl Identities {
         user: String,
         password: String,
     ) -> Result<(Arc<User>, Arc<Password>), ServiceError> {
-        // Keep an unknown name out of the audit trail: it may be a password in the wrong field.
-        // Refusing it takes as long as refusing a wrong password.
+        // Replace an unknown user by an empty one. That keeps the name out of the audit trail,
+        // since it may be a password typed into the wrong field. The refusal also takes as long as
+        // for a wrong password.
         let nobody = |_| Arc::new(User { name: String::new(), password: Bytes::new(), roles: Vec::new() });
         let user = member.replica.read(&UserNamed(user)).unwrap_or_else(nobody);
         let Some(password) = self.logins.open(&user, password).await? else {

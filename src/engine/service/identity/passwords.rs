@@ -10,13 +10,13 @@ use bytes::Bytes;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
 use ringfence_core::Refusal;
 
-/// Longest password.
+/// Maximum length of a password.
 pub const PASSWORD_BYTES_MAX: usize = 1024;
 /// The algorithm name at the start of a record, which uses the usual `$`-separated format of
 /// password hashes.
 const KIND: &str = "argon2id-ed25519";
 const SALT_BYTES: usize = 16;
-/// OWASP's recommendation: 19 MiB, two passes, one thread.
+/// Argon2id's parameters, as OWASP recommends: 19 MiB, two passes, one thread.
 const COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 
 /// The signing key of a verified password.
@@ -25,11 +25,11 @@ pub(super) struct Password(Ed25519KeyPair);
 /// Creates the stored record for a new password.
 pub(super) fn record(password: &str) -> Result<Bytes, Refusal> {
     if password.is_empty() || password.len() > PASSWORD_BYTES_MAX {
-        return Err(Refusal::InvalidArgument(format!("a password has 1 to {PASSWORD_BYTES_MAX} bytes")));
+        return Err(Refusal::InvalidArgument(format!("a password must have 1 to {PASSWORD_BYTES_MAX} bytes")));
     }
     let salt: [u8; SALT_BYTES] = rand::random();
-    let key =
-        key(password, &salt, COST).ok_or_else(|| Refusal::InvalidArgument("no memory for its hash".to_owned()))?;
+    let key = key(password, &salt, COST)
+        .ok_or_else(|| Refusal::InvalidArgument("not enough memory to hash the password".to_owned()))?;
     let (memory, times, threads) = COST;
     let (salt, key) = (STANDARD_NO_PAD.encode(salt), STANDARD_NO_PAD.encode(key.public_key()));
     Ok(format!("${KIND}$v=19$m={memory},t={times},p={threads}${salt}${key}").into())
@@ -57,8 +57,8 @@ impl Record {
 }
 
 impl Password {
-    /// Verifies a password against a record; `None` if it is wrong. Takes equally long without a
-    /// record.
+    /// Verifies a password against a record; `None` if it is wrong. It takes just as long if the
+    /// record is missing or invalid.
     pub(super) fn open(password: &str, record: &[u8]) -> Option<Self> {
         let Some(record) = Record::read(record) else {
             key(password, &[0; SALT_BYTES], COST);
@@ -73,7 +73,7 @@ impl Password {
     }
 }
 
-/// Whether the key of this record's password signed the message.
+/// Whether the message was signed with the key that this record's password derives.
 pub(super) fn has_signed(record: &[u8], message: &[u8], signature: &[u8]) -> bool {
     Record::read(record)
         .is_some_and(|record| UnparsedPublicKey::new(&ED25519, record.public).verify(message, signature).is_ok())

@@ -1,6 +1,6 @@
-//! The tokens that this cluster issues for passwords. Each holds the user, the expiry, and a
-//! signature by a key that only the password yields. So every member can verify a token, but none
-//! can forge one.
+//! The tokens that this cluster issues at a password login. Each holds the user, the expiry time,
+//! and a signature by a key that is derived from the password. So every member can verify a token,
+//! but none can forge one.
 
 use std::time::Duration;
 
@@ -9,9 +9,10 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use super::passwords::{self, Password};
 use crate::authorization::{Principal, now};
 
-/// The prefix of these tokens. JWTs begin with encoded JSON instead.
+/// The prefix of this cluster's tokens. It distinguishes them from JWTs, which begin with encoded
+/// JSON.
 const BEGINNING: &str = "rf.";
-/// Prefixes signed messages, so that a signature means nothing elsewhere.
+/// A prefix for signed messages, so that a token's signature can't be reused for another purpose.
 const CONTEXT: &[u8] = b"ringfence token 1\0";
 
 pub(super) fn encoded(bytes: &[u8]) -> String {
@@ -31,7 +32,8 @@ pub(super) fn is_own(token: &str) -> bool {
     token.starts_with(BEGINNING)
 }
 
-/// The token's user, with the proof of its password.
+/// Parses a token into a principal. Its signature is checked later, against the user's password
+/// record.
 pub(super) fn principal(token: &str) -> Principal {
     read(token).unwrap_or_else(|| Principal::rejected("the token is damaged"))
 }

@@ -1,8 +1,8 @@
 //! The writes that this member has acknowledged, but may not have applied yet.
 //!
-//! A follower passes the leader's reply on at once, and learns of the commit a moment later. Its
-//! stale reads and new watches wait until it has applied the write, which is cheaper than delaying
-//! every write.
+//! A follower relays the leader's reply to its client at once, but applies the write a moment
+//! later. So that clients still see their own writes, the follower's stale reads and new watches
+//! wait until it has applied them. That is cheaper than delaying the reply to every write.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,10 +11,10 @@ use ringfence_core::{Refusal, Reply, Revision};
 /// Tracks how far readers must catch up to see the forwarded writes that this member acknowledged.
 #[derive(Default)]
 pub(crate) struct Acknowledged {
-    /// The newest revision that a reply named.
+    /// The highest revision in any relayed reply.
     revision: AtomicU64,
-    /// Counts the replies that carry no revision. Readers need a read index to be sure to see those
-    /// writes.
+    /// The number of relayed replies that carried no revision. To be sure to see those writes, a
+    /// reader needs a read index.
     unplaced: AtomicU64,
     /// How many of the `unplaced` writes are known to be applied.
     applied: AtomicU64,
@@ -33,18 +33,18 @@ impl Acknowledged {
         }
     }
 
-    /// Whether this member has ever passed on a reply to a write.
+    /// Whether this member has ever relayed the leader's reply to a write.
     pub fn is_used(&self) -> bool {
         self.revision() > 0 || self.unplaced.load(Ordering::Acquire) > 0
     }
 
-    /// The newest revision that a reply named.
+    /// The highest revision in any relayed reply.
     pub fn revision(&self) -> Revision {
         self.revision.load(Ordering::Acquire)
     }
 
-    /// The count of the replies without a revision, unless all their writes are known to be
-    /// applied.
+    /// Returns the number of relayed replies without a revision, or `None` if all those writes are
+    /// known to be applied.
     pub fn unplaced(&self) -> Option<u64> {
         Some(self.unplaced.load(Ordering::Acquire)).filter(|count| *count > self.applied.load(Ordering::Acquire))
     }

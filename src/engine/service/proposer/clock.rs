@@ -1,14 +1,14 @@
 //! The leader's view of the state's clock.
 //!
-//! It starts at the state's clock when this node takes over, and advances with this node's
-//! monotonic clock. It must not run past renewals that the node couldn't read: a stopped process or
-//! a suspended machine finds them in its sockets when it resumes. So a task reads the clock at
-//! least every [`PULSE`]. A gap between two readings that exceeds this by more than [`LATE_MAX`] is
-//! a pause, and counts as only one pulse.
+//! It starts at the state's clock when this node becomes leader, and advances with this node's
+//! monotonic clock. Time in which the process is stopped or the machine is suspended must not
+//! count: renewals wait unread in the sockets then, and their sessions would expire. To detect such
+//! pauses, a task reads the clock every [`PULSE`]. If a reading is more than [`LATE_MAX`] late, the
+//! gap counts as only one pulse.
 //!
-//! A quarter of a second is well above a busy machine's scheduling delays, so the clock doesn't
-//! fall behind under load. It is also half of the shortest TTL, so a pause alone never expires a
-//! session.
+//! That threshold, a quarter of a second, is well above a busy machine's scheduling delays, so the
+//! clock doesn't fall behind under load. It is also half of the shortest TTL, so a pause alone
+//! never expires a session.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -27,9 +27,9 @@ pub struct Clock {
 }
 
 struct Reading {
-    /// The clock at `looked`.
+    /// The clock's value at `last_read`.
     at: Duration,
-    looked: Instant,
+    last_read: Instant,
     paused: Duration,
 }
 
@@ -39,7 +39,11 @@ impl Clock {
     pub fn take_over(term: u64, state_ms: u64, now: Instant) -> Self {
         Self {
             term,
-            reading: Mutex::new(Reading { at: Duration::from_millis(state_ms), looked: now, paused: Duration::ZERO }),
+            reading: Mutex::new(Reading {
+                at: Duration::from_millis(state_ms),
+                last_read: now,
+                paused: Duration::ZERO,
+            }),
         }
     }
 
@@ -50,7 +54,7 @@ impl Clock {
 
     /// The clock now, in milliseconds.
     pub fn now_ms(&self) -> u64 {
-        self.look(Instant::now())
+        self.read_at(Instant::now())
     }
 
     /// The total length of the pauses that the clock has skipped since this node took over.
@@ -58,16 +62,17 @@ impl Clock {
         self.reading.lock().paused
     }
 
-    fn look(&self, now: Instant) -> u64 {
+    fn read_at(&self, now: Instant) -> u64 {
         let mut reading = self.reading.lock();
-        let gap = now.saturating_duration_since(reading.looked);
+        let gap = now.saturating_duration_since(reading.last_read);
         #[cfg(madsim)]
         let gap = ringfence_probes::hooks::drifted(gap);
         let counted = if gap > PULSE + LATE_MAX { PULSE } else { gap };
         reading.at += counted;
         reading.paused += gap - counted;
-        // Concurrent callers may take the lock in another order than they read the time.
-        reading.looked = reading.looked.max(now);
+        // Never go backwards: concurrent callers may get the lock in a different order than they
+        // read the time.
+        reading.last_read = reading.last_read.max(now);
         u64::try_from(reading.at.as_millis()).unwrap_or(u64::MAX)
     }
 }
@@ -84,35 +89,35 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn it_goes_on_from_the_states_clock() {
+    fn the_clock_continues_from_the_states_clock() {
         let start = Instant::now();
         let clock = Clock::take_over(3, 10_000, start);
-        assert_eq!(clock.look(start), 10_000);
-        assert_eq!(clock.look(start + 40 * MS), 10_040);
-        assert_eq!(clock.look(start + 90 * MS), 10_090);
+        assert_eq!(clock.read_at(start), 10_000);
+        assert_eq!(clock.read_at(start + 40 * MS), 10_040);
+        assert_eq!(clock.read_at(start + 90 * MS), 10_090);
         assert_eq!(clock.term(), 3);
     }
 
     #[test]
-    fn a_pause_is_left_out_whichever_caller_reads_first() {
+    fn a_pause_is_skipped_whichever_caller_reads_first() {
         let start = Instant::now();
         let clock = Clock::take_over(1, 0, start);
-        assert_eq!(clock.look(start + 50 * MS), 50);
+        assert_eq!(clock.read_at(start + 50 * MS), 50);
         // The process was stopped for a minute, and a write reads the clock before the pulse task
         // does.
         let resumed = start + 60_050 * MS;
-        assert_eq!(clock.look(resumed), 100);
+        assert_eq!(clock.read_at(resumed), 100);
         assert_eq!(clock.paused(), 59_950 * MS);
-        assert_eq!(clock.look(resumed + 50 * MS), 150);
+        assert_eq!(clock.read_at(resumed + 50 * MS), 150);
     }
 
     #[test]
-    fn the_delays_of_a_busy_machine_count() {
+    fn short_scheduling_delays_count_as_elapsed_time() {
         let start = Instant::now();
         let clock = Clock::take_over(1, 0, start);
-        assert_eq!(clock.look(start + PULSE + LATE_MAX), 300);
+        assert_eq!(clock.read_at(start + PULSE + LATE_MAX), 300);
         assert_eq!(clock.paused(), Duration::ZERO);
-        assert_eq!(clock.look(start + 2 * (PULSE + LATE_MAX) + MS), 350);
+        assert_eq!(clock.read_at(start + 2 * (PULSE + LATE_MAX) + MS), 350);
         assert_eq!(clock.paused(), 251 * MS);
     }
 
@@ -120,8 +125,8 @@ mod tests {
     fn readings_out_of_order_count_no_time_twice() {
         let start = Instant::now();
         let clock = Clock::take_over(1, 0, start);
-        assert_eq!(clock.look(start + 20 * MS), 20);
-        assert_eq!(clock.look(start + 10 * MS), 20);
-        assert_eq!(clock.look(start + 30 * MS), 30);
+        assert_eq!(clock.read_at(start + 20 * MS), 20);
+        assert_eq!(clock.read_at(start + 10 * MS), 20);
+        assert_eq!(clock.read_at(start + 30 * MS), 30);
     }
 }

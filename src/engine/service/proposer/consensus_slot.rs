@@ -1,5 +1,5 @@
-//! Holds consensus once the node has started. The proposer must exist first, because the node
-//! passes forwarded writes to it.
+//! A slot that holds the consensus node once it has started. The proposer can't get the node at
+//! construction, because the node needs the proposer to handle forwarded writes.
 
 use std::sync::Arc;
 
@@ -13,12 +13,13 @@ pub struct ConsensusSlot {
 }
 
 impl ConsensusSlot {
-    /// Consensus, if it has started and not stopped.
+    /// Returns the consensus node, or `None` if it isn't running.
     pub fn get(&self) -> Option<Arc<dyn Consensus>> {
         self.consensus.read().clone()
     }
 
-    /// Waits until the leadership satisfies `wanted`; for ever if the slot is empty. Cancel safe.
+    /// Waits until the leadership satisfies `wanted`. Never returns if the slot is empty. Cancel
+    /// safe.
     pub async fn until(&self, wanted: impl Fn(&Leadership) -> bool) {
         let Some(node) = self.get() else { return std::future::pending().await };
         let mut seen = node.leadership();

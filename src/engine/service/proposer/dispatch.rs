@@ -1,11 +1,12 @@
 //! Sends queued writes: the leader proposes them, and a follower forwards them.
 //!
-//! Each lane has one *runner* task, and a few more while its queue exceeds one entry. A runner
-//! takes as many writes as fit, sends them and waits for the outcome. It ends when the queue is
-//! empty. So a lone write leaves at once, and the writes that arrive meanwhile form the next batch.
-//! If many clients write again as soon as they are answered, the runner waits for most of them
-//! ([`ringfence_replica::BatchDelay`]). After a leader change a new runner takes over, so that only
-//! a batch's own callers wait for the old leader.
+//! Each lane has one *runner* task, and a few more while its queue holds more than one entry's
+//! worth of writes. A runner takes as many writes as fit into an entry, sends them and waits for
+//! the outcome. It ends when the queue is empty. So a lone write is sent at once, and the writes
+//! that arrive meanwhile form the next batch. If many clients write again as soon as they are
+//! answered, the runner waits for most of them ([`ringfence_replica::BatchDelay`]). After a leader
+//! change a new runner takes over, so that only the callers of the batch in flight wait for the old
+//! leader.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -17,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{
     clock::{Clock, wall_ms},
     errors::WriteError,
-    group::{Asker, Group, PATIENCE, Replies},
+    group::{Group, Origin, PATIENCE, Replies},
     inner::Inner,
     lanes::Kind,
     queue::Queue,
@@ -33,19 +34,19 @@ const FORWARD_TIME_MIN: Duration = Duration::from_millis(200);
 
 /// The current destination of writes.
 enum Way {
-    /// This node leads, and has its clock.
+    /// This node is the leader, and has started its clock.
     Here(Arc<Clock>),
-    /// The member with this id leads.
+    /// Another member, with this id, is the leader.
     There(u64),
 }
 
 /// The outcome of a batch.
 enum Fate {
-    /// Applied: the replies, and the number of callers that they unblock.
+    /// The batch was applied. Holds the replies, and the number of callers that they unblock.
     Done(Replies, usize),
-    /// Certainly not applied.
+    /// The batch was certainly not applied.
     NotDone,
-    /// Possibly applied.
+    /// The batch may have been applied.
     Unknown,
     Stopped,
 }
@@ -54,7 +55,7 @@ enum Fate {
 pub(super) async fn submit(
     inner: &Arc<Inner>,
     requests: Vec<Request>,
-    asker: Asker,
+    origin: Origin,
 
     spans: Vec<TraceSpan>,
 ) -> Result<Replies, WriteError> {
@@ -69,12 +70,12 @@ pub(super) async fn submit(
     }
     let kind = Kind::of(&requests);
     let (answer, receiver) = tokio::sync::oneshot::channel();
-    let group = Group { spans, ..Group::new(requests, asker, PATIENCE, answer) };
+    let group = Group { spans, ..Group::new(requests, origin, PATIENCE, answer) };
     for refused in inner.lanes.of(kind).queue.push(group) {
         refused.answer(Err(WriteError::Overloaded { retry_after_ms: RETRY_AFTER_MS }));
     }
     begin(inner, kind);
-    // The sender is dropped only with its runner, when the runtime shuts down.
+    // The sender is dropped without an answer only if the runtime shuts down.
     receiver.await.unwrap_or(Err(WriteError::Unknown))
 }
 
@@ -110,7 +111,8 @@ async fn carry(inner: &Arc<Inner>, kind: Kind, way: &Way, seen: &Leadership, bat
             () = changed(inner, seen) => {
                 lane.leave_runner();
                 begin(inner, kind);
-                // The leader's answer can't reach a member that is cut off.
+                // Stop waiting if this member is cut off, because the leader's answer can't reach
+                // it then.
                 let fate = tokio::select! {
                     biased;
                     fate = sent => fate,
@@ -122,7 +124,7 @@ async fn carry(inner: &Arc<Inner>, kind: Kind, way: &Way, seen: &Leadership, bat
     };
     settle(inner, &lane.queue, batch, fate).await;
     if overtaken {
-        // `settle` may have requeued writes.
+        // Start a runner if needed: `settle` may have requeued writes.
         begin(inner, kind);
     }
     overtaken
@@ -136,13 +138,13 @@ async fn changed(inner: &Inner, seen: &Leadership) {
     }
 }
 
-/// Waits until writes have a destination, and fails those that time out meanwhile. Returns `None`
-/// if no writes are left.
+/// Waits until there is a leader to send writes to, and fails the writes that time out meanwhile.
+/// Returns `None` if no writes are left.
 async fn way(inner: &Inner, queue: &Queue) -> Option<(Way, Leadership)> {
     loop {
         // Register before checking, so that a clock that is set in between isn't missed.
-        let mut clock_came = std::pin::pin!(inner.clock_came.notified());
-        clock_came.as_mut().enable();
+        let mut clock_started = std::pin::pin!(inner.clock_started.notified());
+        clock_started.as_mut().enable();
         if inner.stopping.is_stopping() {
             answer_all(queue.take_where(|_| true), &WriteError::Stopping);
             return None;
@@ -154,8 +156,9 @@ async fn way(inner: &Inner, queue: &Queue) -> Option<(Way, Leadership)> {
                 return Some((Way::Here(clock), seen));
             }
         } else {
-            // Fail forwarded writes, since their member looks for the leader itself. Fail all
-            // writes if this member is cut off, since it won't find a leader.
+            // This node isn't the leader. Fail the writes that were forwarded to it, so that their
+            // senders find the new leader. If it is cut off, it won't find a leader, so fail all
+            // writes.
             answer_all(queue.take_where(|group| group.is_forwarded() || seen.cut_off), &WriteError::NoLeader);
             if let Some(leader) = seen.leader {
                 return Some((Way::There(leader), seen));
@@ -167,15 +170,15 @@ async fn way(inner: &Inner, queue: &Queue) -> Option<(Way, Leadership)> {
         tokio::select! {
             biased;
             () = inner.stopping.wait() => {}
-            () = clock_came => {}
+            () = clock_started => {}
             _ = node.leadership_changed(&seen) => {}
             () = sleep_until(deadline) => {}
         }
     }
 }
 
-/// Takes the next batch. Fails the groups that have timed out, and those that would be forwarded
-/// twice.
+/// Takes the next batch. Fails the groups that have timed out, and forwarded groups that would have
+/// to be forwarded again.
 fn gather(kind: Kind, queue: &Queue, way: &Way) -> Vec<Group> {
     let now = Instant::now();
     let waited = WRITE_QUEUE.row(match kind {
@@ -189,7 +192,8 @@ fn gather(kind: Kind, queue: &Queue, way: &Way) -> Vec<Group> {
         if stranded || group.deadline <= now {
             group.answer(Err(WriteError::NoLeader));
         } else {
-            // The deadline was set to `PATIENCE` after the group arrived.
+            // Derive the time in the queue from the deadline, which is the arrival time plus
+            // `PATIENCE`.
             waited.took(PATIENCE.saturating_sub(group.deadline - now));
             batch.push(group);
         }
@@ -236,12 +240,9 @@ async fn send(inner: &Inner, way: &Way, batch: &[Group]) -> Fate {
         Way::There(leader) => {
             let last = batch.iter().map(|group| group.deadline).max().unwrap_or_else(Instant::now);
             let left = last.saturating_duration_since(Instant::now()).max(FORWARD_TIME_MIN);
-            // Injected bug: times out too early, and resends writes that may have been applied.
+            // Planted mistake: time out too early, and resend writes that may have been applied.
             #[cfg(madsim)]
-            let (left, twice) = match ringfence_probes::on(ringfence_probes::Bug::ForwardedTwice) {
-                true => (left / 8, true),
-                false => (left, false),
-            };
+            let left = if ringfence_probes::plant!(ForwardedTwice) { left / 8 } else { left };
             #[cfg(madsim)]
             ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::WriteForwarded);
             #[cfg(not(madsim))]
@@ -261,14 +262,14 @@ async fn send(inner: &Inner, way: &Way, batch: &[Group]) -> Fate {
                     Fate::Done(replies, unblocked)
                 }
                 #[cfg(madsim)]
-                Err(ForwardError::Unknown(_)) if twice => Fate::NotDone,
+                Err(ForwardError::Unknown(_)) if ringfence_probes::plant!(ForwardedTwice) => Fate::NotDone,
                 Err(ForwardError::NotLeader { .. } | ForwardError::Unreachable(_)) => Fate::NotDone,
                 Err(ForwardError::Unknown(_)) => Fate::Unknown,
             }
         }
     };
     match fate {
-        // With the wrong number of replies, they can't be matched to their callers.
+        // If the number of replies is wrong, they can't be matched to their callers.
         Fate::Done(replies, _) if replies.len() != count => Fate::Unknown,
         fate => fate,
     }

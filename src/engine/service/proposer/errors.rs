@@ -2,8 +2,8 @@
 
 use ringfence_core::Refusal;
 
-/// The name of the refusal by which members report a full state to each other. Older members pass
-/// it on to clients unchanged.
+/// The limit's name in the `LimitExceeded` refusal with which the leader reports a full state to a
+/// follower. Older followers pass that refusal on to clients unchanged.
 const STATE_MEMORY: &str = "the state's memory";
 
 /// The reason why a write got no reply from the state machine.
@@ -17,13 +17,13 @@ pub enum WriteError {
     #[error("it is not known whether the write was done")]
     Unknown,
     /// The queue is full. The write wasn't applied: retry after this time.
-    #[error("too many writes wait; nothing was done")]
+    #[error("too many writes are queued; nothing was done")]
     Overloaded {
         /// The time after which to retry, in milliseconds.
         retry_after_ms: u64,
     },
-    /// The state has no room for more keys and values. The write wasn't applied, and a retry fails
-    /// until keys are deleted.
+    /// The state has reached its memory limit. The write wasn't applied, and a retry fails until
+    /// keys are deleted.
     #[error("the state is full: {actual} bytes of at most {limit}; nothing was done")]
     StateFull {
         /// The state's size limit, in bytes.
@@ -43,7 +43,7 @@ impl WriteError {
         Some(Refusal::LimitExceeded { what: STATE_MEMORY.to_owned(), limit, actual })
     }
 
-    /// The reverse of [`Self::as_refusal`].
+    /// Recognizes the refusal that [`Self::as_refusal`] makes, and converts it back.
     pub(crate) fn of_refusal(refusal: &Refusal) -> Option<Self> {
         match refusal {
             Refusal::LimitExceeded { what, limit, actual } if what == STATE_MEMORY => {

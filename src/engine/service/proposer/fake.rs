@@ -20,11 +20,12 @@ pub struct Fake {
     pub replica: Arc<Replica>,
     pub leadership: Mutex<Leadership>,
     pub changed: Notify,
-    /// The outcomes of the next proposals, each after being applied if so marked.
+    /// The errors that the next proposals return. If the flag is set, the proposal is applied
+    /// before it fails.
     pub failures: Mutex<VecDeque<(ProposeError, bool)>>,
     pub forward_failures: Mutex<VecDeque<ForwardError>>,
-    /// Proposals pass one by one while there are permits.
-    pub gate: Semaphore,
+    /// Each proposal consumes a permit, so a test can hold proposals back by taking the permits.
+    pub proposal_permits: Semaphore,
     pub entries: Mutex<Vec<Entry>>,
     pub forwarded: Mutex<Vec<(u64, usize)>>,
     /// Members that never answer forwarded writes.
@@ -35,7 +36,7 @@ pub struct Fake {
 #[async_trait]
 impl Consensus for Fake {
     async fn propose(&self, entry: Entry) -> Result<Proposed, ProposeError> {
-        self.gate.acquire().await.unwrap().forget();
+        self.proposal_permits.acquire().await.unwrap().forget();
         let failure = match entry.requests.is_empty() {
             true => None,
             false => self.failures.lock().pop_front(),
@@ -108,7 +109,8 @@ impl Fake {
         self.changed.notify_waiters();
     }
 
-    /// The number of requests in each entry that isn't a tick.
+    /// The number of requests in each proposed entry. Empty entries, which only advance the clock,
+    /// are left out.
     pub fn batches(&self) -> Vec<usize> {
         self.entries.lock().iter().map(|entry| entry.requests.len()).filter(|&len| len > 0).collect()
     }
@@ -123,8 +125,8 @@ pub const OTHER: Leadership = Leadership { term: 1, leader: Some(2), is_me: fals
 /// The size limit of the fake's history.
 pub const HISTORY_BYTES_MAX: u64 = 1 << 20;
 
-/// The parts that run on the fake.
-pub struct World {
+/// A fake consensus, with a real proposer and reader on top of it.
+pub struct FakeCluster {
     pub fake: Arc<Fake>,
     pub proposer: Proposer,
     pub reader: Reader,
@@ -133,12 +135,12 @@ pub struct World {
 
 /// Builds a proposer and a reader on a fake that starts with this leadership, and admits `permits`
 /// proposals.
-pub fn world(leadership: Leadership, permits: usize) -> World {
+pub fn fake_cluster(leadership: Leadership, permits: usize) -> FakeCluster {
     bounded(leadership, permits, StateBound::default())
 }
 
-/// As `world`, with a limit for the state's size.
-pub fn bounded(leadership: Leadership, permits: usize, bound: StateBound) -> World {
+/// Builds a `fake_cluster` whose state has a memory limit.
+pub fn bounded(leadership: Leadership, permits: usize, bound: StateBound) -> FakeCluster {
     let replica = Replica::new();
     let fake = Arc::new(Fake {
         replica: replica.clone(),
@@ -146,7 +148,7 @@ pub fn bounded(leadership: Leadership, permits: usize, bound: StateBound) -> Wor
         changed: Notify::new(),
         failures: Mutex::default(),
         forward_failures: Mutex::default(),
-        gate: Semaphore::new(permits),
+        proposal_permits: Semaphore::new(permits),
         entries: Mutex::default(),
         forwarded: Mutex::default(),
         mute: Mutex::default(),
@@ -156,5 +158,5 @@ pub fn bounded(leadership: Leadership, permits: usize, bound: StateBound) -> Wor
     let proposer = Proposer::new(replica.clone(), stopping.clone(), HISTORY_BYTES_MAX, bound);
     let reader = Reader::new(replica, &proposer, stopping.clone());
     proposer.start(fake.clone());
-    World { fake, proposer, reader, stopping }
+    FakeCluster { fake, proposer, reader, stopping }
 }

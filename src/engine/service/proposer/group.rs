@@ -12,22 +12,22 @@ use tokio::{sync::oneshot, time::Instant};
 use super::errors::WriteError;
 use crate::trace::TraceSpan;
 
-/// How long a write waits for a leader: the time of several elections.
+/// How long a write waits for a leader. It is long enough for several elections.
 pub const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Identifies a per-user line in the queue.
+/// The sender of a group of writes. Each origin has its own line in the queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Asker {
+pub enum Origin {
     /// A user of this member; the name is empty for anonymous callers.
     Principal(String),
-    /// Writes that other members forward, and this member's own. Users have already taken turns on
-    /// their member.
+    /// Writes that other members forward, and this member's internal writes. They share one line,
+    /// because the forwarding member has already scheduled its users fairly.
     Members,
 }
 
-impl Asker {
+impl Origin {
     /// The anonymous user.
-    pub const NOBODY: Self = Self::Principal(String::new());
+    pub const ANONYMOUS: Self = Self::Principal(String::new());
 }
 
 /// The size of queued writes, or a limit for it.
@@ -86,13 +86,14 @@ pub type Replies = Vec<Result<Reply, Refusal>>;
 pub struct Group {
     /// The requests, in order.
     pub requests: Vec<Request>,
-    /// Their approximate size in bytes.
+    /// The requests' approximate size in bytes.
     pub bytes: usize,
-    /// The owner of the line that the group waits in.
-    pub asker: Asker,
+    /// The sender, which determines the line that the group waits in.
+    pub origin: Origin,
     /// The requests are idempotent, so the proposer retries them after an unknown outcome.
     pub repeatable: bool,
-    /// An attempt may have been applied, so no later answer may claim that nothing was.
+    /// An earlier attempt may have been applied, so the caller must not be told that nothing was
+    /// done.
     pub maybe_done: bool,
     /// When the proposer stops waiting for a leader.
     pub deadline: Instant,
@@ -106,15 +107,15 @@ impl Group {
     /// Creates a group that may be retried for `patience` from now on.
     pub fn new(
         requests: Vec<Request>,
-        asker: Asker,
+        origin: Origin,
         patience: Duration,
         answer: oneshot::Sender<Result<Replies, WriteError>>,
     ) -> Self {
         Self {
             bytes: requests.iter().map(weight).sum(),
-            repeatable: asker != Asker::Members && requests.iter().all(repeatable),
+            repeatable: origin != Origin::Members && requests.iter().all(repeatable),
             requests,
-            asker,
+            origin,
             maybe_done: false,
             deadline: Instant::now() + patience,
             spans: Vec::new(),
@@ -124,7 +125,7 @@ impl Group {
 
     /// Whether the group was sent to this member as the leader. It must not be forwarded again.
     pub fn is_forwarded(&self) -> bool {
-        self.asker == Asker::Members
+        self.origin == Origin::Members
     }
 
     /// The group's size.
@@ -132,14 +133,15 @@ impl Group {
         Size { requests: self.requests.len(), bytes: self.bytes }
     }
 
-    /// Sends the answer, if the caller still waits. If an earlier attempt may have been applied, an
-    /// answer that covers only the last attempt becomes [`WriteError::Unknown`].
+    /// Sends the answer, if the caller still waits. If an earlier attempt may have been applied, a
+    /// failure that describes only the last attempt is reported as [`WriteError::Unknown`].
     pub fn answer(self, answer: Result<Replies, WriteError>) {
         let full = |replies: &Replies| {
             replies.iter().filter_map(|reply| reply.as_ref().err()).find_map(WriteError::of_refusal)
         };
-        // A forwarded group may have many clients' requests, so each keeps its own reply. A
-        // connection's writes keep theirs too, since those before the refused one were applied.
+        // A full-state refusal normally fails the whole group. Two kinds of group keep one reply
+        // per request instead: a forwarded group, which may hold many clients' requests, and a
+        // connection's ordered writes, of which the earlier ones were applied.
         let is_ordered = !self.maybe_done && self.requests.first().is_some_and(|request| request.connection != 0);
         let answer = match answer {
             Ok(replies) if !self.is_forwarded() && !is_ordered => full(&replies).map_or(Ok(replies), Err),
@@ -156,17 +158,18 @@ impl Group {
             Err(WriteError::Unknown) => false,
         };
         let answer = if self.maybe_done && last_alone { Err(WriteError::Unknown) } else { answer };
-        // Injected bug: a member that has retried until the deadline claims that nothing was
-        // applied.
         #[cfg(madsim)]
-        let answer = match ringfence_probes::on(ringfence_probes::Bug::LostAnswerForgotten) {
-            true if self.repeatable && self.deadline <= Instant::now() => answer.or(Err(WriteError::NoLeader)),
-            _ => answer,
-        };
+        let answer = if ringfence_probes::plant!(LostAnswerForgotten) { self.forget_attempts(answer) } else { answer };
         for span in self.spans {
             span.record_write(answer.as_ref().err().map(|error| error as &dyn Display));
         }
         let _ = self.answer.send(answer);
+    }
+
+    /// Planted mistake: after retrying until the deadline, reports that nothing was applied.
+    #[cfg(madsim)]
+    fn forget_attempts(&self, answer: Result<Replies, WriteError>) -> Result<Replies, WriteError> {
+        if self.repeatable && self.deadline <= Instant::now() { answer.or(Err(WriteError::NoLeader)) } else { answer }
     }
 }
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use ringfence_core::{Caller, Command, Request, query::Excess};
 
-use super::{dispatch::submit, group::Asker, inner::Inner};
+use super::{dispatch::submit, group::Origin, inner::Inner};
 
-/// The number of revisions in one compaction. It takes each member about half a millisecond, in
-/// which nothing else is applied.
+/// The number of revisions that one compaction removes. Compacting them takes each member about
+/// half a millisecond, during which it applies nothing else.
 const REVISIONS_PER_STEP: usize = 512;
 
 /// Compacts step by step, until the history is within its size limit. After a failure, the next
@@ -16,11 +16,11 @@ const REVISIONS_PER_STEP: usize = 512;
 pub(super) async fn shorten(inner: &Arc<Inner>) {
     let excess = Excess { bytes_max: inner.history_bytes_max, revisions_max: REVISIONS_PER_STEP };
     while let Ok(Some(revision)) = inner.replica.read(&excess) {
-        // Use the lanes, so that the compaction shares an entry with other writes.
+        // Queue the compaction like any other write, so that it can share their log entry.
         let rules = inner.replica.rules().rules;
         let by = (rules > 0).then(|| Caller { rules, ..Caller::default() });
         let compaction = Request { by, ..Command::Compact { revision }.into() };
-        let compacted = submit(inner, vec![compaction], Asker::Members, Vec::new()).await;
+        let compacted = submit(inner, vec![compaction], Origin::Members, Vec::new()).await;
         match compacted.as_ref().map(|replies| replies.first()) {
             Ok(Some(Ok(_))) => {}
             // An operator may have compacted further meanwhile.

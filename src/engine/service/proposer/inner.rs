@@ -15,9 +15,9 @@ pub(super) struct Inner {
     pub consensus: ConsensusSlot,
     pub acknowledged: Arc<Acknowledged>,
     pub lanes: Lanes,
-    /// The clock of the term in which this node leads.
+    /// The clock for the current term, if this node is the leader.
     pub clock: RwLock<Option<Arc<Clock>>>,
-    pub clock_came: Notify,
+    pub clock_started: Notify,
     pub quota: Quota,
     pub history_bytes_max: u64,
     #[cfg(not(madsim))]
@@ -40,6 +40,6 @@ impl Inner {
 
     pub fn set_clock(&self, clock: Option<Arc<Clock>>) {
         *self.clock.write() = clock;
-        self.clock_came.notify_waiters();
+        self.clock_started.notify_waiters();
     }
 }

@@ -1,9 +1,9 @@
-//! Lanes: one for each kind of write, with a queue, a budget and runners of its own, so that a
-//! flood of one kind never holds up the others.
+//! Lanes: each kind of write has its own queue, budget and runner tasks, so that a flood of one
+//! kind never delays the others.
 //!
 //! This is the bulkhead pattern from Nygard's "Release It!". Within a lane each user's writes keep
-//! their order, and users take turns. Beyond that there is no order, and none is needed: a client
-//! sends a dependent write only after the first is answered.
+//! their order, and users take turns. Writes in different lanes may overtake each other. That is
+//! safe, because a client sends a dependent write only after the earlier one is answered.
 
 use parking_lot::Mutex;
 use ringfence_core::{Command, Op, Request, Txn};
@@ -18,10 +18,11 @@ pub const RUNNERS_MAX: usize = 4;
 pub enum Kind {
     /// Renewals, attachments and closings of sessions.
     Lease,
-    /// Locks and elections: claims, and everything that is done with them. A claim and its release
-    /// stay in order.
+    /// Claims of locks and elections, and all operations on them. They share a lane so that a
+    /// release can't overtake its claim.
     Claim,
-    /// Key writes, and the opening of sessions, which no client relies on yet.
+    /// Key writes, and the opening of sessions. Opening isn't urgent, because no lock depends on
+    /// the session yet.
     Data,
 }
 
@@ -42,8 +43,8 @@ impl Kind {
             | Command::ForceRelease { .. }
             | Command::SetPermits { .. }
             | Command::Proclaim { .. } => Self::Claim,
-            // etcd clients take locks with such transactions, and Redis clients renew locks with
-            // them.
+            // These transactions are lock operations: etcd's clients join a lock's queue with one,
+            // and Redis' clients extend a lock's expiry with one.
             Command::Txn(txn) if txn.joins_queue() || only_moves_ends(txn) => Self::Claim,
             Command::Txn(_)
             | Command::Tree(_)
@@ -76,7 +77,7 @@ fn only_moves_ends(txn: &Txn) -> bool {
     !txn.then.is_empty() && txn.otherwise.is_empty() && txn.then.iter().all(moves_end)
 }
 
-/// The writes of one kind that wait, and how many runners send them.
+/// The queued writes of one kind, and the number of runner tasks that send them.
 pub struct Lane {
     /// The waiting writes.
     pub queue: Queue,
@@ -88,7 +89,8 @@ impl Lane {
         Self { queue: Queue::new(budget), runners: Mutex::default() }
     }
 
-    /// Adds a runner if there is work for it.
+    /// Counts one more runner if there is work for it. Returns whether the caller must start that
+    /// runner.
     pub fn begin_runner(&self) -> bool {
         let mut runners = self.runners.lock();
         let wanted = self.wants_runner(*runners);
@@ -96,8 +98,8 @@ impl Lane {
         wanted
     }
 
-    /// Removes a runner unless there is work for it. Checked under the lock, so that a new write is
-    /// either seen here or starts its own runner.
+    /// Removes the calling runner unless there is work for it, and returns whether it must end. The
+    /// check holds the lock, so a new write is either seen here or starts its own runner.
     pub fn end_runner(&self) -> bool {
         let mut runners = self.runners.lock();
         let ends = !self.wants_runner(*runners - 1);
@@ -105,14 +107,15 @@ impl Lane {
         ends
     }
 
-    /// Removes a runner even if there is work, because it waits for an old leader.
+    /// Removes a runner that is stuck waiting for a former leader, so that a new runner can take
+    /// over the queue.
     pub fn leave_runner(&self) {
         *self.runners.lock() -= 1;
     }
 
     /// Whether there is work for one more runner besides `others`. Writes that arrive while an
-    /// entry is in flight leave together afterwards, since each entry costs a sync on every member.
-    /// They leave at once only if they fill an entry.
+    /// entry is in flight normally wait and are sent together, since each entry costs a sync on
+    /// every member. They get their own runner only if they fill a whole entry.
     fn wants_runner(&self, others: usize) -> bool {
         match others {
             0 => !self.queue.is_empty(),
@@ -149,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transaction_that_only_moves_ends_overtakes_puts() {
+    fn a_transaction_that_only_changes_expiry_times_overtakes_puts() {
         let kind = |then| Kind::of_command(&Command::Txn(Txn { then, ..Txn::default() }));
         let (end, put) = (Op::End(SetEnd { key: "a".into(), after_ms: Some(1) }), Op::Put(Put::new("b", "")));
         let nested = |op: &Op| Op::Txn(Txn { then: vec![op.clone()], ..Txn::default() });

@@ -1,5 +1,5 @@
-//! The leader's own work: it takes over the clock, lets time pass in the state, and keeps history
-//! short.
+//! The leader's background work: it starts its clock, advances the state's clock with empty
+//! entries, and compacts history.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,21 +17,22 @@ use super::{
 /// writes. A new leader starts from the clock in the log, so this bounds the time that a leader
 /// change adds to a dead client's lease.
 const TICK_MS_MAX: u64 = 1000;
-/// The longest time between two checks of the deadlines: half of the shortest TTL, so that no new
-/// session is missed.
-const LOOK_MS_MAX: u64 = 250;
-/// The same limit while keys have expiry times, which may be much shorter than a TTL.
-const LOOK_MS_MAX_WITH_ENDS: u64 = 25;
+/// The longest time between two checks for expired sessions. It is half of the shortest TTL, so the
+/// leader sees a new session before it is due.
+const POLL_MS_MAX: u64 = 250;
+/// The longest time between two checks while any key has an expiry time, which may be much shorter
+/// than a session's TTL.
+const POLL_MS_MAX_WITH_ENDS: u64 = 25;
 /// The pause after a failure, unless the leader changes sooner.
 const BACK_OFF: Duration = Duration::from_millis(50);
 
-/// Runs as long as the server does.
+/// Does the leader's background work whenever this node leads, until the server stops.
 pub(super) async fn run(inner: Arc<Inner>, node: Arc<dyn Consensus>) {
     // The newest term in which this node has led.
     let mut led = None;
     while !inner.stopping.is_stopping() {
         let seen = node.leadership();
-        // The clock is kept as long as this node leads in one term.
+        // Drop the clock, unless this node still leads in the same term.
         if led != Some(seen.term) || !seen.is_me {
             inner.set_clock(None);
         }
@@ -60,17 +61,18 @@ async fn lead(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, seen: Leadership, a
     }
 }
 
-/// Waits until this node has applied all earlier entries, and starts the clock from there. `again`:
-/// this node has led in this term before.
+/// Waits until this node has applied all earlier entries, and starts the clock from there. `again`
+/// is true if this node has led in this term before, and lost its quorum in between.
 async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: bool) -> Arc<Clock> {
     #[cfg(madsim)]
-    let again = again && {
+    if again {
         ringfence_probes::hit(ringfence_probes::marks::LED_AGAIN);
-        !ringfence_probes::on(ringfence_probes::Bug::ClockSetBack)
-    };
+    }
+    #[cfg(madsim)]
+    let again = again && !ringfence_probes::plant!(ClockSetBack);
     loop {
-        // Proposals made while this node had no majority may commit only now, with later stamps.
-        // Commit an empty entry behind them to wait for them.
+        // Entries that this node proposed while it had no quorum may commit only now, and advance
+        // the state's clock. Wait for them by committing an empty entry after them.
         if again && let Err(error) = node.propose(Entry { wall_ms: wall_ms(), ..Entry::default() }).await {
             tracing::debug!(term, %error, "not yet confirmed as leader again");
             sleep(BACK_OFF).await;
@@ -82,7 +84,7 @@ async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: b
                 let state_ms = inner.replica.read(&Stats).map_or(0, |stats| stats.clock_ms);
                 #[cfg(madsim)]
                 let state_ms = carried_over(inner, state_ms);
-                tracing::info!(term, state_ms, "leading; the clock goes on from where the log ends");
+                tracing::info!(term, state_ms, "leading; the clock continues from the log's last timestamp");
                 return Arc::new(Clock::take_over(term, state_ms, Instant::now()));
             }
             Err(error) => {
@@ -93,13 +95,13 @@ async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: b
     }
 }
 
-/// Injected bug: each leader restarts the clock at 0.
+/// Planted mistake: each leader restarts the clock at 0.
 #[cfg(madsim)]
 fn carried_over(inner: &Inner, state_ms: u64) -> u64 {
     if inner.replica.read(&Stats).is_ok_and(|stats| stats.sessions > 0) {
         ringfence_probes::hit(ringfence_probes::marks::SESSIONS_TAKEN_OVER);
     }
-    if ringfence_probes::on(ringfence_probes::Bug::LeaseNotCarriedOver) { 0 } else { state_ms }
+    if ringfence_probes::plant!(LeaseNotCarriedOver) { 0 } else { state_ms }
 }
 
 /// Reads the clock regularly, to detect pauses of this process. Never ends.
@@ -113,17 +115,14 @@ async fn pulse(clock: &Clock) {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::LEADER_PAUSED);
             let left_out_ms = u64::try_from((total - paused).as_millis()).unwrap_or(u64::MAX);
-            tracing::warn!(
-                left_out_ms,
-                "this process was stopped for a while; that time is left out of the sessions' clock"
-            );
+            tracing::warn!(left_out_ms, "this process was paused; the pause doesn't count against sessions' TTLs");
             paused = total;
         }
     }
 }
 
-/// Proposes an empty entry when a session or key is due, or the clock in the log is old, and has
-/// history compacted. Never ends.
+/// Proposes an empty entry whenever a session or key is due to expire, or the state's clock lags
+/// too far. Also compacts history. Never returns.
 async fn ticks(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, clock: &Clock) {
     loop {
         history::shorten(inner).await;
@@ -140,9 +139,9 @@ async fn ticks(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, clock: &Clock) {
                 }
             }
             _ => {
-                let left_ms = due_ms.map_or(LOOK_MS_MAX, |due_ms| due_ms - now_ms + 1);
-                let look_ms = if stats.ends > 0 { LOOK_MS_MAX_WITH_ENDS } else { LOOK_MS_MAX };
-                sleep(Duration::from_millis(left_ms.min(look_ms))).await;
+                let left_ms = due_ms.map_or(POLL_MS_MAX, |due_ms| due_ms - now_ms + 1);
+                let poll_ms = if stats.ends > 0 { POLL_MS_MAX_WITH_ENDS } else { POLL_MS_MAX };
+                sleep(Duration::from_millis(left_ms.min(poll_ms))).await;
             }
         }
     }

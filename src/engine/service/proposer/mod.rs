@@ -48,7 +48,7 @@ pub use self::{
     group::{PATIENCE, Replies},
     renewals::Renewed,
 };
-use self::{dispatch::submit, group::Asker, inner::Inner, lanes::Lanes, quota::Quota, renewals::Renewals};
+use self::{dispatch::submit, group::Origin, inner::Inner, lanes::Lanes, quota::Quota, renewals::Renewals};
 #[cfg(not(madsim))]
 use crate::slow::SlowLog;
 use crate::{
@@ -61,7 +61,7 @@ use crate::{
 pub struct Proposer {
     inner: Arc<Inner>,
     renewals: Arc<Renewals>,
-    /// Once it is set, clients' writes wait for this signal.
+    /// Set by `hold_writes`. Clients' writes then wait until this signal is raised.
     opening: Arc<OnceLock<Stopping>>,
 }
 
@@ -79,7 +79,7 @@ impl Proposer {
                 acknowledged: Arc::default(),
                 lanes: Lanes::default(),
                 clock: RwLock::default(),
-                clock_came: Notify::new(),
+                clock_started: Notify::new(),
                 history_bytes_max,
                 #[cfg(not(madsim))]
                 slow: Arc::default(),
@@ -133,10 +133,10 @@ impl Proposer {
     /// # Errors
     /// See [`WriteError`], which says whether they may have been applied.
     pub async fn propose(&self, requests: Vec<Request>) -> Result<Replies, WriteError> {
-        submit(&self.inner, requests, Asker::NOBODY, Vec::new()).await
+        submit(&self.inner, requests, Origin::ANONYMOUS, Vec::new()).await
     }
 
-    /// As [`Proposer::propose`], for one request.
+    /// Proposes one request through [`Proposer::propose`], and returns its reply.
     ///
     /// # Errors
     /// See [`WriteError`].
@@ -145,7 +145,8 @@ impl Proposer {
         replies.pop().ok_or(WriteError::Unknown)
     }
 
-    /// As [`Proposer::propose`], for a user who takes turns with other users.
+    /// Proposes requests like [`Proposer::propose`], but in this user's line of the queue, so that
+    /// users take turns.
     pub(crate) async fn propose_for(
         &self,
         user: &str,
@@ -155,22 +156,24 @@ impl Proposer {
         if let Some(opening) = self.opening.get().filter(|opening| !opening.is_stopping()) {
             Box::pin(tokio::time::timeout(PATIENCE, opening.wait())).await.map_err(|_| WriteError::NoLeader)?;
         }
-        submit(&self.inner, requests, Asker::Principal(user.to_owned()), spans(trace)).await
+        submit(&self.inner, requests, Origin::Principal(user.to_owned()), spans(trace)).await
     }
 
-    /// As [`Proposer::propose`], only as long as this node leads.
+    /// Proposes requests like [`Proposer::propose`], but fails instead of forwarding them if this
+    /// node isn't the leader.
     pub(crate) async fn propose_here(&self, requests: Vec<Request>) -> Result<Replies, WriteError> {
         self.propose_forwarded(requests, &[]).await
     }
 
-    /// As `propose_here`, for requests that other members forward with these trace contexts.
+    /// Proposes requests that another member has forwarded, and records spans in their `traces`.
+    /// Fails if this node isn't the leader.
     pub(crate) async fn propose_forwarded(
         &self,
         requests: Vec<Request>,
         traces: &[String],
     ) -> Result<Replies, WriteError> {
         let spans = spans(traces.iter().filter_map(|trace| Trace::of_header(trace)));
-        submit(&self.inner, requests, Asker::Members, spans).await
+        submit(&self.inner, requests, Origin::Members, spans).await
     }
 
     /// Renews these sessions, in a batch with other renewals. `rules` is the revision of the access

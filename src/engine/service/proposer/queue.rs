@@ -1,7 +1,7 @@
 //! Writes that wait to be proposed, and how they are gathered into one entry.
 //!
 //! A *group* holds the requests of one call, which stay together, in their order. Each user's
-//! groups leave in order, and users [take turns](super::turns). A group that certainly wasn't
+//! groups are sent in order, and users [take turns](super::turns). A group that certainly wasn't
 //! applied goes back to the front.
 
 use parking_lot::Mutex;
@@ -36,7 +36,7 @@ pub struct Queue {
 struct Waiting {
     turns: Turns,
     delay: BatchDelay,
-    /// The number of queued requests that a runner waits for.
+    /// The number of queued requests that a runner is waiting for before it sends the next batch.
     wanted: Option<usize>,
 }
 
@@ -46,10 +46,10 @@ impl Queue {
         Self { budget, waiting: Mutex::default(), assembled: Notify::new() }
     }
 
-    /// Puts a group at the end of its line. Returns the groups that have no room: this one, or the
-    /// newest of the user with the most queued writes. Forwarded groups are always taken: each
-    /// member has only a few batches in flight.
-    #[must_use = "whoever waits for them must be told"]
+    /// Appends a group to its origin's line. If the queue is full, returns the groups to refuse:
+    /// either this group, or the newest groups of the user with the most queued writes. Forwarded
+    /// groups are always accepted, since each member has only a few batches in flight.
+    #[must_use = "their callers must get an answer"]
     pub fn push(&self, group: Group) -> Vec<Group> {
         let mut waiting = self.waiting.lock();
         let mut refused = Vec::new();
@@ -57,7 +57,7 @@ impl Queue {
             && !waiting.turns.is_empty()
             && !(waiting.turns.size() + group.size()).is_within(self.budget)
         {
-            let Some(last) = waiting.turns.make_room(&group, self.budget) else {
+            let Some(last) = waiting.turns.evict_for(&group, self.budget) else {
                 refused.push(group);
                 return refused;
             };
@@ -101,10 +101,11 @@ impl Queue {
                 waiting.wanted = Some(wanted);
                 until - now
             };
-            // The first runner to wake sends the next entry. A notification may be left from an
-            // earlier wait.
+            // A wake-up doesn't prove that the batch is complete: another runner may have sent it,
+            // or the notification may be left over from an earlier wait. So the loop checks again.
             if timeout(left, self.assembled.notified()).await.is_err() {
-                // Yield once, so that requests already in socket buffers count.
+                // Yield once, so that requests which are already in socket buffers are queued
+                // before the count.
                 yield_now().await;
                 let mut waiting = self.waiting.lock();
                 let there = waiting.turns.size().requests;
@@ -113,7 +114,7 @@ impl Queue {
         }
     }
 
-    /// Takes as many groups as fit into one entry, one at least if any waits.
+    /// Takes as many groups as fit into one entry. Takes at least one if the queue isn't empty.
     pub fn gather(&self) -> Vec<Group> {
         self.waiting.lock().turns.take(Size { requests: ENTRY_REQUESTS_MAX, bytes: ENTRY_BYTES_MAX })
     }

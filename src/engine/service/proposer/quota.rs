@@ -6,8 +6,9 @@
 //! or a retry. Requests in flight count until they are applied, so that concurrent writers can't
 //! exceed the bound together. Far from the bound nothing is measured.
 //!
-//! Renewals, and requests that free memory, are always allowed. Locks, elections and sessions get
-//! extra room, so that coordination continues when another client has filled the state with keys.
+//! Renewals, and requests that free memory, are always allowed. Locks, elections and sessions may
+//! exceed the bound by an eighth, so that coordination continues when another client has filled the
+//! state with keys.
 
 use std::{
     collections::BTreeSet,
@@ -29,16 +30,17 @@ use tokio::time::sleep;
 use super::{PATIENCE, Replies, WriteError};
 use crate::state_bound::{Bound, StateBound};
 
-/// The most bytes that can be in flight at once. Further from the bound than this, nothing needs to
-/// be counted.
+/// An upper bound on the bytes in flight. While the state is at least this far below its limit,
+/// requests are admitted without measuring them.
 const UNCOUNTED_BYTES: u64 = 64 << 20;
 
-/// Refuses the requests that the state has no room for.
+/// Refuses requests that would grow the state beyond its memory limit.
 pub struct Quota {
     bound: StateBound,
     replica: Arc<Replica>,
     underway: Arc<Mutex<Underway>>,
-    /// A request was refused, and the state has had no room since.
+    /// A request was refused, and the state has stayed nearly full since. It keeps the warning from
+    /// being logged repeatedly.
     full: AtomicBool,
 }
 
@@ -52,7 +54,7 @@ struct Underway {
     ids: BTreeSet<Id>,
 }
 
-/// A batch's share of [`Underway`], until this is dropped.
+/// A batch's reservation in [`Underway`]. Dropping it releases the reservation.
 struct Reserved {
     underway: Arc<Mutex<Underway>>,
     bytes: u64,
@@ -91,8 +93,8 @@ impl Admitted {
         replies
     }
 
-    /// Keeps the reservation after an unknown outcome, while the requests are still likely to be
-    /// applied.
+    /// Keeps the reservation for a while after an unknown outcome, because the requests may still
+    /// be applied.
     pub fn outcome_unknown(self) {
         if let Some(reserved) = self.reserved {
             tokio::spawn(async move {
@@ -103,15 +105,13 @@ impl Admitted {
     }
 }
 
-/// Injected bug: merges the refusals into the replies in reverse order.
+/// Planted mistake: merges the refusals into the replies in reverse order.
 #[cfg(madsim)]
 fn in_some_order<T>(mut refused: Vec<T>, replies: &Replies) -> Vec<T> {
     if refused.len() > 1 && !replies.is_empty() {
         ringfence_probes::hit(ringfence_probes::marks::SEVERAL_REFUSED);
     }
-    if ringfence_probes::on(ringfence_probes::Bug::RefusalsMisplaced) {
-        refused.reverse();
-    }
+    ringfence_probes::plant!(RefusalsMisplaced => refused.reverse());
     refused
 }
 
@@ -121,13 +121,13 @@ impl Quota {
         Self { bound, replica, underway: Arc::default(), full: AtomicBool::new(false) }
     }
 
-    /// Splits requests into admitted ones and those that the state has no room for.
+    /// Admits the requests that fit within the state's memory limit, and refuses the others.
     pub fn admit(&self, requests: Vec<Request>) -> Admitted {
         let used = self.replica.memory().total();
         match self.bound.now().filter(|bound| used.saturating_add(UNCOUNTED_BYTES) > bound.bytes) {
             Some(bound) => self.count(bound, used, requests),
             None => {
-                self.has_room();
+                self.note_not_full();
                 Admitted { requests, ..Admitted::default() }
             }
         }
@@ -140,7 +140,8 @@ impl Quota {
         let mut admitted = Admitted::default();
         for (place, request) in requests.into_iter().enumerate() {
             let (after, growth) = tried(&state, &request);
-            // Admit a retry of a request in flight: it gets the first attempt's reply.
+            // Always admit a retry of a request in flight: it adds nothing, and gets the first
+            // attempt's reply.
             let id = request.id.map(|id| (id.session, id.sequence));
             let is_known = id.is_some_and(|id| underway.ids.contains(&id));
             let limit = growth.limit(&request.command, bound.bytes);
@@ -162,12 +163,12 @@ impl Quota {
             let Bound { bytes, member } = bound;
             tracing::warn!(used, bytes, member, "the state is full: keys are refused until some are deleted");
         } else if used < bound.bytes - bound.bytes / 16 {
-            self.has_room();
+            self.note_not_full();
         }
         admitted
     }
 
-    fn has_room(&self) {
+    fn note_not_full(&self) {
         if self.full.load(Ordering::Relaxed) && self.full.swap(false, Ordering::Relaxed) {
             tracing::info!("the state has room again");
         }
@@ -194,7 +195,8 @@ impl Growth {
         let is_key = self.keys.is_gt()
             && match command {
                 Command::Txn(_) => true,
-                // Ephemeral nodes are the claims of ZooKeeper's recipes.
+                // Treat ephemeral nodes as locks and not as keys, since ZooKeeper's lock recipes
+                // are built on them.
                 Command::Tree(tree) => !matches!(
                     tree.ops[..],
                     [TreeOp { action: Action::Create { lifetime: Lifetime::Ephemeral, .. }, .. }]
@@ -210,7 +212,7 @@ fn tried(state: &State, request: &Request) -> (State, Growth) {
     let memory = |state: &State| state.read(&Memory).unwrap_or_default();
     let mut after = state.clone();
     after.apply(&Entry { requests: vec![request.clone()], ..Entry::default() });
-    // Discard the probes' effects, because a trial run isn't a log entry.
+    // Discard what the simulation's probes recorded, because a trial run isn't a real log entry.
     #[cfg(madsim)]
     drop(ringfence_probes::effects::take());
     let (before, now) = (memory(state), memory(&after));

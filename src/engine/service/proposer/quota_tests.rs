@@ -10,8 +10,8 @@ use tokio::{sync::oneshot, task::yield_now};
 
 use super::*;
 use crate::proposer::{
-    fake::{ME, World, bounded},
-    group::{Asker, Group},
+    fake::{FakeCluster, ME, bounded},
+    group::{Group, Origin},
 };
 
 const BOUND: u64 = 1 << 20;
@@ -52,28 +52,28 @@ fn is_full<T: std::fmt::Debug>(answer: &Result<T, WriteError>) -> bool {
 
 /// Returns a leader whose state is full, and the number of its keys, which are named `0`, `1` and
 /// so on.
-async fn full() -> (World, usize) {
-    let world = bounded(ME, 1 << 20, StateBound::new(1, Some(BOUND), 0));
+async fn full() -> (FakeCluster, usize) {
+    let cluster = bounded(ME, 1 << 20, StateBound::new(1, Some(BOUND), 0));
     let open = Command::OpenSession(OpenSession::new(SessionId(7), 10_000, ""));
-    world.proposer.propose_one(open.into()).await.unwrap().unwrap();
+    cluster.proposer.propose_one(open.into()).await.unwrap().unwrap();
     for key in 0.. {
-        let answer = world.proposer.propose_one(put(&key.to_string(), VALUE_BYTES)).await;
+        let answer = cluster.proposer.propose_one(put(&key.to_string(), VALUE_BYTES)).await;
         if answer.is_err() {
             assert!(is_full(&answer), "{answer:?}");
-            return (world, key);
+            return (cluster, key);
         }
     }
-    unreachable!("it takes everything");
+    unreachable!("the state never gets full");
 }
 
 #[tokio::test]
 async fn a_full_state_refuses_only_writes_that_grow_it() {
-    let (world, keys) = full().await;
-    let ask = async |request: Request| world.proposer.propose_one(request).await;
-    assert!(keys > 40 && world.fake.replica.memory().total() <= BOUND);
-    let entries = world.fake.batches().len();
+    let (cluster, keys) = full().await;
+    let ask = async |request: Request| cluster.proposer.propose_one(request).await;
+    assert!(keys > 40 && cluster.fake.replica.memory().total() <= BOUND);
+    let entries = cluster.fake.batches().len();
     assert!(is_full(&ask(put("new", VALUE_BYTES)).await));
-    assert_eq!(world.fake.batches().len(), entries, "it never comes into the log");
+    assert_eq!(cluster.fake.batches().len(), entries, "a refused write never reaches the log");
 
     ask(put("0", VALUE_BYTES)).await.unwrap().unwrap();
     ask(txn(vec![delete("0"), op("new", VALUE_BYTES)])).await.unwrap().unwrap();
@@ -87,64 +87,64 @@ async fn a_full_state_refuses_only_writes_that_grow_it() {
 }
 
 #[tokio::test]
-async fn locks_go_on_in_a_full_state_but_not_without_end() {
-    let (world, _) = full().await;
+async fn locks_work_in_a_full_state_up_to_a_higher_limit() {
+    let (cluster, _) = full().await;
     let mut claims = 0;
     let refused = loop {
-        match world.proposer.propose_one(claim(&format!("lock{claims}"))).await {
+        match cluster.proposer.propose_one(claim(&format!("lock{claims}"))).await {
             Ok(reply) => drop(reply.unwrap()),
             refused => break refused,
         }
         claims += 1;
     };
     assert!(claims > 2 && is_full(&refused), "{claims}: {refused:?}");
-    assert!(world.fake.replica.memory().total() <= BOUND + BOUND / 8);
-    assert_eq!(world.proposer.renew(vec![SessionId(7)], 0).await, Ok(Ok(vec![Some(10_000)])));
-    world.proposer.propose_one(Command::CloseSession { id: SessionId(7) }.into()).await.unwrap().unwrap();
-    world.proposer.propose_one(claim("lock")).await.unwrap().unwrap_err();
+    assert!(cluster.fake.replica.memory().total() <= BOUND + BOUND / 8);
+    assert_eq!(cluster.proposer.renew(vec![SessionId(7)], 0).await, Ok(Ok(vec![Some(10_000)])));
+    cluster.proposer.propose_one(Command::CloseSession { id: SessionId(7) }.into()).await.unwrap().unwrap();
+    cluster.proposer.propose_one(claim("lock")).await.unwrap().unwrap_err();
 }
 
 #[tokio::test]
-async fn many_writers_do_not_pass_the_bound_together() {
-    let world = bounded(ME, 0, StateBound::new(1, Some(BOUND), 0));
+async fn concurrent_writers_do_not_exceed_the_limit_together() {
+    let cluster = bounded(ME, 0, StateBound::new(1, Some(BOUND), 0));
     let asked: Vec<_> = (0..1000)
         .map(|key| {
-            let proposer = world.proposer.clone();
+            let proposer = cluster.proposer.clone();
             tokio::spawn(async move { proposer.propose_one(put(&key.to_string(), VALUE_BYTES)).await })
         })
         .collect();
     for _ in 0..100 {
         yield_now().await;
     }
-    world.fake.gate.add_permits(1 << 20);
+    cluster.fake.proposal_permits.add_permits(1 << 20);
     let answers = join_all(asked).await;
     let done = answers.iter().filter(|answer| matches!(answer, Ok(Ok(Ok(_))))).count();
-    let memory = world.fake.replica.memory().total();
+    let memory = cluster.fake.replica.memory().total();
     assert!(done > 40 && memory <= BOUND && memory > BOUND / 2, "{done} done, {memory} bytes");
 }
 
 #[tokio::test]
 async fn a_retry_of_an_applied_write_gets_its_reply_in_a_full_state() {
-    let (world, _) = full().await;
+    let (cluster, _) = full().await;
     let id = Some(RequestId { session: SessionId(7), sequence: 1 });
     let write = Request { id, ..put("0", 1) };
-    let first = world.proposer.propose_one(write.clone()).await.unwrap().unwrap();
-    world.proposer.propose_one(txn(vec![delete("0")])).await.unwrap().unwrap();
-    while world.proposer.propose_one(put(&world.fake.replica.revision().to_string(), 100)).await.is_ok() {}
-    assert_eq!(world.proposer.propose_one(write).await, Ok(Ok(first)));
+    let first = cluster.proposer.propose_one(write.clone()).await.unwrap().unwrap();
+    cluster.proposer.propose_one(txn(vec![delete("0")])).await.unwrap().unwrap();
+    while cluster.proposer.propose_one(put(&cluster.fake.replica.revision().to_string(), 100)).await.is_ok() {}
+    assert_eq!(cluster.proposer.propose_one(write).await, Ok(Ok(first)));
 }
 
 #[tokio::test]
 async fn forwarded_requests_each_get_their_own_state_full_refusal() {
-    let (world, _) = full().await;
+    let (cluster, _) = full().await;
     let forwarded =
         vec![put("new", VALUE_BYTES), txn(vec![delete("0")]), put("new", VALUE_BYTES), put("newer", 1 << 15)];
-    let replies = world.proposer.propose_here(forwarded).await.unwrap();
+    let replies = cluster.proposer.propose_here(forwarded).await.unwrap();
     assert_eq!(replies.iter().map(Result::is_ok).collect::<Vec<_>>(), [false, true, true, false]);
     assert!(replies[0].as_ref().unwrap_err().to_string().starts_with("the state's memory is "), "{replies:?}");
-    for (asker, told) in [(Asker::Members, false), (Asker::NOBODY, true)] {
+    for (origin, told) in [(Origin::Members, false), (Origin::ANONYMOUS, true)] {
         let (answer, receiver) = oneshot::channel();
-        Group::new(vec![put("new", 0)], asker, PATIENCE, answer).answer(Ok(vec![replies[0].clone()]));
+        Group::new(vec![put("new", 0)], origin, PATIENCE, answer).answer(Ok(vec![replies[0].clone()]));
         assert_eq!(is_full(&receiver.await.unwrap()), told);
     }
 }

@@ -1,9 +1,9 @@
-//! Batches session renewals. A lone renewal leaves at once, and those that arrive while it is in
+//! Batches session renewals. A lone renewal is sent at once, and those that arrive while it is in
 //! flight form the next batch.
 //!
-//! With many sessions, renewals are gathered for longer: up to a tenth of the smallest TTL. So a
-//! few clients are answered within two rounds through the log, and ten thousand cost at most two
-//! entries a second.
+//! With many sessions, renewals are collected for longer: up to a tenth of the smallest TTL. So
+//! with few clients a renewal takes at most two commits, and ten thousand clients cause at most two
+//! log entries a second.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -17,29 +17,30 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::{WriteError, dispatch::submit, group::Asker, inner::Inner};
+use super::{WriteError, dispatch::submit, group::Origin, inner::Inner};
 
-/// The minimum batching window. A shorter one gains nothing.
+/// The minimum batching window. A shorter window would batch almost nothing.
 const WINDOW_MS_MIN: u64 = 20;
-/// The maximum batching window. At this length, entries are already so rare that they cost nothing.
+/// The maximum batching window. At this length renewals cause so few entries that a longer window
+/// gains nothing.
 const WINDOW_MS_MAX: u64 = 500;
 /// With this many sessions, renewals are gathered for the whole window. Fewer sessions cause few
 /// entries anyway, and wait proportionally less.
 const SESSIONS_MANY: u64 = 1000;
-/// Maximum number of ids in one request. They take a quarter of an entry's bytes, and a few
-/// milliseconds to apply.
+/// Maximum number of session ids in one request. That many fill a quarter of an entry, and take a
+/// few milliseconds to apply.
 const IDS_PER_REQUEST_MAX: usize = if limits::RENEWALS_MAX < 32_768 { limits::RENEWALS_MAX } else { 32_768 };
 /// Maximum number of queued ids: one for each possible session.
 const WAITING_IDS_MAX: usize = limits::SESSIONS_MAX;
-/// Maximum number of batches in flight, when one takes longer than the window. Without a leader,
-/// further renewals gather in the queue.
+/// Maximum number of batches in flight. Batches overlap when one takes longer than the window, for
+/// example without a leader. Further renewals then wait in the queue.
 const UNDER_WAY_MAX: usize = 4;
 
-/// For each id that was asked for, in order: the TTL in milliseconds, or `None` if the session
-/// isn't alive.
+/// The result of a renewal, for each requested session in order: its TTL in milliseconds, or `None`
+/// if the session isn't alive.
 pub type Renewed = Vec<Option<u64>>;
 
-struct Asked {
+struct Renewal {
     ids: Vec<SessionId>,
     /// The revision of the access rules that allowed the renewal.
     rules: u64,
@@ -48,19 +49,19 @@ struct Asked {
 
 #[derive(Default)]
 struct Waiting {
-    asked: Vec<Asked>,
+    pending: Vec<Renewal>,
     ids: usize,
 }
 
-/// The renewals that wait to leave.
+/// The renewals that wait for the next batch.
 #[derive(Default)]
 pub(super) struct Renewals {
     waiting: Mutex<Waiting>,
-    came: Notify,
+    arrived: Notify,
 }
 
 impl Renewals {
-    /// See [`super::Proposer::renew`].
+    /// Queues a renewal and waits for its result; see [`super::Proposer::renew`].
     pub(super) async fn renew(&self, ids: Vec<SessionId>, rules: u64) -> Result<Result<Renewed, Refusal>, WriteError> {
         let (answer, receiver) = oneshot::channel();
         {
@@ -69,24 +70,24 @@ impl Renewals {
                 return Err(WriteError::Overloaded { retry_after_ms: WINDOW_MS_MAX });
             }
             waiting.ids += ids.len();
-            waiting.asked.push(Asked { ids, rules, answer });
+            waiting.pending.push(Renewal { ids, rules, answer });
         }
-        self.came.notify_one();
+        self.arrived.notify_one();
         receiver.await.unwrap_or(Err(WriteError::Stopping))
     }
 
-    fn take(&self) -> Vec<Asked> {
+    fn take(&self) -> Vec<Renewal> {
         let mut waiting = self.waiting.lock();
         waiting.ids = 0;
-        std::mem::take(&mut waiting.asked)
+        std::mem::take(&mut waiting.pending)
     }
 
     fn is_empty(&self) -> bool {
-        self.waiting.lock().asked.is_empty()
+        self.waiting.lock().pending.is_empty()
     }
 }
 
-/// Runs as long as the server does.
+/// Sends the queued renewals in batches, until the server stops.
 pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
     let slots = Arc::new(Semaphore::new(UNDER_WAY_MAX));
     let mut left: Option<Instant> = None;
@@ -94,7 +95,7 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
         tokio::select! {
             biased;
             () = inner.stopping.wait() => break,
-            () = renewals.came.notified() => {}
+            () = renewals.arrived.notified() => {}
         }
         if renewals.is_empty() {
             continue;
@@ -104,7 +105,7 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
             if left.is_some_and(|left| left.elapsed() < least) {
                 sleep(least).await;
             }
-            // Wait for all slots, which are free once no batch is in flight.
+            // Wait until no batch is in flight, by acquiring all slots.
             drop(slots.acquire_many(UNDER_WAY_MAX as u32).await);
         };
         tokio::select! {
@@ -117,14 +118,14 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
             break;
         };
         left = Some(Instant::now());
-        let asked = renewals.take();
+        let pending = renewals.take();
         let inner = inner.clone();
         tokio::spawn(async move {
-            renew(&inner, asked).await;
+            renew(&inner, pending).await;
             drop(slot);
         });
     }
-    // Dropping the senders answers the remaining callers.
+    // Dropping the queued renewals closes their channels, which gives their callers an error.
     drop(renewals.take());
 }
 
@@ -132,7 +133,8 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
 struct Waits {
     /// The time to wait for more renewals.
     least: Duration,
-    /// The longest total wait: the renewal window in the lease bound of `docs/guarantees.md`.
+    /// The longest total wait. `docs/guarantees.md` counts it as the renewal window in its bound on
+    /// leases.
     most: Duration,
 }
 
@@ -146,23 +148,24 @@ impl Waits {
 }
 
 /// Proposes these renewals, and answers each caller.
-async fn renew(inner: &Arc<Inner>, asked: Vec<Asked>) {
-    let mut ids: Vec<SessionId> = asked.iter().flat_map(|asked| asked.ids.iter().copied()).collect();
+async fn renew(inner: &Arc<Inner>, pending: Vec<Renewal>) {
+    let mut ids: Vec<SessionId> = pending.iter().flat_map(|pending| pending.ids.iter().copied()).collect();
     ids.sort_unstable();
     ids.dedup();
-    // Use the oldest rules revision: if that is still current, so is every caller's.
-    let rules = asked.iter().map(|asked| asked.rules).min().unwrap_or_default();
+    // The batch carries the oldest revision of the access rules. If that revision is still current,
+    // every caller was checked against the current rules.
+    let rules = pending.iter().map(|pending| pending.rules).min().unwrap_or_default();
     let by = (rules > 0).then(|| Caller { rules, ..Caller::default() });
     let requests = ids
         .chunks(IDS_PER_REQUEST_MAX)
         .map(|ids| Request { by: by.clone(), ..Command::RenewSessions { ids: ids.to_vec() }.into() })
         .collect();
-    match submit(inner, requests, Asker::NOBODY, Vec::new()).await {
+    match submit(inner, requests, Origin::ANONYMOUS, Vec::new()).await {
         Ok(replies) => {
             let changed =
                 replies.iter().find_map(|reply| reply.as_ref().err().filter(|refusal| by_rules(refusal)).cloned());
             let ttls = collect(&ids, replies);
-            for Asked { ids, answer, .. } in asked {
+            for Renewal { ids, answer, .. } in pending {
                 let renewed: Option<Renewed> = ids.iter().map(|id| ttls.get(id).copied()).collect();
                 let _ = answer.send(match (renewed, &changed) {
                     (Some(renewed), _) => Ok(Ok(renewed)),
@@ -172,7 +175,7 @@ async fn renew(inner: &Arc<Inner>, asked: Vec<Asked>) {
             }
         }
         Err(error) => {
-            for Asked { answer, .. } in asked {
+            for Renewal { answer, .. } in pending {
                 let _ = answer.send(Err(error.clone()));
             }
         }

@@ -9,19 +9,19 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::fake::{ME, World, world};
+use super::fake::{FakeCluster, ME, fake_cluster};
 
-/// A leader with this many sessions, which admits `permits` entries.
-fn with_sessions(sessions: u64, permits: usize) -> World {
-    let world = world(ME, permits);
+/// Returns a leader with this many sessions, which accepts `permits` proposals.
+fn with_sessions(sessions: u64, permits: usize) -> FakeCluster {
+    let cluster = fake_cluster(ME, permits);
     let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 60_000, "")).into();
-    world.fake.apply(&Entry { requests: (1..=sessions).map(open).collect(), ..Entry::default() });
-    world
+    cluster.fake.apply(&Entry { requests: (1..=sessions).map(open).collect(), ..Entry::default() });
+    cluster
 }
 
 /// The sessions of each entry that renewed some.
-fn renewed(world: &World) -> Vec<Vec<u64>> {
-    let entries = world.fake.entries.lock();
+fn renewed(cluster: &FakeCluster) -> Vec<Vec<u64>> {
+    let entries = cluster.fake.entries.lock();
     let ids = |entry: &Entry| {
         let renewals = entry.requests.iter().filter_map(|request| match &request.command {
             Command::RenewSessions { ids } => Some(ids.iter().map(|id| id.0)),
@@ -39,12 +39,12 @@ async fn settle() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lone_renewal_leaves_at_once() {
+async fn a_lone_renewal_is_sent_at_once() {
     for sessions in [1, 10_000] {
-        let world = with_sessions(sessions, 1 << 20);
+        let cluster = with_sessions(sessions, 1 << 20);
         for _ in 0..3 {
             let asked = Instant::now();
-            assert_eq!(world.proposer.renew(vec![SessionId(1)], 0).await, Ok(Ok(vec![Some(60_000)])));
+            assert_eq!(cluster.proposer.renew(vec![SessionId(1)], 0).await, Ok(Ok(vec![Some(60_000)])));
             assert_eq!(asked.elapsed(), Duration::ZERO);
             sleep(Duration::from_secs(1)).await;
         }
@@ -53,9 +53,9 @@ async fn a_lone_renewal_leaves_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn renewals_that_arrive_while_one_is_in_flight_share_the_next_entry() {
-    let world = with_sessions(20, 0);
+    let cluster = with_sessions(20, 0);
     let renew = |id| {
-        let proposer = world.proposer.clone();
+        let proposer = cluster.proposer.clone();
         tokio::spawn(async move { proposer.renew(vec![SessionId(id)], 0).await })
     };
     let mut asked = vec![renew(1)];
@@ -64,21 +64,21 @@ async fn renewals_that_arrive_while_one_is_in_flight_share_the_next_entry() {
         asked.push(renew(id));
         settle().await;
     }
-    world.fake.gate.add_permits(1 << 20);
+    cluster.fake.proposal_permits.add_permits(1 << 20);
     assert!(join_all(asked).await.into_iter().all(|renewed| renewed.unwrap().is_ok()));
-    assert_eq!(renewed(&world), [vec![1], (2..=20).collect()]);
+    assert_eq!(renewed(&cluster), [vec![1], (2..=20).collect()]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn ten_thousand_sessions_make_two_entries_a_second() {
-    let world = with_sessions(10_000, 1 << 20);
+    let cluster = with_sessions(10_000, 1 << 20);
     let mut asked = Vec::new();
     for id in 1..=10_000 {
-        let proposer = world.proposer.clone();
+        let proposer = cluster.proposer.clone();
         asked.push(tokio::spawn(async move { proposer.renew(vec![SessionId(id)], 0).await }));
         sleep(Duration::from_millis(1)).await;
     }
     assert!(join_all(asked).await.into_iter().all(|renewed| renewed.unwrap().is_ok()));
-    let entries = renewed(&world).len();
+    let entries = renewed(&cluster).len();
     assert!(entries <= 21, "{entries} entries in ten seconds");
 }

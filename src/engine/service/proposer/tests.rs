@@ -16,8 +16,8 @@ use tokio::{
 
 use super::{
     Replies, WriteError,
-    fake::{CUT_OFF, HISTORY_BYTES_MAX, ME, NOBODY, OTHER, World, world},
-    group::{self, Asker},
+    fake::{CUT_OFF, FakeCluster, HISTORY_BYTES_MAX, ME, NOBODY, OTHER, fake_cluster},
+    group::{self, Origin},
     lanes::{self, Kind, Lanes},
     queue,
 };
@@ -48,9 +48,9 @@ async fn settle() {
 
 #[tokio::test]
 async fn each_caller_gets_its_own_replies() {
-    let world = world(ME, 1 << 20);
+    let cluster = fake_cluster(ME, 1 << 20);
     let asked = (0..100u64).map(|i| {
-        let proposer = world.proposer.clone();
+        let proposer = cluster.proposer.clone();
         async move {
             let requests = (0..=i % 3).map(|j| put(&format!("{i}/{j}"))).collect();
             let replies = proposer.propose(requests).await.unwrap();
@@ -67,28 +67,28 @@ async fn each_caller_gets_its_own_replies() {
 }
 
 #[tokio::test]
-async fn writes_that_come_while_entries_are_on_the_way_leave_together() {
-    let world = world(ME, 0);
+async fn writes_that_arrive_while_entries_are_in_flight_share_a_batch() {
+    let cluster = fake_cluster(ME, 0);
     let asked = (0..100).map(|i| {
-        let proposer = world.proposer.clone();
+        let proposer = cluster.proposer.clone();
         tokio::spawn(async move { proposer.propose_one(put(&format!("{i}"))).await })
     });
     let asked: Vec<_> = asked.collect();
     settle().await;
-    world.fake.gate.add_permits(1 << 20);
+    cluster.fake.proposal_permits.add_permits(1 << 20);
     for asked in asked {
         asked.await.unwrap().unwrap().unwrap();
     }
-    let batches = world.fake.batches();
+    let batches = cluster.fake.batches();
     assert_eq!(batches.iter().sum::<usize>(), 100);
     assert!(batches.len() <= 2, "{batches:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_that_write_again_at_once_leave_together_and_one_alone_leaves_at_once() {
-    let world = world(ME, 0);
+async fn clients_that_write_again_at_once_share_a_batch_and_a_lone_client_is_not_delayed() {
+    let cluster = fake_cluster(ME, 0);
     let client = |client: u64, writes: u64| {
-        let proposer = world.proposer.clone();
+        let proposer = cluster.proposer.clone();
         tokio::spawn(async move {
             for write in 0..writes {
                 proposer.propose_one(put(&format!("{client}/{write}"))).await.unwrap().unwrap();
@@ -97,7 +97,7 @@ async fn clients_that_write_again_at_once_leave_together_and_one_alone_leaves_at
     };
     let entry = async || {
         tokio::time::sleep(Duration::from_millis(5)).await;
-        world.fake.gate.add_permits(1);
+        cluster.fake.proposal_permits.add_permits(1);
     };
     let mut clients = vec![client(0, 20)];
     settle().await;
@@ -106,15 +106,15 @@ async fn clients_that_write_again_at_once_leave_together_and_one_alone_leaves_at
         entry().await;
     }
     settle().await;
-    // The very first write leaves alone, so its client finishes before the others.
-    assert_eq!(world.fake.batches(), [&[1][..], &[8; 19], &[7]].concat());
+    // The very first write is sent alone, so its client finishes one batch before the others.
+    assert_eq!(cluster.fake.batches(), [&[1][..], &[8; 19], &[7]].concat());
     join_all(clients).await;
     let alone = client(8, 3);
     for _ in 0..3 {
         entry().await;
         settle().await;
     }
-    assert_eq!(world.fake.batches()[21..], [1; 3]);
+    assert_eq!(cluster.fake.batches()[21..], [1; 3]);
     alone.await.unwrap();
 }
 
@@ -125,7 +125,7 @@ async fn an_entry_is_bounded_in_requests_and_in_bytes() {
     let waiting = queue::ENTRY_REQUESTS_MAX + 100;
     for i in 0..waiting {
         let (answer, _) = tokio::sync::oneshot::channel();
-        let group = group::Group::new(vec![put(&format!("{i}"))], Asker::NOBODY, super::PATIENCE, answer);
+        let group = group::Group::new(vec![put(&format!("{i}"))], Origin::ANONYMOUS, super::PATIENCE, answer);
         assert!(queue.push(group).is_empty());
     }
     assert_eq!(queue.gather().len(), queue::ENTRY_REQUESTS_MAX);
@@ -138,131 +138,132 @@ async fn an_entry_is_bounded_in_requests_and_in_bytes() {
 
 #[tokio::test]
 async fn a_write_that_was_certainly_not_applied_is_retried() {
-    let world = world(ME, 1 << 20);
-    world.fake.failures.lock().push_back((ProposeError::NotLeader { leader: None }, false));
-    let reply = world.proposer.propose_one(put("a")).await.unwrap();
+    let cluster = fake_cluster(ME, 1 << 20);
+    cluster.fake.failures.lock().push_back((ProposeError::NotLeader { leader: None }, false));
+    let reply = cluster.proposer.propose_one(put("a")).await.unwrap();
     assert_eq!(revision(&reply), 1);
-    assert_eq!(world.fake.batches(), [1]);
+    assert_eq!(cluster.fake.batches(), [1]);
 }
 
 #[tokio::test]
 async fn a_write_that_may_have_been_applied_is_not_retried() {
-    let world = world(ME, 1 << 20);
-    world.fake.failures.lock().push_back((ProposeError::Unknown, true));
-    assert_eq!(world.proposer.propose_one(put("a")).await, Err(WriteError::Unknown));
+    let cluster = fake_cluster(ME, 1 << 20);
+    cluster.fake.failures.lock().push_back((ProposeError::Unknown, true));
+    assert_eq!(cluster.proposer.propose_one(put("a")).await, Err(WriteError::Unknown));
     settle().await;
-    assert_eq!(world.fake.batches(), [1]);
+    assert_eq!(cluster.fake.batches(), [1]);
 }
 
 #[tokio::test]
 async fn an_idempotent_write_is_retried_after_an_unknown_outcome() {
-    let world = world(ME, 1 << 20);
-    world.proposer.propose_one(open(7)).await.unwrap().unwrap();
-    world.fake.failures.lock().push_back((ProposeError::Unknown, true));
+    let cluster = fake_cluster(ME, 1 << 20);
+    cluster.proposer.propose_one(open(7)).await.unwrap().unwrap();
+    cluster.fake.failures.lock().push_back((ProposeError::Unknown, true));
     let id = Some(RequestId { session: SessionId(7), sequence: 1 });
-    let reply = world.proposer.propose_one(Request { id, ..put("a") }).await.unwrap();
+    let reply = cluster.proposer.propose_one(Request { id, ..put("a") }).await.unwrap();
     assert_eq!(revision(&reply), 1, "the retry gets the first answer");
-    assert_eq!(world.fake.replica.revision(), 1);
-    assert_eq!(world.fake.batches(), [1, 1, 1]);
+    assert_eq!(cluster.fake.replica.revision(), 1);
+    assert_eq!(cluster.fake.batches(), [1, 1, 1]);
 }
 
 #[tokio::test]
 async fn a_possibly_applied_write_is_never_reported_as_not_applied() {
     // The first attempt is applied with an unknown outcome; then the server stops.
-    let world = world(ME, 1 << 20);
-    world.proposer.propose_one(open(7)).await.unwrap().unwrap();
-    world.fake.failures.lock().push_back((ProposeError::Unknown, true));
+    let cluster = fake_cluster(ME, 1 << 20);
+    cluster.proposer.propose_one(open(7)).await.unwrap().unwrap();
+    cluster.fake.failures.lock().push_back((ProposeError::Unknown, true));
     let id = Some(RequestId { session: SessionId(7), sequence: 1 });
-    let proposer = world.proposer.clone();
+    let proposer = cluster.proposer.clone();
     let waiting = tokio::spawn(async move { proposer.propose_one(Request { id, ..put("a") }).await });
-    while world.fake.replica.revision() == 0 {
+    while cluster.fake.replica.revision() == 0 {
         yield_now().await;
     }
-    world.fake.lead(NOBODY);
-    world.stopping.stop();
+    cluster.fake.lead(NOBODY);
+    cluster.stopping.stop();
     assert_eq!(waiting.await.unwrap(), Err(WriteError::Unknown));
-    // The same holds if the write times out while waiting for a leader.
-    for (maybe_done, told) in [(false, WriteError::NoLeader), (true, WriteError::Unknown)] {
+    // A write that may have been applied is also reported as unknown if it times out while waiting
+    // for a leader.
+    for (maybe_done, expected) in [(false, WriteError::NoLeader), (true, WriteError::Unknown)] {
         let (answer, receiver) = oneshot::channel();
-        let group = group::Group::new(vec![put("a")], Asker::NOBODY, Duration::ZERO, answer);
+        let group = group::Group::new(vec![put("a")], Origin::ANONYMOUS, Duration::ZERO, answer);
         group::Group { maybe_done, ..group }.answer(Err(WriteError::NoLeader));
-        assert_eq!(receiver.await.unwrap(), Err(told));
+        assert_eq!(receiver.await.unwrap(), Err(expected));
     }
 }
 
 #[tokio::test]
-async fn a_refusal_for_a_session_that_went_meanwhile_says_nothing_of_the_first_attempt() {
-    let world = world(ME, 1 << 20);
-    world.proposer.propose_one(open(7)).await.unwrap().unwrap();
+async fn a_retry_refused_for_an_ended_session_is_reported_as_unknown() {
+    let cluster = fake_cluster(ME, 1 << 20);
+    cluster.proposer.propose_one(open(7)).await.unwrap().unwrap();
     let id = Some(RequestId { session: SessionId(7), sequence: 1 });
     let write = Request { id, ..put("a") };
-    world.fake.failures.lock().push_back((ProposeError::Unknown, true));
-    let proposer = world.proposer.clone();
+    cluster.fake.failures.lock().push_back((ProposeError::Unknown, true));
+    let proposer = cluster.proposer.clone();
     let waiting = tokio::spawn(async move { proposer.propose_one(write).await });
-    while world.fake.replica.revision() == 0 {
+    while cluster.fake.replica.revision() == 0 {
         yield_now().await;
     }
     let close = Command::CloseSession { id: SessionId(7) };
-    world.fake.apply(&Entry { requests: vec![close.into()], ..Entry::default() });
+    cluster.fake.apply(&Entry { requests: vec![close.into()], ..Entry::default() });
     assert_eq!(waiting.await.unwrap(), Err(WriteError::Unknown));
 }
 
 #[tokio::test]
 async fn a_follower_forwards_and_a_leader_does_not() {
-    let world = world(OTHER, 1 << 20);
-    world.fake.forward_failures.lock().push_back(ForwardError::Unreachable(String::new()));
-    let reply = world.proposer.propose_one(put("a")).await.unwrap();
+    let cluster = fake_cluster(OTHER, 1 << 20);
+    cluster.fake.forward_failures.lock().push_back(ForwardError::Unreachable(String::new()));
+    let reply = cluster.proposer.propose_one(put("a")).await.unwrap();
     assert_eq!(revision(&reply), 1);
-    assert_eq!(*world.fake.forwarded.lock(), [(2, 1), (2, 1)]);
-    world.fake.forward_failures.lock().push_back(ForwardError::Unknown(String::new()));
-    assert_eq!(world.proposer.propose_one(put("a")).await, Err(WriteError::Unknown));
+    assert_eq!(*cluster.fake.forwarded.lock(), [(2, 1), (2, 1)]);
+    cluster.fake.forward_failures.lock().push_back(ForwardError::Unknown(String::new()));
+    assert_eq!(cluster.proposer.propose_one(put("a")).await, Err(WriteError::Unknown));
     // A forwarded write isn't forwarded again.
-    assert_eq!(world.proposer.propose_here(vec![put("a")]).await, Err(WriteError::NoLeader));
-    world.fake.lead(ME);
-    assert_eq!(revision(&world.proposer.propose_here(vec![put("a")]).await.unwrap()[0]), 2);
-    assert_eq!(world.fake.forwarded.lock().len(), 3);
+    assert_eq!(cluster.proposer.propose_here(vec![put("a")]).await, Err(WriteError::NoLeader));
+    cluster.fake.lead(ME);
+    assert_eq!(revision(&cluster.proposer.propose_here(vec![put("a")]).await.unwrap()[0]), 2);
+    assert_eq!(cluster.fake.forwarded.lock().len(), 3);
 }
 
 #[tokio::test]
 async fn a_write_stuck_at_a_former_leader_blocks_no_others() {
-    let world = world(OTHER, 1 << 20);
-    world.fake.mute.lock().push(2);
+    let cluster = fake_cluster(OTHER, 1 << 20);
+    cluster.fake.mute.lock().push(2);
     let write = |key: &'static str| {
-        let proposer = world.proposer.clone();
+        let proposer = cluster.proposer.clone();
         tokio::spawn(async move { proposer.propose_one(put(key)).await })
     };
     let stuck = write("a");
     settle().await;
     let behind = write("b");
     settle().await;
-    assert_eq!(*world.fake.forwarded.lock(), [(2, 1)], "it leaves when the one before it has arrived");
-    world.fake.lead(Leadership { term: 2, leader: Some(3), ..NOBODY });
+    assert_eq!(*cluster.fake.forwarded.lock(), [(2, 1)], "a batch is sent when the previous one is answered");
+    cluster.fake.lead(Leadership { term: 2, leader: Some(3), ..NOBODY });
     assert_eq!(revision(&behind.await.unwrap().unwrap()), 1);
     assert!(!stuck.is_finished());
     // The lane continues to work.
-    assert_eq!(revision(&world.proposer.propose_one(put("c")).await.unwrap()), 2);
-    assert_eq!(*world.fake.forwarded.lock(), [(2, 1), (3, 1), (3, 1)]);
+    assert_eq!(revision(&cluster.proposer.propose_one(put("c")).await.unwrap()), 2);
+    assert_eq!(*cluster.fake.forwarded.lock(), [(2, 1), (3, 1), (3, 1)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_write_waits_for_a_leader_and_gives_up_without_one() {
-    let world = world(NOBODY, 1 << 20);
-    let given_up = world.proposer.propose(vec![put("a")]).await;
+    let cluster = fake_cluster(NOBODY, 1 << 20);
+    let given_up = cluster.proposer.propose(vec![put("a")]).await;
     assert_eq!(given_up, Err(WriteError::NoLeader));
-    let proposer = world.proposer.clone();
+    let proposer = cluster.proposer.clone();
     let waiting = tokio::spawn(async move { proposer.propose_one(put("a")).await });
     settle().await;
-    world.fake.lead(ME);
+    cluster.fake.lead(ME);
     assert_eq!(revision(&waiting.await.unwrap().unwrap()), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_keeps_history_within_its_bytes_and_nobody_else_does() {
-    let world = world(ME, 1 << 20);
-    let history = || world.fake.replica.read(&Stats).unwrap();
+async fn only_the_leader_compacts_history_to_its_size_limit() {
+    let cluster = fake_cluster(ME, 1 << 20);
+    let history = || cluster.fake.replica.read(&Stats).unwrap();
     let write = async || {
         while history().history_bytes <= 3 * HISTORY_BYTES_MAX {
-            world.proposer.propose((0..100).map(|_| put("a")).collect()).await.unwrap();
+            cluster.proposer.propose((0..100).map(|_| put("a")).collect()).await.unwrap();
         }
     };
     write().await;
@@ -270,7 +271,7 @@ async fn a_leader_keeps_history_within_its_bytes_and_nobody_else_does() {
     let (bytes, compacted) = (history().history_bytes, history().compacted);
     assert!(bytes <= HISTORY_BYTES_MAX && bytes > HISTORY_BYTES_MAX - 1000 && compacted > 0, "{bytes} {compacted}");
 
-    world.fake.lead(OTHER);
+    cluster.fake.lead(OTHER);
     settle().await;
     write().await;
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -278,22 +279,22 @@ async fn a_leader_keeps_history_within_its_bytes_and_nobody_else_does() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_was_cut_off_keeps_nobody_waiting() {
-    let world = world(ME, 1 << 20);
-    world.fake.lead(CUT_OFF);
+async fn a_leader_that_was_cut_off_fails_requests_at_once() {
+    let cluster = fake_cluster(ME, 1 << 20);
+    cluster.fake.lead(CUT_OFF);
     let begun = tokio::time::Instant::now();
-    assert_eq!(world.proposer.propose_one(put("a")).await, Err(WriteError::NoLeader));
-    assert_eq!(world.reader.linearizable().await, Err(ReadError::NoLeader));
+    assert_eq!(cluster.proposer.propose_one(put("a")).await, Err(WriteError::NoLeader));
+    assert_eq!(cluster.reader.linearizable().await, Err(ReadError::NoLeader));
     assert_eq!(begun.elapsed(), Duration::ZERO);
-    world.fake.lead(ME);
-    assert_eq!(revision(&world.proposer.propose_one(put("a")).await.unwrap()), 1);
+    cluster.fake.lead(ME);
+    assert_eq!(revision(&cluster.proposer.propose_one(put("a")).await.unwrap()), 1);
 }
 
 /// Writes keys until the queue is full, and returns the waiting calls.
-async fn flood(world: &World) -> Vec<JoinHandle<Result<Replies, WriteError>>> {
+async fn flood(cluster: &FakeCluster) -> Vec<JoinHandle<Result<Replies, WriteError>>> {
     let mut waiting = Vec::new();
     loop {
-        let proposer = world.proposer.clone();
+        let proposer = cluster.proposer.clone();
         let group = vec![put("a"); queue::ENTRY_REQUESTS_MAX];
         let asked = tokio::spawn(async move { proposer.propose(group).await });
         settle().await;
@@ -307,23 +308,23 @@ async fn flood(world: &World) -> Vec<JoinHandle<Result<Replies, WriteError>>> {
 }
 
 #[tokio::test]
-async fn too_much_waiting_is_refused_at_once_and_a_stop_answers_all() {
-    let world = world(NOBODY, 0);
-    let waiting = flood(&world).await;
+async fn a_full_queue_refuses_at_once_and_a_stop_answers_all_queued_writes() {
+    let cluster = fake_cluster(NOBODY, 0);
+    let waiting = flood(&cluster).await;
     assert_eq!(waiting.len() * queue::ENTRY_REQUESTS_MAX, Kind::Data.budget().requests);
-    world.stopping.stop();
+    cluster.stopping.stop();
     for waiting in waiting {
         assert_eq!(waiting.await.unwrap(), Err(WriteError::Stopping));
     }
-    assert_eq!(world.proposer.propose_one(put("a")).await, Err(WriteError::Stopping));
+    assert_eq!(cluster.proposer.propose_one(put("a")).await, Err(WriteError::Stopping));
 }
 
 #[tokio::test]
 async fn a_flood_of_writes_holds_up_neither_leases_nor_locks() {
-    let world = world(ME, 1 << 20);
-    world.proposer.propose_one(open(7)).await.unwrap().unwrap();
-    world.fake.gate.forget_permits(1 << 20);
-    let flooded = flood(&world).await;
+    let cluster = fake_cluster(ME, 1 << 20);
+    cluster.proposer.propose_one(open(7)).await.unwrap().unwrap();
+    cluster.fake.proposal_permits.forget_permits(1 << 20);
+    let flooded = flood(&cluster).await;
     let claim = Claim {
         name: Bytes::from_static(b"lock"),
         session: SessionId(7),
@@ -334,12 +335,12 @@ async fn a_flood_of_writes_holds_up_neither_leases_nor_locks() {
         only_if_free: false,
     };
     let asked = [Command::RenewSessions { ids: vec![SessionId(7)] }, Command::Claim(claim)].map(|command| {
-        let proposer = world.proposer.clone();
+        let proposer = cluster.proposer.clone();
         tokio::spawn(async move { proposer.propose_one(command.into()).await })
     });
     settle().await;
-    // Only the data entries that were already in flight are ahead of them.
-    world.fake.gate.add_permits(lanes::RUNNERS_MAX + asked.len());
+    // The renewal and the claim wait only for the data entries that were already in flight.
+    cluster.fake.proposal_permits.add_permits(lanes::RUNNERS_MAX + asked.len());
     for asked in asked {
         assert!(asked.await.unwrap().unwrap().is_ok());
     }
@@ -355,19 +356,19 @@ fn a_group_waits_in_the_lane_of_its_least_urgent_request() {
 }
 
 #[tokio::test]
-async fn renewals_that_come_together_are_one_request() {
-    let world = world(ME, 1 << 20);
+async fn concurrent_renewals_share_one_request() {
+    let cluster = fake_cluster(ME, 1 << 20);
     for id in [3, 5] {
-        world.proposer.propose_one(open(id)).await.unwrap().unwrap();
+        cluster.proposer.propose_one(open(id)).await.unwrap().unwrap();
     }
     let renewed = join_all([
-        world.proposer.renew(vec![SessionId(5), SessionId(4)], 0),
-        world.proposer.renew(vec![SessionId(3), SessionId(5), SessionId(5)], 0),
+        cluster.proposer.renew(vec![SessionId(5), SessionId(4)], 0),
+        cluster.proposer.renew(vec![SessionId(3), SessionId(5), SessionId(5)], 0),
     ])
     .await;
     let alive = Some(10_000);
     assert_eq!(renewed, [Ok(Ok(vec![alive, None])), Ok(Ok(vec![alive, alive, alive]))]);
-    let entries = world.fake.entries.lock();
+    let entries = cluster.fake.entries.lock();
     let last = &entries.iter().rfind(|entry| !entry.requests.is_empty()).unwrap().requests;
     let ids = vec![SessionId(3), SessionId(4), SessionId(5)];
     assert_eq!(*last, [Request::from(Command::RenewSessions { ids })]);
@@ -375,67 +376,67 @@ async fn renewals_that_come_together_are_one_request() {
 
 #[tokio::test]
 async fn time_passes_in_the_state_while_nothing_is_written() {
-    let world = world(ME, 1 << 20);
+    let cluster = fake_cluster(ME, 1 << 20);
     let session = Command::OpenSession(OpenSession::new(SessionId(9), 500, ""));
-    world.proposer.propose_one(session.into()).await.unwrap().unwrap();
-    let opened = world.fake.replica.read(&Stats).unwrap().clock_ms;
-    let mut index = world.fake.replica.applied();
-    while world.fake.replica.read(&Session(SessionId(9))).is_ok() {
+    cluster.proposer.propose_one(session.into()).await.unwrap().unwrap();
+    let opened = cluster.fake.replica.read(&Stats).unwrap().clock_ms;
+    let mut index = cluster.fake.replica.applied();
+    while cluster.fake.replica.read(&Session(SessionId(9))).is_ok() {
         index += 1;
-        world.fake.replica.wait_applied(index).await;
+        cluster.fake.replica.wait_applied(index).await;
     }
-    assert!(world.fake.replica.read(&Stats).unwrap().clock_ms >= opened + 500, "it never expires before its time");
+    assert!(cluster.fake.replica.read(&Stats).unwrap().clock_ms >= opened + 500, "it never expires before its time");
 }
 
 #[tokio::test]
-async fn a_new_leader_goes_on_from_the_clock_in_the_log() {
-    let world = world(NOBODY, 1 << 20);
-    world.fake.apply(&Entry { clock_ms: 123_456, ..Entry::default() });
-    world.fake.lead(ME);
-    world.proposer.propose_one(put("a")).await.unwrap().unwrap();
-    let stamp = world.fake.entries.lock().last().unwrap().clock_ms;
+async fn a_new_leader_continues_from_the_clock_in_the_log() {
+    let cluster = fake_cluster(NOBODY, 1 << 20);
+    cluster.fake.apply(&Entry { clock_ms: 123_456, ..Entry::default() });
+    cluster.fake.lead(ME);
+    cluster.proposer.propose_one(put("a")).await.unwrap().unwrap();
+    let stamp = cluster.fake.entries.lock().last().unwrap().clock_ms;
     assert!(stamp >= 123_456, "{stamp}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_leader_that_regains_its_quorum_continues_from_its_earlier_stamps() {
-    let world = world(ME, 0);
+    let cluster = fake_cluster(ME, 0);
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let proposer = world.proposer.clone();
+    let proposer = cluster.proposer.clone();
     let unanswered = tokio::spawn(async move { proposer.propose_one(put("a")).await });
     settle().await;
-    world.fake.lead(CUT_OFF);
+    cluster.fake.lead(CUT_OFF);
     settle().await;
-    world.fake.lead(ME);
+    cluster.fake.lead(ME);
     settle().await;
-    world.fake.gate.add_permits(1 << 20);
+    cluster.fake.proposal_permits.add_permits(1 << 20);
     unanswered.await.unwrap().unwrap().unwrap();
-    world.proposer.propose_one(put("b")).await.unwrap().unwrap();
-    let entries = world.fake.entries.lock();
+    cluster.proposer.propose_one(put("b")).await.unwrap().unwrap();
+    let entries = cluster.fake.entries.lock();
     let stamps: Vec<u64> =
         entries.iter().filter(|entry| !entry.requests.is_empty()).map(|entry| entry.clock_ms).collect();
     assert!(stamps[0] >= 4_900 && stamps[1] >= stamps[0], "{stamps:?}");
 }
 
 #[tokio::test]
-async fn reads_that_come_together_share_a_round() {
-    let world = world(ME, 1 << 20);
-    world.proposer.propose_one(put("a")).await.unwrap().unwrap();
-    let before = *world.fake.read_rounds.lock();
-    let reads = join_all((0..100).map(|_| world.reader.linearizable())).await;
+async fn concurrent_reads_share_a_round() {
+    let cluster = fake_cluster(ME, 1 << 20);
+    cluster.proposer.propose_one(put("a")).await.unwrap().unwrap();
+    let before = *cluster.fake.read_rounds.lock();
+    let reads = join_all((0..100).map(|_| cluster.reader.linearizable())).await;
     assert!(reads.iter().all(Result::is_ok));
-    let rounds = *world.fake.read_rounds.lock() - before;
+    let rounds = *cluster.fake.read_rounds.lock() - before;
     assert!(rounds <= 10, "{rounds} rounds for a hundred reads");
 }
 
 #[tokio::test]
-async fn a_read_here_is_refused_where_another_leads_and_ends_with_the_server() {
-    let world = world(OTHER, 1 << 20);
-    assert_eq!(world.reader.index_here().await, Err(ReadError::NoLeader));
-    assert_eq!(world.reader.linearizable().await, Ok(()));
-    let reader = world.reader.clone();
+async fn a_forwarded_read_fails_on_a_follower_and_reads_fail_when_the_server_stops() {
+    let cluster = fake_cluster(OTHER, 1 << 20);
+    assert_eq!(cluster.reader.index_here().await, Err(ReadError::NoLeader));
+    assert_eq!(cluster.reader.linearizable().await, Ok(()));
+    let reader = cluster.reader.clone();
     let waiting = tokio::spawn(async move { reader.at_least(1000).await });
     settle().await;
-    world.stopping.stop();
+    cluster.stopping.stop();
     assert_eq!(waiting.await.unwrap(), Err(ReadError::Stopping));
 }

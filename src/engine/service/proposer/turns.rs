@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque, btree_map};
 
-use super::group::{Asker, Group, Size};
+use super::group::{Group, Origin, Size};
 
 /// A line is skipped if its next group doesn't fit into the entry. After this many skips the entry
 /// is sent as it is.
@@ -15,9 +15,9 @@ const PASSED_MAX: usize = 16;
 #[derive(Default)]
 pub struct Turns {
     /// The lines; none is empty.
-    lines: BTreeMap<Asker, Line>,
-    /// The owners of the lines, in the order of their turns.
-    order: VecDeque<Asker>,
+    lines: BTreeMap<Origin, Line>,
+    /// The origins that have a line, in round-robin order.
+    order: VecDeque<Origin>,
     /// An emptied line's allocation, kept for reuse. Usually only one line exists at a time.
     spare: VecDeque<Group>,
     size: Size,
@@ -50,19 +50,20 @@ impl Turns {
         self.line(&group).groups.push_back(group);
     }
 
-    /// Puts a group at the front of its line, whose turn is next.
+    /// Puts a group at the front of its line, and gives that line the next turn.
     pub fn push_front(&mut self, group: Group) {
-        let asker = group.asker.clone();
+        let origin = group.origin.clone();
         self.line(&group).groups.push_front(group);
-        if self.order.front() != Some(&asker) {
-            self.order.retain(|other| *other != asker);
-            self.order.push_front(asker);
+        if self.order.front() != Some(&origin) {
+            self.order.retain(|other| *other != origin);
+            self.order.push_front(origin);
         }
     }
 
-    /// The line that this group joins now.
+    /// Returns the line for this group, creating it if necessary, and adds the group's size to the
+    /// totals.
     fn line(&mut self, group: &Group) -> &mut Line {
-        let line = match self.lines.entry(group.asker.clone()) {
+        let line = match self.lines.entry(group.origin.clone()) {
             btree_map::Entry::Occupied(line) => line.into_mut(),
             btree_map::Entry::Vacant(place) => {
                 self.order.push_back(place.key().clone());
@@ -79,11 +80,11 @@ impl Turns {
     pub fn take(&mut self, most: Size) -> Vec<Group> {
         let (mut taken, mut size) = (Vec::new(), Size::default());
         let mut passed = Vec::new();
-        while let Some(asker) = self.order.pop_front() {
-            let Some(line) = self.lines.get_mut(&asker) else { continue };
+        while let Some(origin) = self.order.pop_front() {
+            let Some(line) = self.lines.get_mut(&origin) else { continue };
             let next = line.groups.pop_front_if(|next| taken.is_empty() || (size + next.size()).is_within(most));
             let Some(group) = next else {
-                passed.push(asker);
+                passed.push(origin);
                 if passed.len() == PASSED_MAX {
                     break;
                 }
@@ -94,20 +95,20 @@ impl Turns {
             line.size -= group.size();
             taken.push(group);
             if !line.groups.is_empty() {
-                self.order.push_back(asker);
-            } else if let Some(line) = self.lines.remove(&asker) {
+                self.order.push_back(origin);
+            } else if let Some(line) = self.lines.remove(&origin) {
                 self.spare = line.groups;
             }
         }
-        passed.into_iter().rev().for_each(|asker| self.order.push_front(asker));
+        passed.into_iter().rev().for_each(|origin| self.order.push_front(origin));
         taken
     }
 
-    /// Evicts the newest group of the longest line, if that line then stays at least as long as
-    /// this group's would be. So the busiest user makes room for others.
-    pub fn make_room(&mut self, group: &Group, budget: Size) -> Option<Group> {
-        let own = self.lines.get(&group.asker).map_or(Size::default(), |line| line.size) + group.size();
-        let principals = self.lines.iter_mut().filter(|(asker, _)| **asker != Asker::Members);
+    /// Frees space for `group` by evicting the newest group of the user with the most queued
+    /// writes. Returns `None` if that user would end up with less queued than `group`'s user.
+    pub fn evict_for(&mut self, group: &Group, budget: Size) -> Option<Group> {
+        let own = self.lines.get(&group.origin).map_or(Size::default(), |line| line.size) + group.size();
+        let principals = self.lines.iter_mut().filter(|(origin, _)| **origin != Origin::Members);
         let (_, longest) = principals.max_by_key(|(_, line)| line.size.share_of(budget))?;
         let last =
             longest.groups.pop_back_if(|last| (longest.size - last.size()).share_of(budget) >= own.share_of(budget))?;
@@ -130,7 +131,7 @@ impl Turns {
             }
         }
         self.lines.retain(|_, line| !line.groups.is_empty());
-        self.order.retain(|asker| self.lines.contains_key(asker));
+        self.order.retain(|origin| self.lines.contains_key(origin));
         out
     }
 }

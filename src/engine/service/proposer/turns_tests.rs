@@ -6,7 +6,7 @@ use ringfence_core::{Command, Op, Put, Request, Txn};
 use tokio::sync::oneshot;
 
 use super::{
-    group::{Asker, Group, Size},
+    group::{Group, Origin, Size},
     lanes::{Kind, Lanes},
     queue::{ENTRY_REQUESTS_MAX, Queue},
 };
@@ -14,22 +14,22 @@ use super::{
 fn group(name: &str, requests: usize, value: &str) -> Group {
     let put = Put::new("key", value.to_owned());
     let request = Request::from(Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() }));
-    let asker = if name.is_empty() { Asker::Members } else { Asker::Principal(name.to_owned()) };
-    Group::new(vec![request; requests], asker, Duration::from_secs(5), oneshot::channel().0)
+    let origin = if name.is_empty() { Origin::Members } else { Origin::Principal(name.to_owned()) };
+    Group::new(vec![request; requests], origin, Duration::from_secs(5), oneshot::channel().0)
 }
 
 /// Each group's user and number of requests.
 fn named(groups: &[Group]) -> Vec<(&'static str, usize)> {
-    let name = |group: &Group| match &group.asker {
-        Asker::Principal(name) if name == "alice" => "alice",
-        Asker::Principal(_) => "bob",
-        Asker::Members => "members",
+    let name = |group: &Group| match &group.origin {
+        Origin::Principal(name) if name == "alice" => "alice",
+        Origin::Principal(_) => "bob",
+        Origin::Members => "members",
     };
     groups.iter().map(|group| (name(group), group.requests.len())).collect()
 }
 
 #[tokio::test]
-async fn one_write_leaves_before_thousands_of_somebody_elses() {
+async fn one_users_write_overtakes_thousands_of_another_users() {
     let lanes = Lanes::default();
     let queue = &lanes.of(Kind::Data).queue;
     let mut refused = 0;
@@ -37,7 +37,7 @@ async fn one_write_leaves_before_thousands_of_somebody_elses() {
         refused += queue.push(group("alice", 1, "v")).len();
     }
     assert_eq!(refused, 20_000 - Kind::Data.budget().requests);
-    // The user with the most queued writes makes room.
+    // The queue is full, so the user with the most queued writes loses its newest one.
     assert_eq!(named(&queue.push(group("bob", 1, "v"))), [("alice", 1)]);
     let first = queue.gather();
     assert_eq!((first.len(), named(&first)[1]), (ENTRY_REQUESTS_MAX, ("bob", 1)));
@@ -58,14 +58,15 @@ async fn a_full_lane_is_shared_and_stays_within_its_budget() {
     for name in ["alice", "bob"] {
         assert_eq!(named(&queue.push(group(name, 1, "v"))), [(name, 1)], "each has half");
     }
-    // Forwarded groups are always accepted: they are few, and already count as under way.
+    // Forwarded groups are always accepted: there are few, and their senders already count them as
+    // in flight.
     assert!(queue.push(group("", 3, "v")).is_empty());
     assert_eq!(queue.gather().len(), 13);
     assert!(queue.is_empty());
 }
 
 #[tokio::test]
-async fn entries_are_full_though_a_turn_does_not_fit() {
+async fn entries_are_filled_even_if_one_users_next_group_does_not_fit() {
     let queue = Queue::new(Size { requests: 10_000, bytes: 1 << 20 });
     for _ in 0..2 {
         assert!(queue.push(group("", ENTRY_REQUESTS_MAX, "v")).is_empty());
@@ -94,6 +95,8 @@ async fn each_users_writes_keep_their_order() {
     assert_eq!(named(&groups), [("alice", 1), ("bob", 1)].repeat(3));
     assert!(groups.is_sorted_by_key(|group| group.bytes));
     queue.put_back(groups);
-    assert!(queue.take_where(|group| group.asker == Asker::Principal("bob".to_owned())).is_sorted_by_key(|g| g.bytes));
+    assert!(
+        queue.take_where(|group| group.origin == Origin::Principal("bob".to_owned())).is_sorted_by_key(|g| g.bytes)
+    );
     assert_eq!(named(&queue.gather()), [("alice", 1); 3]);
 }

@@ -5,18 +5,18 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// No leader with a quorum was found in time.
-    #[error("no leader with a majority behind it was found in time")]
+    #[error("no leader with a majority was found in time")]
     NoLeader,
     /// This node did not catch up in time, or can't while its disk stalls.
     #[error("this member has applied up to {applied}, and {wanted} was asked for")]
     Behind {
         /// The revision or log index that the read needed.
         wanted: u64,
-        /// The revision or index that is applied.
+        /// The revision or log index that this member has applied.
         applied: u64,
     },
     /// Too many reads are already waiting on this member.
-    #[error("too many reads wait on this member")]
+    #[error("too many reads are queued on this member")]
     Overloaded {
         /// The time after which to retry, in milliseconds.
         retry_after_ms: u64,

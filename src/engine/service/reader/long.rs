@@ -3,7 +3,7 @@
 //!
 //! A read of many keys runs on a blocking thread. A large answer counts against the budget until
 //! its last byte is handed to the connection, or it is dropped; the protocol's crate ensures that.
-//! Reads queue for a budget that is used up.
+//! When a budget is used up, reads wait in a queue.
 
 use std::sync::Arc;
 
@@ -20,7 +20,8 @@ use crate::{
     memory,
 };
 
-/// A read that visits more keys counts as long. This many take about a tenth of a millisecond.
+/// A read that visits more keys than this counts as long. Visiting this many takes about a tenth of
+/// a millisecond.
 const KEYS_MANY: usize = 1000;
 /// Answers of at least this many bytes count against a budget.
 const LARGE_BYTES: usize = 64 << 10;
@@ -29,11 +30,11 @@ const LARGE_BYTES: usize = 64 << 10;
 const PAGE_BYTES: usize = 4 << 20;
 /// The budget for all answers of up to `PAGE_BYTES` together.
 const PAGES_BYTES_MAX: usize = 64 << 20;
-/// The budget for all larger answers together: one list of a large Kubernetes cluster. An even
-/// larger answer takes the whole budget.
+/// The budget for all answers above `PAGE_BYTES` together. It fits one list of a large Kubernetes
+/// cluster. An even larger answer takes the whole budget.
 const LISTS_BYTES_MAX: usize = 256 << 20;
-/// Maximum number of lists streamed page by page at once. Each has a page in memory, and may take
-/// minutes.
+/// Maximum number of lists streamed page by page at once. Each keeps one page in memory, and may
+/// take minutes.
 const LISTS_BY_PAGES_MAX: usize = 32;
 /// On a small machine, the budget for larger answers is its memory divided by this.
 const LISTS_PART_OF_MEMORY: u64 = 8;
@@ -48,7 +49,7 @@ pub struct LongReads {
     by_pages: Budget,
 }
 
-/// An answer's share of the memory for answers.
+/// What an answer needs from the memory budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Size {
     /// The size in bytes of an answer that is built at once.
@@ -106,8 +107,8 @@ impl LongReads {
     pub fn is_long(replica: &Replica, range: &Range) -> Result<bool, Refusal> {
         match &range.select {
             Select::Span(Span::Key(_)) => Ok(false),
-            // A read at a past revision must also visit the history, so the live keys don't bound
-            // it.
+            // A read at a past revision also visits the history, so the number of live keys doesn't
+            // limit its cost.
             _ if range.revision != 0 => Ok(true),
             select => replica.read(&LargerThan { select: select.clone(), keys: KEYS_MANY }),
         }
@@ -139,14 +140,15 @@ impl LongReads {
         self.try_hold(Size::Bytes(bytes))
     }
 
-    /// As [`LongReads::hold`].
+    /// Reserves budget without waiting, like [`LongReads::hold`], for either kind of `Size`.
     pub(crate) fn try_hold(&self, size: Size) -> Result<Option<AnswerPermit>, ReadError> {
         let Some((budget, part)) = self.part(size) else { return Ok(None) };
         let held = budget.left.clone().try_acquire_many_owned(part).map_err(|_| OVERLOADED)?;
         Ok(Some(held.into()))
     }
 
-    /// As [`LongReads::hold`], but queues until enough budget is free. Cancel safe.
+    /// Reserves budget like [`LongReads::hold`], but waits until enough budget is free. Cancel
+    /// safe.
     ///
     /// # Errors
     /// [`ReadError::Overloaded`] as for [`LongReads::run`].
@@ -180,9 +182,9 @@ mod tests {
     #[tokio::test]
     async fn long_reads_wait_for_their_turn() {
         let long = LongReads { running: Arc::new(Semaphore::new(1)), ..LongReads::default() };
-        let (go, gate) = std::sync::mpsc::channel::<()>();
+        let (go, started) = std::sync::mpsc::channel::<()>();
         let first = long.clone();
-        let first = tokio::spawn(async move { first.run(move || gate.recv().is_ok()).await });
+        let first = tokio::spawn(async move { first.run(move || started.recv().is_ok()).await });
         while long.running.available_permits() > 0 {
             tokio::task::yield_now().await;
         }

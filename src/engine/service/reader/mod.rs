@@ -4,9 +4,9 @@
 //! arrived. The leader returns it once a quorum has confirmed its leadership, and the read
 //! continues when this node has applied that index.
 //!
-//! Reads that arrive during a round share the next one, so many readers need only a few rounds. If
-//! most of the clients just answered read again at once, the next round waits for them
-//! ([`ringfence_replica::BatchDelay`]).
+//! A *round* is one request for a read index. Reads that arrive during a round share the next one,
+//! so many readers need only a few rounds. If most of the clients just answered read again at once,
+//! the next round waits for them ([`ringfence_replica::BatchDelay`]).
 
 mod errors;
 mod long;
@@ -38,10 +38,11 @@ pub use self::{
 
 /// The total time that a read waits for a leader, a quorum, and this node to catch up.
 pub const PATIENCE: Duration = Duration::from_secs(5);
-/// Maximum number of concurrent rounds. With only one, a read would often wait for two rounds.
+/// Maximum number of concurrent rounds (requests for a read index). With only one, a read would
+/// often wait for the running round and then for its own.
 const ROUNDS_MAX: usize = 4;
-/// How long a round waits for the clients that were just answered. Each has its own connection, and
-/// the machine may be busy serving them.
+/// How long a round waits for the clients that were just answered to read again. They need that
+/// long because each has its own connection, and the machine may be busy serving them.
 const ROUND_DELAY: Duration = Duration::from_millis(3);
 /// The pause after a failed attempt, unless the leader changes sooner.
 const BACK_OFF: Duration = Duration::from_millis(25);
@@ -83,7 +84,7 @@ impl Rounds {
     fn may_begin(&self) -> bool {
         let max = if self.delay.target(Instant::now()).is_some() { 1 } else { ROUNDS_MAX };
         #[cfg(madsim)]
-        let max = if ringfence_probes::on(ringfence_probes::Bug::ReadJoinsRound) { 1 } else { max };
+        let max = if ringfence_probes::plant!(ReadJoinsRound) { 1 } else { max };
         self.running < max
     }
 }
@@ -120,7 +121,7 @@ impl Reader {
         self.confirmed().await
     }
 
-    /// As [`Reader::linearizable`], without the limit on waiting reads.
+    /// Does the work of [`Reader::linearizable`], without checking the limit on waiting reads.
     async fn confirmed(&self) -> Result<(), ReadError> {
         let (began, unplaced) = (Instant::now(), self.inner.acknowledged.unplaced());
         let index = self.index().await?;
@@ -139,7 +140,7 @@ impl Reader {
     }
 
     /// Waits until this member has applied the writes that it has acknowledged itself. Gives up if
-    /// it can't learn of them, since stale reads must work without a leader. Cancel safe.
+    /// those writes don't arrive, since stale reads must work without a leader. Cancel safe.
     pub async fn own_writes(&self) {
         let Inner { acknowledged, consensus, replica, .. } = &*self.inner;
         let revision = acknowledged.revision();
@@ -164,7 +165,8 @@ impl Reader {
         .await;
     }
 
-    /// As [`Reader::own_writes`], for watches: the hub learns of an entry just after readers do.
+    /// Waits for [`Reader::own_writes`], and then until the hub has published those writes. Watches
+    /// need this, because the hub learns of an entry just after readers do.
     pub async fn own_writes_published(&self) {
         self.own_writes().await;
         if self.inner.acknowledged.is_used() {
@@ -181,9 +183,7 @@ impl Reader {
         #[cfg(madsim)]
         if revision > self.inner.replica.revision() {
             ringfence_probes::hit(ringfence_probes::marks::STALE_READ_WAITED);
-            if ringfence_probes::on(ringfence_probes::Bug::StaleBehindMinRevision) {
-                return Ok(());
-            }
+            ringfence_probes::plant!(StaleBehindMinRevision => return Ok(()));
         }
         self.bounded(PATIENCE, self.inner.replica.wait_revision(revision))
             .await?
@@ -270,9 +270,8 @@ async fn run(inner: Arc<Inner>) {
         {
             let earlier = inner.rounds.lock().waiting.len();
             ringfence_probes::messages::wait_for_confirmation().await;
-            if ringfence_probes::on(ringfence_probes::Bug::ReadJoinsRound) {
-                inner.rounds.lock().waiting.drain(earlier..).for_each(|late| drop(late.send(index.clone())));
-            }
+            let late = || inner.rounds.lock().waiting.split_off(earlier).into_iter();
+            ringfence_probes::plant!(ReadJoinsRound => late().for_each(|read| drop(read.send(index.clone()))));
         }
         inner.rounds.lock().ended(waiting.len());
         for answer in waiting {
@@ -282,8 +281,8 @@ async fn run(inner: Arc<Inner>) {
 }
 
 impl Rounds {
-    /// Takes the reads of the next round; `None` if there are none, or another round will carry
-    /// them.
+    /// Takes the reads for the next round. Returns `None` if no reads wait, or another task will
+    /// serve them.
     fn next(&mut self) -> Option<Vec<oneshot::Sender<Result<u64, ReadError>>>> {
         let others_do = self.running > 1 && self.wanted.is_some();
         self.waiting.retain(|answer| !answer.is_closed());
@@ -300,8 +299,8 @@ impl Rounds {
     fn ended(&mut self, answered: usize) {
         self.in_rounds -= answered;
         match self.wanted {
-            // These reads ran in a separate round, so give their clients time to join the delayed
-            // one.
+            // Another round is being delayed. Restart its delay, so that the clients just answered
+            // have time to join it.
             Some(_) => self.delay.restart(Instant::now()),
             None => self.delay.answered(answered, answered, self.waiting.len() + self.in_rounds, Instant::now()),
         }
@@ -352,9 +351,7 @@ async fn round(inner: &Inner) -> Result<u64, ReadError> {
             return Err(ReadError::NoLeader);
         }
         #[cfg(madsim)]
-        if seen.is_me && ringfence_probes::on(ringfence_probes::Bug::LocalReadOnFormerLeader) {
-            return Ok(inner.replica.applied());
-        }
+        ringfence_probes::plant!(LocalReadOnFormerLeader if seen.is_me => return Ok(inner.replica.applied()));
         match ask(&node, left).await {
             Some(answer) => return answer,
             None => {
@@ -391,7 +388,7 @@ async fn ask(node: &Arc<dyn Consensus>, left: Duration) -> Option<Result<u64, Re
 /// Checks that this member still reaches a leader with a quorum. Without it, watches and waiters on
 /// a member that is cut off would wait for ever.
 ///
-/// It checks only while it has listeners.
+/// The check runs only while a stream or a wait is listening for its result.
 #[derive(Clone)]
 pub struct QuorumContact {
     reader: Reader,
@@ -406,8 +403,8 @@ struct Listeners {
 
 /// The time between two checks while the member isn't known to be cut off.
 const CONTACT_CHECK_EVERY: Duration = Duration::from_secs(2);
-/// The time until the check on a member that is cut off. Streams outlive a shorter interruption,
-/// and clients that open them again at once don't spin.
+/// The delay before the check when the member is known to be cut off. It lets streams survive a
+/// shorter interruption, and keeps clients that reopen them at once from spinning.
 const CUT_OFF_GRACE: Duration = Duration::from_millis(500);
 
 impl QuorumContact {

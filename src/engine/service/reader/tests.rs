@@ -11,7 +11,7 @@ use super::ReadError;
 use crate::{
     Freshness, ServiceError,
     authorization::tests::{apply, service},
-    proposer::fake::World,
+    proposer::fake::FakeCluster,
     streams::{ListEnd, Pages},
 };
 
@@ -20,8 +20,8 @@ fn txn(op: Op) -> Command {
 }
 
 /// Puts these keys, with values of this size.
-fn put(world: &World, keys: &[&'static [u8]], bytes: usize) {
-    keys.iter().for_each(|key| apply(world, vec![txn(Op::Put(Put::new(*key, vec![0; bytes])))]));
+fn put(cluster: &FakeCluster, keys: &[&'static [u8]], bytes: usize) {
+    keys.iter().for_each(|key| apply(cluster, vec![txn(Op::Put(Put::new(*key, vec![0; bytes])))]));
 }
 
 fn all() -> Range {
@@ -30,37 +30,37 @@ fn all() -> Range {
 
 #[tokio::test]
 async fn an_answer_waits_for_budget_and_then_reads_the_newest_state() {
-    let (world, service) = service();
-    put(&world, &[b"a", b"b", b"c", b"d", b"e"], 1_500_000);
-    let held = world.reader.long().hold(usize::MAX).unwrap();
+    let (cluster, service) = service();
+    put(&cluster, &[b"a", b"b", b"c", b"d", b"e"], 1_500_000);
+    let held = cluster.reader.long().hold(usize::MAX).unwrap();
     let mut waiting = service.read_in_turn(WholeRange(all()), Freshness::Linearizable);
     tokio::select! {
         biased;
-        _ = &mut waiting => panic!("there was no room"),
+        _ = &mut waiting => panic!("the budget had no capacity"),
         () = tokio::time::sleep(std::time::Duration::from_millis(20)) => {}
     }
-    // Smaller answers aren't blocked meanwhile.
+    // Smaller answers aren't blocked while the large one waits.
     let small = Range::new(Select::Span(Span::Key("a".into())));
     assert!(service.read_in_turn(small, Freshness::Linearizable).await.unwrap().held.is_some());
-    put(&world, &[b"f"], 1);
+    put(&cluster, &[b"f"], 1);
     drop(held);
     let counted = waiting.await.unwrap();
     assert_eq!((counted.answer.keys.len(), counted.held.is_some()), (6, true));
-    assert_eq!(counted.header.revision, world.fake.replica.revision());
+    assert_eq!(counted.header.revision, cluster.fake.replica.revision());
 }
 
 #[tokio::test]
 async fn a_stopping_server_ends_the_wait_for_budget() {
-    let (world, service) = service();
-    put(&world, &[b"a", b"b", b"c", b"d", b"e"], 1_500_000);
-    let _held = world.reader.long().hold(usize::MAX).unwrap();
+    let (cluster, service) = service();
+    put(&cluster, &[b"a", b"b", b"c", b"d", b"e"], 1_500_000);
+    let _held = cluster.reader.long().hold(usize::MAX).unwrap();
     let waiting = service.read_in_turn(WholeRange(all()), Freshness::AtLeast(0));
-    world.stopping.stop();
+    cluster.stopping.stop();
     assert_eq!(waiting.await.err(), Some(ServiceError::Read(ReadError::Stopping)));
 }
 
-/// Reads all pages. Returns their keys, their number, and the list's end.
-async fn told(mut pages: Pages) -> (Vec<Bytes>, usize, ListEnd) {
+/// Reads all pages. Returns all keys, the number of pages, and the list's totals.
+async fn read_all(mut pages: Pages) -> (Vec<Bytes>, usize, ListEnd) {
     let (mut keys, mut count) = (Vec::new(), 0);
     loop {
         let part = pages.next().await.unwrap();
@@ -74,9 +74,9 @@ async fn told(mut pages: Pages) -> (Vec<Bytes>, usize, ListEnd) {
 
 #[tokio::test]
 async fn pages_return_the_same_as_a_single_answer() {
-    let (world, service) = service();
+    let (cluster, service) = service();
     let longest: &'static [u8] = Box::leak(vec![b'b'; KEY_BYTES_MAX].into_boxed_slice());
-    put(&world, &[b"a", b"a/1", longest, b"c", b"\xff", b"\xff\xff"], 700_000);
+    put(&cluster, &[b"a", b"a/1", longest, b"c", b"\xff", b"\xff\xff"], 700_000);
     let between = Span::Between { start: "a/".into(), end: "d".into() };
     let spans = [Span::Prefix(Bytes::new()), Span::Prefix("a".into()), Span::From("b".into()), between];
     let changed = Filter { mod_revision: (3, 6), ..Filter::default() };
@@ -89,7 +89,7 @@ async fn pages_return_the_same_as_a_single_answer() {
                         let range = Range { select, descending, limit, filter, count_only, ..all() };
                         let whole = service.look(&WholeRange(range.clone())).unwrap().0;
                         let pages = Pages::open(&service, range.clone(), Freshness::Linearizable).await.unwrap();
-                        let (keys, pages, end) = told(pages).await;
+                        let (keys, pages, end) = read_all(pages).await;
                         let expected: Vec<_> = whole.keys.into_iter().map(|version| version.key).collect();
                         assert_eq!(
                             (&keys, end),
@@ -106,16 +106,16 @@ async fn pages_return_the_same_as_a_single_answer() {
 
 #[tokio::test]
 async fn all_pages_come_from_one_revision() {
-    let (world, service) = service();
-    put(&world, &[b"a", b"b", b"c"], 700_000);
-    let revision = world.fake.replica.revision();
+    let (cluster, service) = service();
+    put(&cluster, &[b"a", b"b", b"c"], 700_000);
+    let revision = cluster.fake.replica.revision();
     let mut pages = Pages::open(&service, all(), Freshness::Linearizable).await.unwrap();
     assert_eq!(pages.next().await.unwrap().keys[0].key, "a");
-    apply(&world, vec![txn(Op::Delete(Delete::new(Span::Prefix(Bytes::new()))))]);
-    put(&world, &[b"bb"], 1);
-    apply(&world, vec![Command::Compact { revision: revision + 2 }]);
+    apply(&cluster, vec![txn(Op::Delete(Delete::new(Span::Prefix(Bytes::new()))))]);
+    put(&cluster, &[b"bb"], 1);
+    apply(&cluster, vec![Command::Compact { revision: revision + 2 }]);
     assert_eq!(pages.header.revision, revision);
-    let (keys, _, end) = told(pages).await;
+    let (keys, _, end) = read_all(pages).await;
     assert_eq!((keys, end), (vec!["b".into(), "c".into()], ListEnd { more: false, count: 3 }));
     let sorted = Range { sort: Sort::Value, ..all() };
     let refused = Pages::open(&service, sorted, Freshness::Linearizable).await.err();

@@ -13,8 +13,8 @@ use crate::{
     writes::CloseSession,
 };
 
-/// The percentage of the TTL that this member relies on. The lease ends here a little sooner than
-/// on the leader, whose clock may run faster.
+/// The percentage of a session's TTL that this member relies on. It assumes a slightly shorter
+/// lease, because the leader's clock may run faster.
 const LEASE_PER_CENT: u32 = 99;
 
 /// Why a client can't count on its session or claim any more.
@@ -23,13 +23,13 @@ pub enum Loss {
     /// The session was closed, or has expired.
     #[error("the session is gone")]
     SessionGone,
-    /// The session may have expired.
+    /// The session wasn't renewed in time, so it may have expired.
     #[error("the session could not be renewed in time")]
     NotRenewed,
     /// The claim was released by force, or the caller lost its permission.
     #[error("it was taken away")]
     Revoked,
-    /// This member is leaving.
+    /// This member is stopping, or has lost its quorum.
     #[error("this member can't vouch for it any more")]
     MemberLeaving,
     /// The claim has reached its maximum hold time.
@@ -37,19 +37,20 @@ pub enum Loss {
     HeldTooLong,
 }
 
-/// A session that lives while its connection calls [`Self::keep_alive`]. Dropping it closes it.
+/// A session that stays alive as long as its connection calls [`Self::keep_alive`]. Dropping the
+/// value closes the session.
 pub struct ConnectionSession {
     service: Service,
     id: SessionId,
     ttl: Duration,
     /// When the last acknowledged renewal was sent.
     renewed: Instant,
-    /// Dropping the session lets it expire instead of closing it.
+    /// If set, dropping this value lets the session expire instead of closing it.
     is_left_to_expire: bool,
 }
 
 impl ConnectionSession {
-    /// Takes over a session. `sent` is when the request that opened it was sent.
+    /// Wraps a session that is already open. `sent` is when the request that opened it was sent.
     pub fn new(service: &Service, id: SessionId, ttl_ms: u64, sent: Instant) -> Self {
         Self {
             service: service.clone(),
@@ -72,7 +73,7 @@ impl ConnectionSession {
             match timeout(end.saturating_duration_since(sent), self.service.renew(vec![self.id])).await {
                 Ok(Ok(renewed)) if renewed.iter().all(Option::is_some) => break sent,
                 Ok(Ok(_)) => return Err(Loss::SessionGone),
-                // Retry, because an election ends soon.
+                // Retry while the lease lasts: the usual cause is a raft election, which ends soon.
                 Ok(Err(_)) if Instant::now() + pause < end => sleep(pause).await,
                 _ => return Err(Loss::NotRenewed),
             }
@@ -96,7 +97,7 @@ impl Drop for ConnectionSession {
     }
 }
 
-/// Granted claims with a [`ConnectionSession`] of their own. Dropping it releases them.
+/// Granted claims, with their own [`ConnectionSession`]. Dropping the hold releases the claims.
 pub struct Hold {
     /// The claims as they were granted, in the order of the request.
     pub claims: Vec<ClaimView>,
@@ -105,7 +106,7 @@ pub struct Hold {
     leaving: BoxFuture<'static, Leaving>,
     /// Resolves at the maximum hold time.
     limit: BoxFuture<'static, ()>,
-    /// Resolves when the leader should yield.
+    /// Resolves when the election's leader should yield to a candidate with a higher priority.
     successor: BoxFuture<'static, ()>,
 }
 
@@ -119,7 +120,7 @@ pub enum HoldEvent {
 }
 
 impl Hold {
-    /// Opens the claims' session and makes them in one log entry. Renews the session during the
+    /// Opens a session and makes the claims in one log entry. Renews the session while the claims
     /// wait.
     ///
     /// # Errors
@@ -137,7 +138,8 @@ impl Hold {
             _ => service.claim_all(Some(OpenSession::new(id, ttl_ms, owner)), claims.clone(), Until::Queued).await,
         };
         let mut session = match queued {
-            // The session exists even if the queue refused a claim, because it was opened first.
+            // The session exists even if a claim was refused, because the entry opens the session
+            // first.
             Ok(_) | Err(ServiceError::Refused(Refusal::LockHeld { .. } | Refusal::PermitsMismatch { .. })) => {
                 ConnectionSession::new(service, id, ttl_ms, sent)
             }
@@ -157,8 +159,8 @@ impl Hold {
         Ok(Self { claims: views, session, owners_changed, leaving: service.leaving(), limit, successor })
     }
 
-    /// Ends the hold with [`Loss::HeldTooLong`] after this time from now. The session then expires,
-    /// so the client's work has the rest of the lease to stop.
+    /// Ends the hold with [`Loss::HeldTooLong`] after this time from now. The session is then left
+    /// to expire, so the client has the rest of the lease to stop its work.
     pub fn max_hold(&mut self, limit: Duration) {
         self.limit = Box::pin(sleep(limit));
     }
@@ -170,7 +172,7 @@ impl Hold {
         let service = self.session.service.clone();
         self.successor = Box::pin(async move {
             service.member().replica.wait_revision(token).await;
-            // `keep_alive` reports a lost claim or permission itself.
+            // Ignore errors: `keep_alive` detects a lost claim or permission by itself.
             if waiting::successor(&service, name, token, after).await.is_err() {
                 pending::<()>().await;
             }
@@ -180,7 +182,7 @@ impl Hold {
     /// Returns after the session's next renewal, or when the leader should yield. Cancel safe.
     ///
     /// # Errors
-    /// A claim is lost. Don't call it again then.
+    /// A claim is lost. Don't call this method again after an error.
     pub async fn keep_alive(&mut self) -> Result<HoldEvent, Loss> {
         loop {
             let changed = select_all(self.owners_changed.iter_mut().map(|signal| Box::pin(signal.raised())));
@@ -209,7 +211,8 @@ impl Hold {
 
     fn still_owns(&self, claim: &ClaimView) -> bool {
         let found = self.session.service.look(&Owner { name: claim.name.clone(), token: claim.token });
-        // A follower may not have applied the claim yet.
+        // Assume ownership if this member hasn't applied the claim yet, as can happen on a
+        // follower.
         found.is_ok_and(|(answer, header)| answer.owner || header.revision < claim.token)
     }
 }

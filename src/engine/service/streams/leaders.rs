@@ -12,7 +12,8 @@ pub struct LeaderStream {
     query: Queue,
     signal: Signal,
     leaving: BoxFuture<'static, Leaving>,
-    /// Token and last change of the leader returned last. `None` before the first answer.
+    /// The token and modification revision of the leader that was last returned. The outer `None`
+    /// means no answer yet, and the inner one no leader.
     last: Option<Option<(u64, u64)>>,
 }
 
@@ -32,7 +33,8 @@ impl LeaderStream {
     /// Cancel safe.
     ///
     /// # Errors
-    /// This member is leaving, or the caller lost its permission. Don't call it again then.
+    /// This member is leaving, or the caller lost its permission. Don't call this method again
+    /// after an error.
     pub async fn next(&mut self) -> Result<(QueueAnswer, Header), ServiceError> {
         loop {
             let (queue, header) = self.service.look(&self.query)?;

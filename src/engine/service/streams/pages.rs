@@ -1,4 +1,5 @@
-//! Lists that are read page by page from one state, so that they cost the memory of a page.
+//! Lists that are read page by page from one snapshot of the state, so that only one page is in
+//! memory at a time.
 
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ use crate::{
 
 /// Maximum bytes of keys and values in a page, unless a single key has more.
 const PAGE_BYTES: usize = 1 << 20;
-/// How long a list may keep versions of keys in memory after they were compacted. Without a bound,
-/// a client that reads slowly would keep everything that was replaced since.
+/// How long a list may keep its snapshot after that revision was compacted. Without a limit, a slow
+/// client would keep every version that has since been replaced in memory.
 const COMPACTED_MAX: Duration = Duration::from_secs(600);
 
 /// The query that starts a list. It returns the first page, and the state to read the other pages
@@ -37,7 +38,7 @@ impl Query for Beginning {
     fn answer(&self, state: &State) -> Result<Self::Answer, Refusal> {
         if matches!(self.0.select, Select::Children(_)) {
             return Err(Refusal::InvalidArgument(
-                "a list by pages is of keys, not of the children of a path".to_owned(),
+                "only keys can be listed in pages, not the children of a path".to_owned(),
             ));
         }
         Ok((state.clone(), state.read(&page(self.0.clone()))?))
@@ -60,7 +61,7 @@ impl Large for Beginning {
     }
 }
 
-/// A page from the beginning of this range.
+/// Returns the query for the first page of this range.
 fn page(range: Range) -> Page {
     let limit = range.limit.min(RANGE_ENTRIES_MAX);
     Page { range: Range { limit, whole: false, ..range }, bytes_max: PAGE_BYTES }
@@ -84,9 +85,9 @@ pub struct Pages {
     pub held: Option<AnswerPermit>,
 }
 
-/// A page.
+/// One page of a list.
 pub struct Part {
-    /// Its keys.
+    /// The page's keys.
     pub keys: Vec<KeyVersion>,
     /// The list's totals. Only the last page has them.
     pub end: Option<ListEnd>,
@@ -95,14 +96,15 @@ pub struct Part {
 /// The totals at the end of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListEnd {
-    /// The limit has left keys out.
+    /// The range's limit cut the list short: more keys match.
     pub more: bool,
     /// The number of keys in the whole selection.
     pub count: u64,
 }
 
 impl Pages {
-    /// Begins a list of any size, in key order. Waits until there is room for its pages.
+    /// Begins a list of any size, in key order. Waits until the memory budget admits another paged
+    /// list.
     ///
     /// # Errors
     /// As [`Service::read`]; a refusal for a range in another order.
@@ -122,7 +124,7 @@ impl Pages {
         self.check_age()?;
         let RangeAnswer { keys, more, .. } = match self.first.take() {
             Some(first) => first,
-            None => self.look(page(self.rest.clone())).await?,
+            None => self.run_query(page(self.rest.clone())).await?,
         };
         self.rest.limit -= keys.len();
         if more && self.rest.limit > 0 {
@@ -138,11 +140,11 @@ impl Pages {
 
     async fn count(&self) -> Result<u64, ServiceError> {
         let counted = Range { count_only: true, filter: Filter::default(), ..self.range.clone() };
-        Ok(self.look(counted).await?.count)
+        Ok(self.run_query(counted).await?.count)
     }
 
     /// Runs a query on this list's state.
-    async fn look<Q>(&self, question: Q) -> Result<Q::Answer, ServiceError>
+    async fn run_query<Q>(&self, question: Q) -> Result<Q::Answer, ServiceError>
     where
         Q: Query<Answer: Send> + Send + 'static,
     {

@@ -1,4 +1,4 @@
-//! The watches of one stream, which take turns in sending to its client.
+//! Multiplexes many watches onto one stream. The watches take turns in sending to the client.
 
 use std::{collections::BTreeMap, marker::PhantomData};
 
@@ -47,7 +47,7 @@ impl<T> Open<T> {
 
 /// The next message of a watch.
 pub enum Update<E, T> {
-    /// As [`Step::Snapshot`].
+    /// A part of a snapshot of the watched keys; see [`Step::Snapshot`].
     Snapshot {
         /// The revision of the snapshot.
         revision: Revision,
@@ -97,8 +97,8 @@ impl<W: Wording, T> Turns<W, T> {
         Ok(self.open.entry(number).insert_entry(open).into_mut())
     }
 
-    /// Waits until this member has applied the writes that it has acknowledged, so that a new
-    /// watch begins after them, and the progress that a client asks for covers them.
+    /// Waits until this member has applied and published the writes that it has acknowledged. A new
+    /// watch then begins after those writes, and a progress report includes them.
     pub fn await_own_writes(&self) -> impl Future<Output = ()> + Send + use<W, T> {
         let reader = self.service.member().reader.clone();
         async move { reader.own_writes_published().await }
@@ -119,7 +119,7 @@ impl<W: Wording, T> Turns<W, T> {
         self.open.iter().map(|(number, open)| (*number, open))
     }
 
-    /// As [`Self::iter`].
+    /// Iterates mutably, in the same order as [`Self::iter`].
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (u64, &mut Open<T>)> {
         self.open.iter_mut().map(|(number, open)| (*number, open))
     }
@@ -139,14 +139,16 @@ impl<W: Wording, T> Turns<W, T> {
         self.open.is_empty()
     }
 
-    /// The newest revision that this member knows, if all watches were sent everything up to it.
+    /// Returns this member's newest revision if all watches have sent every event up to it, and
+    /// otherwise `None`.
     pub fn all_sent(&self) -> Option<Revision> {
-        // Check the mailbox first: it holds every watch with unsent changes, so a busy stream
-        // needn't ask each watch.
+        // Check the mailbox first. It lists every watch with unsent changes, so on a busy stream
+        // this avoids visiting each watch.
         if self.mailbox.is_empty() { self.sent(self.open.values()) } else { None }
     }
 
-    /// As [`Self::all_sent`], for one watch.
+    /// Returns this member's newest revision if this watch has sent every event up to it.
+    /// [`Self::all_sent`] does the same for all watches.
     pub fn sent_up_to(&self, number: u64) -> Option<Revision> {
         self.sent(self.open.get(&number).into_iter())
     }
@@ -168,13 +170,14 @@ impl<W: Wording, T> Turns<W, T> {
         self.pause.turn(&self.mailbox).await;
     }
 
-    /// Returns the update of the watch whose turn it is, if it has one. Don't cancel it: the watch
-    /// would lose its turn, though no events.
+    /// Returns the update of the watch whose turn it is, if it has one. Not cancel safe: the watch
+    /// would lose its turn, though it wouldn't lose events.
     pub async fn take(&mut self) -> Option<(u64, Update<W::Event, T>)> {
         let number = self.mailbox.take()?;
         let open = self.open.get_mut(&number)?;
         if open.backlog.next_revision().is_some() {
-            // This turn may have been for newer changes, so queue another.
+            // This turn goes to the backlog. Queue the watch again, because it may have been woken
+            // for newer changes.
             self.mailbox.ready(number);
         } else {
             match open.watching.step_in_turn().await {
@@ -203,7 +206,7 @@ impl<W: Wording, T> Turns<W, T> {
             Err(TooLarge(revision)) => {
                 let end = open.watching.pass_over(revision);
                 if end.is_none() {
-                    // The snapshot that follows covers these changes.
+                    // Drop the backlog: the snapshot that follows includes its changes.
                     open.backlog = Backlog::default();
                 }
                 self.over(number, end?)

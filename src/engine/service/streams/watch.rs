@@ -12,7 +12,7 @@ pub struct WatchStream {
     service: Service,
     mailbox: Mailbox,
     pause: Pause,
-    /// Selects the watch's events from a change, and knows its progress.
+    /// The watch itself. It selects the matching events from a change, and reports the progress.
     pub watching: Watching,
 }
 

@@ -1,14 +1,13 @@
 //! Claims a name or a set of names, and waits for the grant. Locks and elections work alike.
 //!
-//! | file | job |
-//! |---|---|
+//! | file | job | |---|---|
 //! | `wait` | follows claims until they are granted, and withdraws them if the wait fails |
 //! | `order` | decides when claims must go to the back of their queues |
 //! | `successor` | tells a leader that a better candidate is next |
 //!
 //! **No claim overtakes another.** A token is the claim's revision, so an overtaken waiter would
-//! later own the lock with a lower token. Sets and priorities therefore only ever move their own
-//! claims back, under new tokens.
+//! later own the lock with a lower token. So lock sets and priorities never move a claim forward.
+//! Instead, a call moves its own claims to the back of the queue, where they get new tokens.
 
 mod order;
 mod successor;
@@ -30,10 +29,13 @@ pub(crate) use self::{
     successor::successor,
     wait::{Start, wait},
 };
+#[cfg(madsim)]
+use crate::mistakes::{is_set, split};
 use crate::{
     authorization::{self, Need},
     errors::ServiceError,
     service::Service,
+    write_path::Scope,
 };
 
 type Result<T> = std::result::Result<T, ServiceError>;
@@ -83,8 +85,8 @@ impl Service {
         })
     }
 
-    /// As [`Service::claim`], for a claim that [`Service::claim_with_ttl`] has queued. It needs no
-    /// log entry if this member has applied the claim.
+    /// Waits like [`Service::claim`] for a claim that [`Service::claim_with_ttl`] has queued. It
+    /// needs no log entry if this member has applied the claim.
     ///
     /// # Errors
     /// As [`Service::claim`].
@@ -101,24 +103,19 @@ impl Service {
         if let Some(session) = session {
             requests.push(self.accept(Command::OpenSession(session).into()).await?);
         }
-        // A set counts as one request, or a large one could never pass a low rate limit.
+        // Count a set as one request. Otherwise a large set could never pass a low rate limit.
         self.count().await?;
         for claim in &claims {
             let request = Request::from(Command::Claim(claim.clone()));
             self.member().check(&request).await?;
             requests.push(request);
         }
-        #[cfg(madsim)]
-        let is_split = claims.len() > 1 && ringfence_probes::on(ringfence_probes::Bug::SetInTwoEntries);
-        // Propose in a separate task: if the caller leaves, the withdrawal must still wait for the
-        // claims' outcome.
+        // Propose in a separate task, which outlives a cancelled caller: the withdrawal must wait
+        // until the claims' outcome is known.
         let proposed = tokio::spawn(async move {
             #[cfg(madsim)]
-            if is_split {
-                let mut last = requests.split_off(requests.len() - 1);
-                return Ok([service.execute_all(&mut requests).await?, service.execute_all(&mut last).await?].concat());
-            }
-            service.execute_all(&mut requests).await
+            ringfence_probes::plant!(SetInTwoEntries if is_set(&requests) => return split(&service, requests).await);
+            service.execute(&mut requests, Scope::All, &mut 0).await
         });
         wait(self, claims, Start::Proposed(proposed), until).await
     }

@@ -1,5 +1,6 @@
-//! Tells a leader that a candidate with a higher priority is next. The leader decides whether to
-//! resign: nothing removes it by force, since it would still believe in its lease.
+//! Tells an election's leader that a candidate with a higher priority is next. The leader decides
+//! whether to resign. It is never removed by force, because it would still act as the leader until
+//! its lease ended.
 
 use std::time::Duration;
 
@@ -39,7 +40,8 @@ impl Service {
     }
 }
 
-/// As [`Service::await_successor`], once this member has applied the grant of `token`.
+/// Does the work of [`Service::await_successor`]. This member must have applied the grant of
+/// `token`.
 pub(crate) async fn successor(
     service: &Service,
     name: Bytes,
@@ -61,7 +63,7 @@ pub(crate) async fn successor(
     }
 }
 
-/// The queue behind a leader.
+/// Watches the candidates that wait behind an election's leader.
 struct Rivals<'a> {
     service: &'a Service,
     query: Queue,

@@ -18,7 +18,7 @@ use crate::{
         Principal,
         tests::{apply, enforce, rule, service},
     },
-    proposer::fake::World,
+    proposer::fake::FakeCluster,
     reader::ReadError,
 };
 
@@ -29,25 +29,25 @@ type Waiting = JoinHandle<Result<Vec<ClaimView>, ServiceError>>;
 
 /// A member with the sessions 1 to 5.
 struct Queues {
-    world: World,
+    cluster: FakeCluster,
     service: Service,
 }
 
 impl Queues {
     fn new() -> Self {
-        let (world, service) = service();
+        let (cluster, service) = service();
         let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 3_600_000, ""));
-        apply(&world, (1..=5).map(open).collect());
-        Self { world, service }
+        apply(&cluster, (1..=5).map(open).collect());
+        Self { cluster, service }
     }
 
     fn put(&self, claims: Vec<Claim>) {
-        apply(&self.world, claims.into_iter().map(Command::Claim).collect());
+        apply(&self.cluster, claims.into_iter().map(Command::Claim).collect());
     }
 
     fn release(&self, name: &'static str, session: u64) {
         let which = Which::Token(self.token(name, session));
-        apply(&self.world, vec![Command::Release { name: name.into(), session: SessionId(session), which }]);
+        apply(&self.cluster, vec![Command::Release { name: name.into(), session: SessionId(session), which }]);
     }
 
     fn ask(&self, claims: Vec<Claim>) -> Waiting {
@@ -56,7 +56,7 @@ impl Queues {
     }
 
     fn claims(&self, name: &'static str) -> Vec<ClaimView> {
-        let queue = self.world.fake.replica.read(&Queue { name: name.into(), limit: 10 }).unwrap();
+        let queue = self.cluster.fake.replica.read(&Queue { name: name.into(), limit: 10 }).unwrap();
         [queue.owners, queue.waiters].concat()
     }
 
@@ -104,7 +104,7 @@ async fn a_set_owns_its_free_locks_and_is_granted_with_the_last() {
     queues.put(set(&["b"], 1, 1));
     let waiting = queues.ask(set(&["a", "b", "c"], 2, 1));
     queues.reach("b", &[1, 2]).await;
-    assert_eq!(queues.world.fake.batches().last(), Some(&3));
+    assert_eq!(queues.cluster.fake.batches().last(), Some(&3));
     assert!(queues.claims("a")[0].owner && !waiting.is_finished());
     queues.release("b", 1);
     let granted = ended(waiting).await.unwrap();
@@ -118,7 +118,8 @@ async fn a_set_owns_its_free_locks_and_is_granted_with_the_last() {
 #[tokio::test]
 async fn a_retry_that_finds_part_of_its_set_goes_to_the_back() {
     let queues = Queues::new();
-    // Session 1 has kept only `a`. With its old place there and a new one at `b`, both would wait.
+    // Session 1 has only its claim on `a` left. If it kept that place and joined `b` at the back,
+    // the two sets would deadlock.
     queues.put(set(&["a"], 1, 1));
     let other = queues.ask(set(&["b", "a"], 2, 1));
     queues.reach("a", &[1, 2]).await;
@@ -159,8 +160,8 @@ async fn a_set_that_fails_in_any_way_leaves_no_claim() {
 #[tokio::test]
 async fn a_set_that_breaks_a_rule_or_a_role_never_enters_the_log() {
     let queues = Queues::new();
-    enforce(&queues.world, vec![rule("a", "l")]);
-    let (alice, before) = (queues.service.asked_by(Principal::named("alice")), queues.world.fake.batches());
+    enforce(&queues.cluster, vec![rule("a", "l")]);
+    let (alice, before) = (queues.service.for_principal(Principal::named("alice")), queues.cluster.fake.batches());
     let many = (0..33).flat_map(|_| set(&["a"], 6, 1)).collect();
     let large = set(&["a", "a2"], 6, 1).into_iter().map(|claim| Claim { value: vec![0; 1025].into(), ..claim });
     for (claims, cause) in [
@@ -176,11 +177,11 @@ async fn a_set_that_breaks_a_rule_or_a_role_never_enters_the_log() {
         let refusal = alice.claim_all(Some(session), claims, Until::Queued).await.unwrap_err().to_string();
         assert!(refusal.contains(cause), "{refusal}");
     }
-    assert_eq!(queues.world.fake.batches(), before);
+    assert_eq!(queues.cluster.fake.batches(), before);
 }
 
 #[tokio::test]
-async fn waiters_step_back_until_the_best_is_next() {
+async fn waiters_requeue_until_the_highest_priority_is_next() {
     let queues = Queues::new();
     queues.put(set(&["e"], 1, 1));
     let _low = queues.ask(candidate(2, 1, 1));
@@ -195,12 +196,12 @@ async fn waiters_step_back_until_the_best_is_next() {
 }
 
 #[tokio::test]
-async fn a_step_back_with_an_unknown_outcome_reports_no_grant() {
+async fn a_requeue_with_an_unknown_outcome_reports_no_grant() {
     let queues = Queues::new();
     queues.put(set(&["e"], 1, 1));
     let low = queues.ask(candidate(2, 1, 1));
     queues.reach("e", &[1, 2]).await;
-    queues.world.fake.failures.lock().push_back((ProposeError::Unknown, false));
+    queues.cluster.fake.failures.lock().push_back((ProposeError::Unknown, false));
     queues.put(candidate(3, 9, 1));
     assert_eq!(ended(low).await, Err(ReadError::NoLeader.into()));
     queues.reach("e", &[1, 2, 3]).await;

@@ -28,12 +28,13 @@ use crate::{
     service::Service,
     watch::Signal,
     withdrawals::{Claiming, Withdrawal, has_claimed},
+    write_path::Scope,
 };
 
 type Result<T> = std::result::Result<T, ServiceError>;
 
-/// How long a failed wait delays its answer for the withdrawal, so that the caller usually finds
-/// the queue without its claim. The withdrawal goes on after that.
+/// How long a failed wait delays its error while its claim is withdrawn, so that the claim is
+/// usually gone when the caller sees the error. A slower withdrawal continues in the background.
 const WITHDRAWAL_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Maximum number of preceding claims whose tokens a trace records.
@@ -69,7 +70,8 @@ pub(crate) async fn wait(service: &Service, claims: Vec<Claim>, start: Start, un
             () = tokio::time::sleep(time) => Err(ServiceError::WaitTimeout),
         },
     };
-    // A claim that still waits gets its span from the call that waits for it.
+    // Record no span if the claim is only queued. The later call that waits for the grant records
+    // it.
     let span = span.filter(|_| !ended.as_ref().is_ok_and(|views| !all_own(views)));
     if let Some((span, claim)) = span.zip(wait.claims.first()) {
         let token = ended.as_ref().ok().and_then(|views| views.first()).map(|view| view.token);
@@ -97,8 +99,9 @@ struct Wait<'a> {
     service: &'a Service,
     /// The claims to withdraw; empty once there are none.
     claims: Vec<Claim>,
-    /// At least one of the claims has entered its queue. Withdrawals skip the permission checks, so
-    /// a caller whose claims were all refused must not cause one.
+    /// At least one of the claims has entered its queue. Only then may the wait withdraw them: a
+    /// withdrawal skips the permission checks, so a caller whose claims were all refused must not
+    /// trigger one.
     is_queued: bool,
     has_requeued: bool,
     /// The proposal, while its outcome isn't known.
@@ -139,7 +142,7 @@ impl Wait<'_> {
         }
     }
 
-    /// Reads the claims after each change, until all of them are owners in the same state.
+    /// Rereads the claims after each change, until one state shows all of them as owners.
     async fn follow(&mut self, mut views: Vec<ClaimView>) -> Result<Vec<ClaimView>> {
         let service = self.service;
         let (member, priority) = (service.member(), order::priority(&self.claims));
@@ -157,7 +160,7 @@ impl Wait<'_> {
             *tokens = views.iter().flat_map(|view| in_front_of(member, view)).take(IN_FRONT_MAX).collect();
         }
         loop {
-            let found = look(member, &views, priority);
+            let found = find_place(member, &views, priority);
             rights.iter_mut().try_for_each(Lasting::check)?;
             match found? {
                 Place::Granted(views) => return Ok(views),
@@ -170,19 +173,18 @@ impl Wait<'_> {
         }
     }
 
-    /// Moves the claims to the back of their queues. No caller has seen their old tokens.
+    /// Moves the claims to the back of their queues. That is safe, because no caller has seen their
+    /// old tokens.
     async fn requeue(&mut self, _before: Vec<ClaimView>) -> Result<Vec<ClaimView>> {
         self.has_requeued = true;
         let (service, mut requests) = (self.service.clone(), order::requeue(&self.claims));
-        let replies = match self.outcome(tokio::spawn(async move { service.execute_all(&mut requests).await })).await {
+        let proposed = tokio::spawn(async move { service.execute(&mut requests, Scope::All, &mut 0).await });
+        let replies = match self.outcome(proposed).await {
             #[cfg(madsim)]
-            Err(error)
-                if error.may_be_done() && ringfence_probes::on(ringfence_probes::Bug::GrantAfterUnknownRequeue) =>
-            {
-                return Ok(_before);
-            }
-            // The entry could still release the claims, so this call must never report a grant. The
-            // client's next attempt makes that release fail.
+            Err(e) if e.may_be_done() && ringfence_probes::plant!(GrantAfterUnknownRequeue) => return Ok(_before),
+            // The requeue's outcome is unknown, so it may still release the claims later, and this
+            // call must never report a grant. The client retries with a newer attempt, which makes
+            // that late release fail.
             Err(error) if error.may_be_done() => return Err(Leaving::CutOff.into()),
             replies => replies?,
         };
@@ -196,7 +198,7 @@ impl Wait<'_> {
     async fn outcome(&mut self, claiming: Claiming) -> Result<Replies> {
         let outcome = self.claiming.insert(claiming).await;
         self.claiming = None;
-        // Only the end of the runtime cancels the task.
+        // The task is cancelled only when the runtime shuts down.
         let outcome = outcome.map_err(|_| Leaving::Stopping)?;
         self.is_queued |= has_claimed(&outcome, self.claims.len());
         outcome
@@ -213,7 +215,8 @@ impl Wait<'_> {
         if views.len() == self.claims.len() { Ok(views) } else { Err(ServiceError::UnexpectedReply) }
     }
 
-    /// Whether the client gives up after this error, and claims may remain.
+    /// Whether to withdraw the claims after this error: the client won't retry, and some claims may
+    /// still be queued.
     fn must_withdraw(&self, error: &ServiceError) -> bool {
         let is_final = match error {
             ServiceError::Forbidden { .. } | ServiceError::WaitTimeout => return true,
@@ -237,7 +240,8 @@ impl Wait<'_> {
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
-        // A stopping server drops its waits, and their clients continue through another member.
+        // Keep the claims if the server is stopping: their clients continue to wait on another
+        // member.
         if !self.service.member().stopping.is_stopping() {
             self.withdraw(None);
         }
@@ -251,7 +255,7 @@ enum Place {
     Outranked,
 }
 
-fn look(member: &Member, views: &[ClaimView], priority: Option<u16>) -> Result<Place> {
+fn find_place(member: &Member, views: &[ClaimView], priority: Option<u16>) -> Result<Place> {
     let (_, state) = member.replica.state();
     let mut found = Vec::with_capacity(views.len());
     for view in views {
@@ -286,7 +290,7 @@ fn newest_token(views: &[ClaimView]) -> Token {
     views.iter().map(|view| view.token).max().unwrap_or_default()
 }
 
-/// The tokens in front of a claim, the owner's first.
+/// Returns the tokens ahead of a claim in its queue, starting with the owner's.
 fn in_front_of(member: &Member, claimed: &ClaimView) -> Vec<Token> {
     let queue = member.replica.read(&Queue { name: claimed.name.clone(), limit: IN_FRONT_MAX }).unwrap_or_default();
     let all = queue.owners.into_iter().chain(queue.waiters).map(|claim| claim.token);

@@ -1,8 +1,8 @@
 //! Splits a watch's pending changes into messages that its client accepts.
 //!
 //! A revision that exceeds one message is sent in parts if the client asked for that. Other clients
-//! expect whole revisions, and might drop a second part as a duplicate. They get the revision
-//! without previous versions, or not at all.
+//! expect whole revisions, and might drop a second part as a duplicate. For them, previous versions
+//! are left out to make the revision fit. If it still doesn't fit, it can't be sent.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -17,8 +17,9 @@ const VERSION_BYTES: usize = 96;
 
 /// A protocol's encoding of events, and its message limits.
 pub trait Wording {
-    /// The size in bytes at which a part of a revision ends. A single event may be twice as large,
-    /// but few are. Larger parts would take more memory for each client that doesn't read.
+    /// The target size in bytes for one part of a revision. A part with a single large event may be
+    /// twice as large, which is rare. Larger parts would take more memory for each client that
+    /// doesn't read.
     const PART_BYTES: usize;
     /// Maximum bytes of previous versions in the message for a whole revision.
     const PREV_BYTES_MAX: usize;
@@ -41,7 +42,8 @@ pub trait Wording {
 pub enum Delivery {
     /// The client accepts a large revision in parts.
     InParts,
-    /// The client needs whole revisions. One whose events exceed this many bytes can't be sent.
+    /// The client needs whole revisions. A revision whose events exceed this many bytes can't be
+    /// sent.
     Whole(usize),
 }
 
@@ -50,11 +52,11 @@ pub enum Delivery {
 pub struct Portion<E> {
     /// The events, in order.
     pub events: Vec<E>,
-    /// The rest of the last event's revision follows.
+    /// The last event's revision is incomplete, and continues in the next message.
     pub more: bool,
 }
 
-/// A revision that can't be sent.
+/// A revision that is too large to send.
 #[derive(Debug, PartialEq, Eq)]
 pub struct TooLarge(pub Revision);
 
@@ -64,14 +66,14 @@ pub struct Backlog {
     changes: VecDeque<Arc<Change>>,
     /// The number of the first change's events that were already sent.
     sent: usize,
-    /// The bytes of previous versions that were sent with those events.
+    /// The bytes of previous versions that were already sent for the first change.
     prev_bytes: usize,
 }
 
 impl Backlog {
     /// Adds the next changes. All earlier ones must have been sent.
     pub fn add(&mut self, changes: Vec<Arc<Change>>) {
-        debug_assert!(self.changes.is_empty(), "others are still to be told");
+        debug_assert!(self.changes.is_empty(), "earlier changes are still unsent");
         self.changes = changes.into();
     }
 
@@ -80,14 +82,14 @@ impl Backlog {
         self.changes.front().map(|change| change.revision)
     }
 
-    /// Injected bug: returns the revision after a partly sent one.
+    /// Planted mistake: treats a partly sent revision as complete, and returns the next one.
     #[cfg(madsim)]
     pub fn skipped_by_mistake(&self) -> Option<Revision> {
-        let is_skipped = self.sent > 0 && ringfence_probes::on(ringfence_probes::Bug::PartCountsAsWhole);
+        let is_skipped = self.sent > 0 && ringfence_probes::plant!(PartCountsAsWhole);
         self.next_revision().filter(|_| is_skipped).map(|revision| revision + 1)
     }
 
-    /// The next message, without events if there are no changes.
+    /// Returns the next message. It has no events if the backlog is empty.
     ///
     /// # Errors
     /// The next revision can't be sent.
@@ -118,22 +120,22 @@ impl Backlog {
     /// Counts the whole revisions that certainly fit into one message.
     fn fitting<W: Wording>(&self, watching: &Watching, delivery: Delivery) -> usize {
         let one_max = if delivery == Delivery::InParts { part_bytes::<W>() } else { TOGETHER_BYTES };
-        let mut room = TOGETHER_BYTES;
+        let mut capacity = TOGETHER_BYTES;
         let fits = |change: &&Arc<Change>| {
             let bytes = watching.select(change).map(|event| event_bytes(event, watching.wants_prev())).sum();
-            let left = room.checked_sub(bytes).filter(|_| bytes <= one_max);
-            room = left.unwrap_or(0);
+            let left = capacity.checked_sub(bytes).filter(|_| bytes <= one_max);
+            capacity = left.unwrap_or(0);
             left.is_some()
         };
         self.changes.iter().take_while(fits).count()
     }
 
     fn part<W: Wording>(&mut self, watching: &Watching, change: &Change) -> Portion<W::Event> {
-        let (prev_kv, mut room) = (watching.wants_prev(), part_bytes::<W>());
+        let (prev_kv, mut capacity) = (watching.wants_prev(), part_bytes::<W>());
         let mut events = Vec::new();
         let mut left = watching.select(change).skip(self.sent).peekable();
-        while let Some(event) = left.next_if(|event| events.is_empty() || event_bytes(event, prev_kv) <= room) {
-            room = room.saturating_sub(event_bytes(event, prev_kv));
+        while let Some(event) = left.next_if(|event| events.is_empty() || event_bytes(event, prev_kv) <= capacity) {
+            capacity = capacity.saturating_sub(event_bytes(event, prev_kv));
             self.prev_bytes += event.prev_value_bytes();
             events.push(W::event(event, prev_kv && self.prev_bytes <= W::PREV_BYTES_IN_PARTS_MAX));
         }
@@ -155,10 +157,10 @@ fn entire<W: Wording>(watching: &Watching, change: &Change, bytes_max: usize) ->
     let mut events: Vec<_> = watching.select(change).map(|event| W::event(event, false)).collect();
     let bytes = events.iter().map(W::bytes).sum();
     let left = bytes_max.checked_sub(bytes).ok_or(TooLarge(change.revision))?;
-    let mut room = left.min(W::PREV_BYTES_MAX);
+    let mut capacity = left.min(W::PREV_BYTES_MAX);
     for (worded, event) in events.iter_mut().zip(watching.select(change)).filter(|_| watching.wants_prev()) {
-        if let Some(left) = room.checked_sub(prev_bytes(event)) {
-            room = left;
+        if let Some(left) = capacity.checked_sub(prev_bytes(event)) {
+            capacity = left;
             *worded = W::event(event, true);
         }
     }

@@ -8,10 +8,10 @@ use ringfence_metrics::{WATCHES, WATCHES_BEHIND};
 
 use super::mailbox::Mailbox;
 
-/// Maximum bytes of buffered changes for one watch. A client that reads is seldom this far behind,
-/// and a thousand that don't read cost a gigabyte at most. Watches share the changes with each
-/// other and with history, so the cost is usually much lower. A watch that exceeds the limit reads
-/// history until it has caught up.
+/// Maximum bytes of buffered changes for one watch. Beyond it, the watch reads from history until
+/// it has caught up. A client that keeps reading is seldom this far behind, and a thousand stalled
+/// clients cost a gigabyte at most. The real cost is usually much lower, since watches share the
+/// changes with each other and with history.
 pub const WATCH_BUFFER_BYTES_MAX: usize = 1 << 20;
 /// Maximum bytes of buffered changes for all watches of one stream. With many watches, each gets a
 /// smaller buffer.
@@ -34,9 +34,7 @@ impl Filter {
     /// Whether the filter accepts this kind of event.
     pub fn wants(&self, kind: EventKind) -> bool {
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::DeletionsForAll) && kind == EventKind::Delete {
-            return true;
-        }
+        ringfence_probes::plant!(DeletionsForAll if kind == EventKind::Delete => return true);
         match kind {
             EventKind::Put => !self.no_put,
             EventKind::Delete => !self.no_delete,
@@ -60,9 +58,10 @@ pub struct Feed {
 
 /// A watch's cursor and its buffered changes.
 pub struct Position {
-    /// All of the watch's events below this revision were handed out.
+    /// The cursor: all of the watch's events below this revision were passed to its stream.
     pub next: Revision,
-    /// Changes are put into `waiting` as they come; otherwise the watch reads history.
+    /// If true, the hub appends changes to `waiting` as they are applied. If false, the watch reads
+    /// them from history.
     pub live: bool,
     /// The buffered changes that concern the watch, in order.
     pub waiting: VecDeque<Arc<Change>>,
@@ -134,11 +133,11 @@ impl Feed {
             return;
         }
         if position.waiting.is_empty() {
-            // No earlier change concerns this watch, so the cursor can skip them.
+            // No earlier change concerns this watch, so move the cursor forward to this change.
             position.next = change.revision;
         }
-        let room = WATCH_BUFFER_BYTES_MAX.min(STREAM_BUFFER_BYTES_MAX / self.mailbox.watches());
-        if position.bytes + bytes > room {
+        let capacity = WATCH_BUFFER_BYTES_MAX.min(STREAM_BUFFER_BYTES_MAX / self.mailbox.watches());
+        if position.bytes + bytes > capacity {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::WATCHED_THROUGH_SNAPSHOT);
             position.fall_back();

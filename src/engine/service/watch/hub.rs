@@ -19,7 +19,7 @@ use super::{
 };
 
 /// Maximum number of watches that read history or a snapshot at once. Each yields after a message,
-/// so that thousands of watches catching up never delay the answer to a write.
+/// so that even thousands of lagging watches never delay the reply to a write.
 const CATCHING_UP_MAX: usize = 2;
 
 /// The starting point of a watch.
@@ -51,8 +51,8 @@ struct Feeds {
     ids: u64,
     /// The newest revision whose changes were published to the live feeds.
     published: Revision,
-    /// The newest compacted revision with its deletions, unless it was compacted before this
-    /// member's last snapshot was installed.
+    /// The deletions of the newest compacted revision. `None` if that revision was compacted before
+    /// this member last installed a snapshot.
     compacted: Option<Arc<Change>>,
     index: Index,
 }
@@ -106,7 +106,7 @@ impl Hub {
     }
 
     /// Listens for every grant and end of a queue's claims, and for each new claim that may have a
-    /// priority. Claims that a put has made have none.
+    /// priority. Claims made by a put, as etcd's clients do, have no priority.
     pub(crate) fn queue_order(&self, name: Bytes) -> Signal {
         self.queue_orders.listen(name)
     }
@@ -135,8 +135,8 @@ impl Hub {
                     });
                 }
             }
-            // Advance over revisions without changes too. An entry without state commands reports
-            // no revision.
+            // Advance even over revisions without changes. `max` is needed because an entry without
+            // state commands reports no revision.
             feeds.published = feeds.published.max(outcome.revision);
             if outcome.compacted.is_some() {
                 feeds.compacted.clone_from(&outcome.compacted);
@@ -144,9 +144,7 @@ impl Hub {
         }
         for grant in outcome.granted.iter().chain(&outcome.ended) {
             #[cfg(madsim)]
-            if !outcome.expired.is_empty() && ringfence_probes::on(ringfence_probes::Bug::ExpiryWakesNobody) {
-                break;
-            }
+            ringfence_probes::plant!(ExpiryWakesNobody if !outcome.expired.is_empty() => break);
             self.claims.raise(&grant.key);
         }
         for name in &outcome.queues {
@@ -174,8 +172,8 @@ impl Hub {
         self.queue_orders.raise_all();
     }
 
-    /// Handles an installed snapshot. Its changes were never published, so each watch reads history
-    /// from its cursor.
+    /// Handles an installed snapshot. The changes that it contains were never published, so each
+    /// watch must read them from history.
     fn replaced(&self, revision: Revision) {
         {
             let mut feeds = self.feeds.lock();
@@ -186,9 +184,7 @@ impl Hub {
                 #[cfg(madsim)]
                 if !position.waiting.is_empty() {
                     ringfence_probes::hit(ringfence_probes::marks::SNAPSHOT_OVER_EVENTS);
-                    if ringfence_probes::on(ringfence_probes::Bug::SnapshotDropsEvents) {
-                        position.waiting.clear();
-                    }
+                    ringfence_probes::plant!(SnapshotDropsEvents => position.waiting.clear());
                 }
                 if position.live && position.waiting.is_empty() {
                     position.next = position.next.max(feeds.published + 1);
@@ -205,14 +201,13 @@ impl Hub {
         #[cfg(madsim)]
         if !self.claims.is_empty() {
             ringfence_probes::hit(ringfence_probes::marks::SNAPSHOT_OVER_WAITERS);
-            if ringfence_probes::on(ringfence_probes::Bug::SnapshotWakesNobody) {
-                return;
-            }
+            ringfence_probes::plant!(SnapshotWakesNobody => return);
         }
         self.claims.raise_all();
     }
 
-    /// Makes a feed live if nothing beyond its cursor was published yet.
+    /// Switches a feed from reading history to live changes, if it has caught up with everything
+    /// published. Returns whether it is live.
     pub(super) fn go_live(&self, feed: &Feed) -> bool {
         let feeds = self.feeds.lock();
         let mut position = feed.position();
@@ -221,28 +216,29 @@ impl Hub {
         live
     }
 
-    /// The revision up to which all of the feed's events were handed out, if it has one yet.
+    /// Returns the revision up to which all of the feed's events were passed to its stream, or
+    /// `None` if there is no such revision yet.
     pub(super) fn progress(&self, feed: &Feed) -> Option<Revision> {
         let feeds = self.feeds.lock();
         let position = feed.position();
         let all_sent = position.live && position.waiting.is_empty();
         #[cfg(madsim)]
-        let all_sent = all_sent || ringfence_probes::on(ringfence_probes::Bug::ProgressAhead);
+        let all_sent = all_sent || ringfence_probes::plant!(ProgressAhead);
         if all_sent {
-            // A watch that begins in the future has no progress before that.
+            // A watch that starts at a future revision reports no progress before its start.
             (position.next <= feeds.published + 1).then_some(feeds.published)
         } else {
             position.next.checked_sub(1).filter(|&done| done > 0)
         }
     }
 
-    /// The newest revision that this member knows, if all these watches have handed out everything
-    /// up to it.
+    /// Returns the newest published revision if all these watches have passed on every event up to
+    /// it, and otherwise `None`.
     pub(crate) fn all_sent<'a>(&self, mut watches: impl Iterator<Item = &'a Feed>) -> Option<Revision> {
         let feeds = self.feeds.lock();
         let is_sent = |feed: &Feed| {
             let position = feed.position();
-            // A watch that begins in the future has no progress before its start.
+            // A watch that starts at a future revision reports no progress before its start.
             position.live && position.waiting.is_empty() && position.next <= feeds.published + 1
         };
         watches.all(is_sent).then_some(feeds.published)
@@ -265,11 +261,9 @@ impl Observer for HubObserver {
             hub.publish(outcome);
             #[cfg(not(madsim))]
             let _ = index;
-            // Injected bug: publishes events that were never committed.
+            // Planted mistake: publishes events that were never committed.
             #[cfg(madsim)]
-            if index == 0 && ringfence_probes::on(ringfence_probes::Bug::UncommittedEvent) {
-                hub.feeds.lock().published = published;
-            }
+            ringfence_probes::plant!(UncommittedEvent if index == 0 => hub.feeds.lock().published = published);
         }
     }
 

@@ -16,7 +16,7 @@ use super::feed::{Feed, contains};
 pub struct Index {
     keys: HashMap<Bytes, Vec<Arc<Feed>>>,
     prefixes: HashMap<Bytes, Vec<Arc<Feed>>>,
-    /// Lengths of the prefixes, and how many feeds have each.
+    /// The lengths of the watched prefixes, each with its number of feeds.
     lengths: BTreeMap<usize, usize>,
     ranges: Vec<Arc<Feed>>,
     /// All feeds, in the order in which they were added.

@@ -1,7 +1,7 @@
 //! Watches: deliver applied changes to clients.
 //!
-//! The [`Hub`] observes the replica. Each watch has a *feed* with a cursor, below which it has
-//! received every revision. A *live* feed gets changes into its buffer as they are applied. Any
+//! The [`Hub`] observes the replica. Each watch has a *feed* with a cursor: the watch has received
+//! every revision below it. A *live* feed gets changes into its buffer as they are applied. Any
 //! other feed reads the state's history from its cursor until it has caught up. A watch reads
 //! history if it begins in the past, if its buffer is full, and after a snapshot replaced the
 //! state. It goes live under the hub's lock, and only if nothing beyond its cursor was published,

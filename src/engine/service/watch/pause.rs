@@ -23,7 +23,7 @@ impl Default for Pause {
 }
 
 impl Pause {
-    /// Starts a pause after a watch's events. Its length depends on the member's number of
+    /// Starts a pause after a watch has sent events. Its length depends on the member's number of
     /// `watches`. Other watches of the stream that were ready at the same time don't extend it.
     pub fn begin(&mut self, watches: impl FnOnce() -> usize) {
         let now = Instant::now();
@@ -71,12 +71,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_quick_event_waits_for_the_pause_but_ready_watches_do_not() {
+    async fn an_early_event_waits_for_the_pause_but_ready_watches_do_not() {
         let (mut pause, mailbox, begun) = (Pause::default(), Mailbox::default(), Instant::now());
         pause.begin(|| MANY);
         mailbox.ready(1);
         pause.turn(&mailbox).await;
-        assert_eq!(begun.elapsed(), Duration::ZERO, "it had something to say while others said theirs");
+        assert_eq!(begun.elapsed(), Duration::ZERO, "it had events while other streams were sending");
         assert_eq!(turn_of_event_after(&pause, Duration::ZERO).await, LONGEST);
     }
 

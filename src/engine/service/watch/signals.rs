@@ -74,8 +74,8 @@ pub struct Signal {
 }
 
 impl Signal {
-    /// Waits until the signal is raised after this method last returned, or after the listener was
-    /// created. Signals between two calls aren't lost, and count as one. Cancel safe.
+    /// Waits until the signal is raised. Returns at once if it was raised since the previous call,
+    /// or since the listener was created. Several raises count as one. Cancel safe.
     pub async fn raised(&mut self) {
         loop {
             let mut notified = std::pin::pin!(self.cell.notify.notified());
@@ -93,7 +93,8 @@ impl Signal {
 impl Drop for Signal {
     fn drop(&mut self) {
         let mut cells = self.signals.cells.lock();
-        // Only the map and this listener hold the cell, and the lock keeps new listeners out.
+        // Remove the cell if this is its last listener; the other reference is the map's. The lock
+        // keeps new listeners out meanwhile.
         if Arc::strong_count(&self.cell) == 2 {
             cells.remove(&self.name);
         }

@@ -1,7 +1,7 @@
 //! Produces one watch's next message, step by step.
 //!
-//! A step never waits. The stream takes a step whenever the mailbox names the watch, and sends the
-//! result.
+//! A step never waits. The stream takes a step whenever the mailbox reports the watch as ready, and
+//! sends the result.
 
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ use super::{
     feed::{Feed, Filter, change_bytes},
 };
 
-/// The size in bytes at which a message ends, at the next end of a revision or key. Each client
-/// that doesn't read holds a copy of one message, so thousands of them cost only a few hundred MiB.
-/// Larger messages are no faster.
+/// The target size of a message in bytes. A message ends at the first revision or key boundary
+/// after it. Each stalled client holds a copy of one message, so thousands of them cost only a few
+/// hundred MiB. Larger messages are no faster.
 pub const MESSAGE_BYTES: usize = 64 << 10;
 /// Maximum number of keys in one part of a snapshot.
 const SNAPSHOT_KEYS: usize = 1000;
@@ -26,11 +26,12 @@ const SNAPSHOT_KEYS: usize = 1000;
 /// The next step of a watch.
 #[derive(Debug)]
 pub enum Step {
-    /// The watch has nothing to send now. The mailbox returns it when it has work.
+    /// The watch has nothing to send now. It is queued in the mailbox when it has work again.
     Idle,
-    /// None of the changes that were read concerns this watch. The mailbox returns it again.
+    /// None of the changes just read matches this watch. It is queued in the mailbox again, to read
+    /// on.
     Again,
-    /// A part of the present state.
+    /// A part of a snapshot of the watched keys.
     Snapshot {
         /// The state's revision. A part with a higher revision than the previous part restarts the
         /// snapshot.
@@ -40,7 +41,8 @@ pub enum Step {
         /// Whether this is the last part.
         complete: bool,
     },
-    /// Whole revisions, oldest first, each with something for this watch; see [`Watching::select`].
+    /// Whole revisions, oldest first. Each has at least one event for this watch, which
+    /// [`Watching::select`] picks out.
     Events(Vec<Arc<Change>>),
     /// The watch is over.
     Over(End),
@@ -51,12 +53,12 @@ pub enum Step {
 pub enum End {
     /// The watch's start revision was compacted.
     Compacted {
-        /// The newest revision that is gone.
+        /// The newest compacted revision.
         compacted: Revision,
     },
     /// The watch fell behind, and its next revision was compacted meanwhile.
     Slow {
-        /// The newest revision that is gone.
+        /// The newest compacted revision.
         compacted: Revision,
     },
     /// The watch's next revision is too large to send.
@@ -71,7 +73,7 @@ pub enum End {
 /// The position within a snapshot that is being sent.
 struct Snapping {
     revision: Revision,
-    /// The last key that was handed out.
+    /// The last key that was sent.
     after: Option<Bytes>,
 }
 
@@ -83,10 +85,10 @@ pub struct Watching {
     snapshot: bool,
     /// The position in the snapshot, until it is complete.
     snapping: Option<Snapping>,
-    /// The watch has caught up or read history before, so a compaction now means that it was too
-    /// slow.
+    /// The watch has been live or has read history before. So if its next revision is compacted, it
+    /// was too slow, and didn't merely start too far back.
     followed: bool,
-    /// Checks that the access rules still allow it.
+    /// Returns whether the access rules still allow the watch.
     is_allowed: Box<dyn FnMut() -> bool + Send + Sync>,
 }
 
@@ -109,7 +111,7 @@ impl Watching {
         self
     }
 
-    /// Everything below this revision was handed out by [`Watching::step`].
+    /// The next revision to send: [`Watching::step`] has returned all events below it.
     pub fn next_revision(&self) -> Revision {
         match self.progress() {
             Some(done) => done + 1,
@@ -157,14 +159,15 @@ impl Watching {
         self.snapping.is_some() || !self.feed.position().live
     }
 
-    /// Takes the next step. The mailbox names the watch again if there may be another.
+    /// Takes the next step. If another step may follow, it queues the watch in the mailbox again.
     pub fn step(&mut self) -> Step {
         let step = self.next();
         // Check the permission after the step, so that the rules are as new as the step's events.
         if (self.is_allowed)() { step } else { Step::Over(End::Forbidden) }
     }
 
-    /// As [`Watching::step`], but a watch that is behind first waits for its turn to catch up.
+    /// Takes a step like [`Watching::step`], but a watch that is behind first waits for its turn to
+    /// catch up.
     pub(crate) async fn step_in_turn(&mut self) -> Step {
         if !self.is_behind() {
             return self.step();
@@ -181,15 +184,15 @@ impl Watching {
         };
         match step {
             Step::Idle | Step::Over(_) => {}
-            // The next change notifies the mailbox itself.
+            // The buffer is empty, so don't queue the watch. The next change will queue it.
             Step::Events(_) if all => {}
             Step::Again | Step::Snapshot { .. } | Step::Events(_) => self.feed.ready(),
         }
         step
     }
 
-    /// Takes changes from the buffer, and says whether that was all; `None` if the watch isn't
-    /// live.
+    /// Takes changes from the buffer. The flag is true if that emptied the buffer. Returns `None`
+    /// if the watch isn't live.
     fn live(&mut self) -> Option<(Step, bool)> {
         let mut position = self.feed.position();
         if !position.live {
@@ -206,9 +209,7 @@ impl Watching {
             position.bytes = position.bytes.saturating_sub(size);
             position.next = change.revision + 1;
             #[cfg(madsim)]
-            if ringfence_probes::on(ringfence_probes::Bug::ChangeSentTwice) {
-                changes.push(change.clone());
-            }
+            ringfence_probes::plant!(ChangeSentTwice => changes.push(change.clone()));
             changes.push(change);
         }
         let step = if changes.is_empty() { Step::Idle } else { Step::Events(changes) };
@@ -238,7 +239,8 @@ impl Watching {
                 }
             },
             Err(Refusal::RevisionCompacted { compacted, .. }) => self.overtaken(compacted),
-            // The watch starts at a future revision. No other refusal is possible here.
+            // The only possible refusal here is a start revision in the future, so there is no
+            // history to read.
             Err(_) => self.caught_up(),
         }
     }
@@ -270,7 +272,8 @@ impl Watching {
     fn snapshot_part(&mut self, snapping: Snapping) -> Step {
         let Snapping { revision, after } = snapping;
         let span = match rest(self.feed.span(), after) {
-            // Revision 0 is the empty state, but a range at revision 0 would read the newest one.
+            // Handle revision 0, the empty state, separately: in a range query, 0 would mean the
+            // newest revision.
             Some(span) if revision > 0 => span,
             _ => {
                 return Step::Snapshot { revision, keys: Vec::new(), complete: true };
@@ -290,7 +293,8 @@ impl Watching {
                 self.begin_snapshot();
                 Step::Again
             }
-            // The range was validated when the watch began, so an error means that it is empty.
+            // The range was validated when the watch began, so an error can only mean that no keys
+            // are left in it.
             Err(_) => Step::Snapshot { revision, keys: Vec::new(), complete: true },
         }
     }
@@ -307,7 +311,8 @@ fn rest(span: &Span, after: Option<Bytes>) -> Option<Span> {
     let Some(after) = after else {
         return Some(span.clone());
     };
-    // A key of maximum length has no extensions, so continue after its whole prefix.
+    // No byte can be appended to a key of maximum length, so continue at the first key after its
+    // prefix.
     let start = if after.len() < limits::key_bytes_max(&after) {
         [after.as_ref(), &[0]].concat().into()
     } else {

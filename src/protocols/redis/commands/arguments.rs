@@ -1,4 +1,4 @@
-//! Reads the arguments that many commands have.
+//! Parses arguments that many commands share, such as options and times.
 
 use bytes::Bytes;
 
@@ -13,7 +13,8 @@ pub fn integer(text: &[u8]) -> Result<i64, Error> {
     numbers::integer(text).ok_or(NOT_AN_INTEGER)
 }
 
-/// Returns an option's name in capitals. Longer arguments are no options.
+/// Returns an argument in upper case, to match it against option names. It is cut at 32 bytes,
+/// since no option is that long.
 pub fn option(text: &[u8]) -> Vec<u8> {
     text[..text.len().min(32)].to_ascii_uppercase()
 }
@@ -25,7 +26,7 @@ pub fn pairs<'a>(command: &str, arguments: &'a [Bytes]) -> Result<&'a [[Bytes; 2
     }
 }
 
-/// The unit and the origin of a time.
+/// How a command gives a time: in seconds or milliseconds, and relative or absolute.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Time {
     Seconds,
@@ -67,7 +68,8 @@ impl Time {
         )
     }
 
-    /// As [`Self::ttl_ms`], for the commands that refuse a time that isn't positive.
+    /// Returns [`Self::ttl_ms`], but fails if the argument isn't positive, as some commands
+    /// require.
     pub fn positive_ttl_ms(self, overlay: &mut Overlay<'_>, command: &str, text: &[u8]) -> Result<i64, Error> {
         if integer(text)? > 0 { self.ttl_ms(overlay, command, text) } else { Err(invalid(command)) }
     }

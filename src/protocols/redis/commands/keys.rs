@@ -13,11 +13,13 @@ use crate::{
     value::Value,
 };
 
-/// Each `SCAN` visits all keys with the pattern's prefix, so it returns many, whatever `COUNT` is.
+/// The minimum page size of `SCAN`, even if `COUNT` is lower. Each call visits all keys with the
+/// pattern's prefix, so small pages would be expensive.
 const SCAN_KEYS_MIN: usize = KEYS_MAX / 2;
 
 pub fn del(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
-    // A key that is too long must fail before the first write.
+    // Check all keys first, so that a key that is too long fails the command before it deletes
+    // anything.
     exists(overlay, arguments)?;
     arguments.iter().map(|key| overlay.delete(key).map(usize::from)).sum::<Result<_, _>>().map(Reply::count)
 }
@@ -94,8 +96,8 @@ pub fn dbsize(overlay: &mut Overlay<'_>, _: &[Bytes]) -> Answer {
     Ok(Reply::count(count))
 }
 
-/// Lists keys in the order of their hashes. So a cursor is a number that every member understands,
-/// and that stays valid while keys come and go.
+/// `SCAN`. It lists keys in the order of their hashes, so the cursor is a number that works on
+/// every member, and stays valid while keys are added and deleted.
 pub fn scan(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
     let cursor = std::str::from_utf8(&arguments[0]).ok().and_then(|text| text.parse::<u64>().ok());
     let cursor = cursor.ok_or(Error::fixed("ERR invalid cursor"))?;
@@ -109,7 +111,7 @@ pub fn scan(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
             _ => return Err(SYNTAX),
         }
     }
-    // A filter by type must read each key, so its pages stay small.
+    // Filtering by type must read each key's value, so use the smallest page size then.
     let count = if wanted_type.is_some() { SCAN_KEYS_MIN } else { count.clamp(SCAN_KEYS_MIN, 10_000) };
     let mut page = BTreeSet::new();
     overlay.list(pattern, |name| {
@@ -136,7 +138,8 @@ pub fn scan(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
     Ok(Reply::Array(vec![Reply::bulk(next.to_string()), Reply::Array(names)]))
 }
 
-/// Has 48 bits, so that Lua and JavaScript hold it exactly.
+/// Returns a key's position in the scan order: a hash of 48 bits, so that Lua and JavaScript can
+/// hold it exactly.
 fn place_of(name: &[u8]) -> u64 {
     Sha1::digest(name).iter().take(6).fold(0, |place, byte| place << 8 | u64::from(*byte))
 }

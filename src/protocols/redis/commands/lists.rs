@@ -54,7 +54,7 @@ pub fn pop(overlay: &mut Overlay<'_>, arguments: &[Bytes], command: &str, side: 
 
 /// Returns the keys of a blocking pop, and its timeout if it has one.
 pub fn keys_and_timeout(arguments: &[Bytes]) -> Result<(&[Bytes], Option<Duration>), Error> {
-    /// Timers can't wait for much longer than ten years.
+    /// The longest timeout, about ten years. Tokio's timers can't wait much longer.
     const SECONDS_MAX: f64 = 3e8;
     let (keys, timeout) = arguments.split_at(arguments.len() - 1);
     match numbers::float(&timeout[0]).filter(|seconds| seconds.is_finite()) {
@@ -64,7 +64,8 @@ pub fn keys_and_timeout(arguments: &[Bytes]) -> Result<(&[Bytes], Option<Duratio
     }
 }
 
-/// One attempt of a blocking pop. Only a connection waits; a script or a transaction doesn't.
+/// Makes one attempt of a blocking pop. The waiting happens in the connection's task; inside a
+/// script or a transaction, the command doesn't wait.
 pub fn pop_first(overlay: &mut Overlay<'_>, arguments: &[Bytes], side: Side) -> Answer {
     for key in keys_and_timeout(arguments)?.0 {
         if let Some(item) = overlay.change(key, |list| Ok(side.pop(list)))? {

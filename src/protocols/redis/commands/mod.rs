@@ -1,8 +1,8 @@
 //! The table of all commands.
 //!
-//! A command on data is a function of an overlay and the arguments after its name. The table has
-//! checked their number. The function checks all arguments before it writes, because a transaction
-//! goes on after a command's error.
+//! A data command is a function that takes an overlay and the arguments after the command's name.
+//! Their number has already been checked against the table. The function must validate all
+//! arguments before it writes, because a transaction continues after a command's error.
 
 pub mod arguments;
 mod hashes;
@@ -27,7 +27,8 @@ use crate::{
 
 pub struct Command {
     pub name: &'static str,
-    /// The number of words with the name. A negative one is a minimum.
+    /// The number of words in a request, including the command's name. As in Redis, -N means at
+    /// least N.
     pub arity: i8,
     pub action: Action,
 }
@@ -38,7 +39,7 @@ type Function = fn(&mut Overlay<'_>, &[Bytes]) -> Answer;
 pub enum Action {
     Read(Function),
     Write(Function),
-    /// The connection does it, and scripts can't call it.
+    /// The connection handles the command itself, and scripts can't call it.
     Connection(Control),
 }
 
@@ -75,7 +76,7 @@ const fn order(by_score: bool, reversed: bool) -> Option<Order> {
     Some(Order { by_score, reversed })
 }
 
-/// In the order of their names.
+/// All commands, sorted by name.
 pub const ALL: &[Command] = &[
     command("auth", -2, Connection(Control::Auth)),
     command("blpop", -3, Write(|overlay, words| lists::pop_first(overlay, words, Side::Left))),
@@ -193,8 +194,8 @@ pub fn find(name: &[u8], arguments: &[Bytes]) -> Result<&'static Command, Error>
     let Some(command) = named(name) else {
         let mut given = String::new();
         for argument in arguments {
-            if let Some(room) = 128_usize.checked_sub(given.len()).filter(|room| *room > 0) {
-                given += &format!("'{}' ", excerpt(&argument[..argument.len().min(room)]));
+            if let Some(capacity) = 128_usize.checked_sub(given.len()).filter(|capacity| *capacity > 0) {
+                given += &format!("'{}' ", excerpt(&argument[..argument.len().min(capacity)]));
             }
         }
         return Err(Error::new(format!("ERR unknown command '{}', with args beginning with: {given}", excerpt(name))));

@@ -42,7 +42,8 @@ impl Selection {
 
     fn of(&self, set: &SortedSet, reversed: bool) -> Vec<(Bytes, f64)> {
         let mut all: Vec<_> = set.iter().map(|(member, score)| (member.clone(), *score)).collect();
-        // The sort is stable, so equal scores stay in the order of their members. -0 + 0 is 0.
+        // The sort is stable, so equal scores stay sorted by member. Adding 0.0 turns -0.0 into
+        // 0.0, so that the two compare equal.
         all.sort_by(|(_, one), (_, other)| (one + 0.0).total_cmp(&(other + 0.0)));
         if reversed {
             all.reverse();
@@ -134,7 +135,7 @@ pub fn rank(overlay: &mut Overlay<'_>, arguments: &[Bytes], reversed: bool) -> A
     Ok(all.iter().position(|(member, _)| *member == arguments[1]).map_or(Reply::Nil, Reply::count))
 }
 
-/// Reads a range. Without a fixed order, the command's options choose one.
+/// Implements the `ZRANGE` family. If `fixed` is `None`, the command's options choose the order.
 pub fn range(overlay: &mut Overlay<'_>, arguments: &[Bytes], fixed: Option<Order>) -> Answer {
     let (mut order, mut with_scores, mut limit) = (fixed.unwrap_or_default(), false, None);
     let mut words = arguments[3..].iter();

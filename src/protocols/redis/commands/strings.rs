@@ -88,7 +88,8 @@ pub fn set_with_ttl(overlay: &mut Overlay<'_>, arguments: &[Bytes], command: &st
 
 pub fn mset(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
     let pairs = pairs("mset", arguments)?;
-    // A key that is too long must fail before the first write.
+    // Check all keys first, so that a key that is too long fails the command before it writes
+    // anything.
     pairs.iter().try_for_each(|[key, _]| overlay.exists(key).map(drop))?;
     pairs.iter().try_for_each(|[key, value]| store(overlay, key, value, None)).map(|()| OK)
 }
@@ -158,14 +159,16 @@ pub fn getrange(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
     Ok(Reply::Bulk(text.slice(places(first, last, text.len()))))
 }
 
-/// Adds `by` to a counter. `None` is an amount that doesn't fit.
+/// Adds `by` to a counter. `None` means that the amount itself overflowed, which gives the overflow
+/// error.
 pub fn add(overlay: &mut Overlay<'_>, key: &[u8], by: Option<i64>) -> Answer {
     let before = overlay.string(key)?.map_or(Ok(0), |text| integer(&text))?;
     let sum = by.and_then(|by| before.checked_add(by)).ok_or(OVERFLOW)?;
     overlay.update(key, Some(Value::String(sum.to_string().into()))).map(|()| Reply::Integer(sum))
 }
 
-/// A holder passes its own value, so that it can't get its successor's token.
+/// `RINGFENCE.TOKEN`: returns a key's fencing token. A lock holder passes its own value, so that it
+/// can't get the token of a later holder.
 pub fn token(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
     if arguments.len() > 2 {
         return Err(Error::arity("ringfence.token"));

@@ -41,13 +41,13 @@ impl Connection<'_> {
                     let next = |mut watch: WatchStream| async move { Some((watch.next(None).await, watch)) };
                     puts.push(stream::unfold(watch, next).boxed());
                 }
-                // A push may have come before the watches.
+                // Try again at once: an element may have been pushed before the watches began.
                 continue;
             }
             self.socket.flush().await.map_err(|_| Failure::Close)?;
             tokio::select! {
                 biased;
-                // A client that has gone must not take an element.
+                // Stop if the client has disconnected, or the element popped for it would be lost.
                 _ = poll_fn(|context| self.socket.poll_closed(context)) => return Err(Failure::Close),
                 _ = &mut self.leaving => return Err(Failure::Close),
                 () = &mut expired => return Ok(Reply::NilArray),

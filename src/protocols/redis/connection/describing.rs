@@ -10,10 +10,10 @@ use crate::{
     shared::Shared,
 };
 
-/// Clients choose their commands by this version.
+/// The Redis version that this server reports. Clients decide by it which commands they use.
 pub const REDIS_VERSION: &str = "7.2.0";
 
-/// The settings of a Redis that behaves like this server.
+/// The values that `CONFIG GET` reports: the settings of a Redis that behaves like this server.
 const CONFIG: &[(&str, &str)] = &[
     ("appendfsync", "always"),
     ("appendonly", "yes"),
@@ -58,12 +58,14 @@ pub fn command(arguments: &[Bytes]) -> Answer {
         }
         (b"COUNT", []) => Reply::count(commands::ALL.len()),
         (b"LIST", []) => Reply::Array(commands::ALL.iter().map(|command| Reply::bulk(command.name)).collect()),
-        // After this error to `COMMAND DOCS`, redis-cli uses its own help.
+        // `COMMAND DOCS` also gets this error, after which redis-cli falls back on its built-in
+        // help.
         _ => return Err(Error::subcommand("COMMAND", &arguments[0])),
     })
 }
 
-/// The places of keys matter only to Redis Cluster's clients, so they are 0.
+/// Describes a command for `COMMAND`. The key positions are 0, since only clients of Redis Cluster
+/// use them.
 fn describe(command: &Command) -> Reply {
     let flag = match command.action {
         Action::Read(_) => "readonly",

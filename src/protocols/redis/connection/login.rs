@@ -29,7 +29,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Whether the cluster is like a Redis without `requirepass`.
+    /// Whether the user `default` needs no password, as in a Redis without `requirepass`.
     async fn default_has_no_password(&mut self) -> Result<bool> {
         let enforces_rules = self.service.enforces_rules().await?;
         Ok(!enforces_rules && self.shared.executor.replica.read(&UserNamed("default".to_owned())).is_err())

@@ -44,7 +44,7 @@ use crate::{
 type Result<T = Reply, E = Failure> = std::result::Result<T, E>;
 
 /// Serves a client until either side closes the connection or the member stops. The client has the
-/// permissions of `service` until it logs in. `tls` says which of the two ports it has reached.
+/// permissions of `service` until it logs in. `tls` says whether it connected to the TLS port.
 pub fn serve(
     shared: Arc<Shared>,
     service: Service,
@@ -70,7 +70,7 @@ struct Connection<'a> {
     parser: Parser,
     tls: bool,
     id: i64,
-    /// The caller before any login.
+    /// The service that the connection started with, before any login.
     first_service: Service,
     service: Service,
     /// Resolves when the member loses its quorum.
@@ -78,11 +78,12 @@ struct Connection<'a> {
     name: Option<Bytes>,
     resp3: bool,
     database: u8,
-    /// The revision of the last write, which a follower applies a moment after the reply.
+    /// The revision of this connection's last write. The next command waits for it, because a
+    /// follower applies a write a moment after replying.
     written: Revision,
     transaction: Transaction,
     subscriptions: Subscriptions,
-    /// The next reply is the last one.
+    /// The connection closes after the next reply.
     closes: bool,
 }
 
@@ -127,7 +128,8 @@ impl<'a> Connection<'a> {
                 self.socket.flush().await?;
             }
             if !self.socket.input.is_empty() {
-                // A pipeline of commands that never wait must not keep its thread.
+                // Yield, so that a long pipeline of commands that never wait doesn't monopolize the
+                // thread.
                 tokio::task::yield_now().await;
             }
         }
@@ -149,7 +151,8 @@ impl<'a> Connection<'a> {
 
     async fn answer(&mut self, mut words: Vec<Bytes>) -> Result<Reply, Closed> {
         let (begun, name) = (Instant::now(), words.remove(0));
-        // A web page can make a browser send a request here, with commands in its body.
+        // Close on HTTP requests, as Redis does: a web page could make a browser send one here,
+        // with commands in its body.
         if name.eq_ignore_ascii_case(b"POST") || name.eq_ignore_ascii_case(b"Host:") {
             return Err(Closed);
         }
@@ -173,7 +176,7 @@ impl<'a> Connection<'a> {
         use Control::{Auth, Hello, Quit, Reset, Sentinel, Subscribe, Unsubscribe};
         let control = if let Action::Connection(control) = command.action { Some(control) } else { None };
         if control != Some(Quit) && self.shared.members.is_leaderless() {
-            // The client's next connection may reach another member.
+            // Close after this reply, so that the client reconnects, perhaps to another member.
             self.closes = true;
             return Err(loading("this member has no leader").into());
         }
@@ -192,7 +195,8 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
-    /// In RESP2, a client with subscriptions couldn't tell replies from messages.
+    /// Whether the connection is in RESP2's subscriber mode. Most commands are refused then,
+    /// because the client couldn't tell replies from messages.
     fn is_subscriber(&self) -> bool {
         !self.resp3 && !self.subscriptions.is_empty()
     }
@@ -200,7 +204,7 @@ impl<'a> Connection<'a> {
     async fn command(&mut self, command: &'static Command, arguments: Vec<Bytes>) -> Result {
         self.admit(command).await?;
         match command.action {
-            // Boxed, because most connections never need the memory of these.
+            // Box these large futures, so that connections that don't use them stay small.
             Action::Connection(control) => Box::pin(self.control(control, arguments)).await,
             _ if self.transaction.is_open() => self.step(Step::Command(command, arguments)).await,
             _ if matches!(command.name, "blpop" | "brpop") => Box::pin(self.pop_blocking(command, arguments)).await,

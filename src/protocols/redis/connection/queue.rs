@@ -12,7 +12,7 @@ use crate::{
 pub struct Transaction {
     pub watched: Versions,
     pub watched_bytes: usize,
-    /// `Some` after a `MULTI`.
+    /// The queued commands. `Some` between `MULTI` and `EXEC`.
     pub steps: Option<Vec<Step>>,
     steps_bytes: usize,
     /// A command couldn't be queued, or the last `WATCH` failed, so the `EXEC` must fail.
@@ -45,7 +45,7 @@ impl Transaction {
             Step::Command(_, words) | Step::Watch(words) => bytes_of(words),
             Step::Script(script) => script.source.len() + bytes_of(&script.keys) + bytes_of(&script.arguments),
             Step::Compile(source) => source.len(),
-            Step::Known(reply) => reply.bytes(),
+            Step::Answered(reply) => reply.bytes(),
         };
         let bytes = self.steps_bytes + size_of::<Step>() + bytes;
         if bytes > QUEUE_BYTES_MAX {

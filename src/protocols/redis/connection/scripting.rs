@@ -28,7 +28,7 @@ impl Connection<'_> {
         let script = split(&words[1..]).and_then(|(keys, arguments)| {
             Ok(Script { source: source.ok_or(NO_SCRIPT)?, keys: keys.to_vec(), arguments: arguments.to_vec(), writes })
         });
-        self.step(script.map_or_else(|error| Step::Known(Reply::Error(error)), Step::Script)).await
+        self.step(script.map_or_else(|error| Step::Answered(Reply::Error(error)), Step::Script)).await
     }
 
     pub(super) async fn script(&mut self, arguments: &[Bytes]) -> Result {
@@ -73,7 +73,8 @@ impl Connection<'_> {
         if !self.is_stored(&key, source) && self.service.is_allowed(&Need::Write(Span::Key(key.clone()))) {
             let put = Put { end: PutEnd::AfterMs(SCRIPT_KEPT_MS), ..Put::new(key, source.clone()) };
             match self.shared.executor.write(&self.service, &Txn { then: vec![Op::Put(put)], ..Txn::default() }).await {
-                // Without room, the client still needs its script to release its locks.
+                // Ignore a full quota or state: the script is still cached here, and the client
+                // needs it to release its locks.
                 Ok(_) | Err(ServiceError::Full { .. } | ServiceError::Write(WriteError::StateFull { .. })) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -81,7 +82,8 @@ impl Connection<'_> {
         Ok(Reply::bulk(hash))
     }
 
-    /// Some clients load their scripts on every connection, which shouldn't cost a write each time.
+    /// Whether the cluster already stores this script for long enough. Some clients load their
+    /// scripts on every connection, which shouldn't cost a write each time.
     fn is_stored(&self, key: &Bytes, source: &[u8]) -> bool {
         let (_, state) = self.shared.executor.replica.state();
         let now_ms = state.read(&Stats).map_or(0, |stats| stats.clock_ms);

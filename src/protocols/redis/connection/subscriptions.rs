@@ -48,7 +48,7 @@ impl Subscriptions {
         self.open.is_empty()
     }
 
-    /// Subscribes to all names, or to none.
+    /// Subscribes to all of these channels or patterns. After an error, it has subscribed to none.
     pub async fn add(
         &mut self,
         service: &Service,
@@ -59,7 +59,7 @@ impl Subscriptions {
         if self.open.len() + names.len() > SUBSCRIPTIONS_MAX {
             return Err(Error::new(format!("ERR a connection may have {SUBSCRIPTIONS_MAX} subscriptions")).into());
         }
-        // A member that lags would deliver messages from before the subscription.
+        // Catch up first, or a lagging member would deliver messages from before the subscription.
         service.catch_up().await?;
         let mut watches = Vec::with_capacity(names.len());
         for name in names {
@@ -81,7 +81,7 @@ impl Subscriptions {
         Ok(Reply::Several(replies.collect()))
     }
 
-    /// Ends these subscriptions, or all of their kind.
+    /// Ends the subscriptions with these names, or all of this kind if `names` is empty.
     pub fn remove(&mut self, kind: Kind, mut names: Vec<Bytes>) -> Reply {
         if names.is_empty() {
             names.extend(self.open.keys().filter(|(own, _)| *own == kind).map(|(_, name)| name.clone()));
@@ -97,7 +97,8 @@ impl Subscriptions {
             self.confirmation(kind, "unsubscribe", Some(name))
         });
         let replies = Reply::Several(replies.collect());
-        // The watches must free their places in the user's quota now, and not at the next poll.
+        // Drop the aborted watches now, so that they stop counting against the user's quota before
+        // the next poll.
         self.messages = std::mem::take(&mut self.messages).into_iter().filter(|it| !it.is_aborted()).collect();
         replies
     }
@@ -129,7 +130,8 @@ fn messages(watch: WatchStream, pattern: Option<Bytes>) -> Messages {
                 }
                 Some(_) => continue,
             };
-            // A put through another protocol is one message.
+            // `PUBLISH` stores a list of messages. Any other value, written through another
+            // protocol, counts as one message.
             let messages =
                 if let Value::List(all) = Value::decode(put.value.clone()) { all } else { [put.value].into() };
             pushes.extend(messages.into_iter().map(|text| Reply::Push([&head[..], &[Reply::Bulk(text)]].concat())));

@@ -18,7 +18,8 @@ impl Connection<'_> {
         if self.transaction.is_open() {
             return Ok(Reply::Error(Error::fixed("ERR WATCH inside MULTI is not allowed")));
         }
-        // A client may have sent its `EXEC` already, which must not run unguarded.
+        // Mark the transaction as failed until the `WATCH` succeeds. A pipelining client may have
+        // sent its `EXEC` already, which must not run without the watch.
         self.transaction.is_spoilt = true;
         let done = self.execute(Work::One(Step::Watch(names))).await?;
         let Transaction { watched, watched_bytes, is_spoilt, .. } = &mut self.transaction;
@@ -35,7 +36,7 @@ impl Connection<'_> {
 
     pub(super) async fn unwatch(&mut self) -> Result {
         if self.transaction.is_open() {
-            return self.step(Step::Known(OK)).await;
+            return self.step(Step::Answered(OK)).await;
         }
         self.transaction = Transaction::default();
         Ok(OK)

@@ -10,7 +10,8 @@ use crate::{
     reply::{Answer, Error, Reply},
 };
 
-/// A table may contain itself.
+/// Maximum nesting depth of a script's result. A limit is needed because a table may contain
+/// itself.
 const DEPTH_MAX: usize = 64;
 
 /// Converts an argument of `redis.call`.
@@ -40,7 +41,7 @@ pub fn to_lua(lua: &Lua, reply: &Reply) -> mlua::Result<Value> {
     }
 }
 
-/// Converts a script's result. A small table can name one large string many times, so the reply
+/// Converts a script's result. A small table can refer to one large string many times, so the reply
 /// counts against the job's budget as it grows.
 pub fn to_reply(value: &Value, overlay: &mut Overlay<'_>, depth: usize) -> Answer {
     let reply = match value {

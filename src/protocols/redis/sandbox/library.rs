@@ -1,7 +1,8 @@
-//! The globals of a script, but for `redis.call`, `redis.pcall`, `KEYS` and `ARGV`.
+//! The globals that a script sees, except `redis.call`, `redis.pcall`, `KEYS` and `ARGV`.
 //!
-//! The limits can't interrupt a function in C. So scripts get only those whose time is bounded by
-//! the memory that they have, and no `pcall`, which would catch the limits' errors.
+//! The time limit can't interrupt a function written in C. So scripts get only the functions whose
+//! running time is bounded by the memory limit. They don't get `pcall`, which could catch the
+//! errors that enforce the limits.
 
 use mlua::{Error, Function, Lua, LuaString, MultiValue, Table, Value};
 
@@ -9,9 +10,10 @@ use super::convert::text_in;
 use crate::{budget::Budget, scripts::hash_of};
 
 const BASE: &[&str] = &["assert", "ipairs", "pairs", "tonumber", "tostring", "type"];
-/// The results of an `unpack`. mlua holds each on a stack of 8000 places.
+/// Maximum number of values that `unpack` returns. mlua keeps them on a stack with 8000 slots.
 const UNPACKED_MAX: i64 = 7000;
-/// The elements that an `insert` or a `remove` may move. A sparse table can claim any length.
+/// Maximum number of elements that `table.insert` or `table.remove` may shift. The memory limit
+/// doesn't bound this, because a sparse table can report any length.
 const MOVED_MAX: i64 = 1 << 16;
 
 /// Returns the script's environment, and its table `redis`.
@@ -25,7 +27,8 @@ pub fn environment(lua: &Lua, budget: Budget) -> mlua::Result<(Table, Table)> {
     ["random", "randomseed"].into_iter().try_for_each(|name| math.raw_set(name, Value::Nil))?;
     let (string, table) = (lua.create_table()?, lua.create_table()?);
     copy(&globals.raw_get("string")?, &string, &["len", "sub"])?;
-    // The methods of a string would reach the whole library.
+    // Replace the strings' metatable. Otherwise a method call on a string could reach the
+    // unrestricted `string` library.
     lua.set_type_metatable::<LuaString>(Some(lua.create_table_from([("__index", &string)])?));
     copy(&globals.raw_get("table")?, &table, &["concat"])?;
     table.raw_set("insert", lua.create_function(move |lua, arguments| insert(lua, arguments, &budget))?)?;
@@ -53,7 +56,8 @@ fn redis(lua: &Lua) -> mlua::Result<Table> {
     redis
         .raw_set("status_reply", lua.create_function(|lua, text: LuaString| lua.create_table_from([("ok", text)]))?)?;
     redis.raw_set("sha1hex", lua.create_function(|_, text: LuaString| Ok(hash_of(&text.as_bytes())))?)?;
-    // Scripts for older versions of Redis call these. Clients don't write to a member's log.
+    // Existing scripts call these two functions, so provide them as no-ops. Clients must not write
+    // to a member's log.
     let nothing = lua.create_function(|_, ()| Ok(true))?;
     ["log", "replicate_commands"].into_iter().try_for_each(|name| redis.raw_set(name, &nothing))?;
     for (level, name) in ["LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"].into_iter().enumerate() {
@@ -115,7 +119,7 @@ fn remove((table, place): (Table, Option<i64>), budget: &Budget) -> mlua::Result
 }
 
 fn check_moves(table: &Table, place: i64, budget: &Budget) -> mlua::Result<()> {
-    // Lua 5.1 indexes with a C int.
+    // Also limit the table's length, because Lua 5.1 indexes with a C `int`.
     let is_near_the_end = length(table).saturating_sub(place) <= MOVED_MAX && length(table) < i64::from(i32::MAX);
     if is_near_the_end && !budget.is_late() { Ok(()) } else { Err(Error::runtime("too many elements to move")) }
 }

@@ -22,9 +22,10 @@ use crate::{
     scripts::hash_of,
 };
 
-/// One instruction can compare megabytes, so the clock is read often.
+/// The number of Lua instructions between two checks of the time limit. It is small, because one
+/// instruction can compare megabytes.
 const INSTRUCTIONS_PER_CHECK: u32 = 10;
-/// The bytes of a script's own error message that reach the client.
+/// Maximum bytes of a script's own error message that are sent to the client.
 const MESSAGE_BYTES_MAX: usize = 4096;
 const OUT_OF_TIME: &str = "the script is out of time";
 
@@ -64,7 +65,7 @@ fn check_size(source: &[u8], overlay: &mut Overlay<'_>) -> Result<(), Error> {
 }
 
 fn interpreter(budget: Budget) -> mlua::Result<Lua> {
-    // Loading libraries starts the collector, so it is stopped afterwards.
+    // Loading libraries starts the garbage collector, so stop it only afterwards.
     let lua = Lua::new_with(StdLib::MATH | StdLib::STRING | StdLib::TABLE, LuaOptions::default())?;
     lua.gc_stop();
     lua.set_memory_limit(lua.used_memory() + budget.bytes)?;
@@ -133,7 +134,8 @@ fn explain(error: &mlua::Error, source: &[u8], overlay: &mut Overlay<'_>) -> Err
         mlua::Error::CallbackError { cause, .. } => return explain(cause, source, overlay),
         mlua::Error::MemoryError(_) => return overlay.halt(Halt::Exceeded(Exceeded::Memory)),
         mlua::Error::SafetyError(why) if why == OUT_OF_TIME => return overlay.halt(Halt::Exceeded(Exceeded::Time)),
-        // Near a limit, Lua may fail in other words, for example while it builds a message.
+        // Blame any error after the deadline on the time limit: Lua may report it differently, for
+        // example if it was building a message.
         _ if overlay.budget.is_late() => return overlay.halt(Halt::Exceeded(Exceeded::Time)),
         mlua::Error::SyntaxError { message, .. } => {
             return Error::new(format!("ERR Error compiling script (new function): {message}"));

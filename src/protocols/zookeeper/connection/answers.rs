@@ -15,29 +15,19 @@ use ringfence_zookeeper_wire::{Event, Reply, Request, Response, code, event, op}
 use tokio::time::sleep;
 
 use super::{
-    Connection,
+    Connection, Waited,
     queue::{Queue, Slot, Stage},
     unavailable,
 };
 use crate::{
     client::{Closed, Notice},
     limits::NODES_MANY,
-    reads::{Answer, PATH_BYTES_MAX, Read, View, path_bytes},
+    reads::{PATH_BYTES_MAX, Read, View, path_bytes},
     refusals::{Limit, Refused},
 };
 
-/// The end of a wait at the head of the queue.
-pub enum Waited {
-    /// This member has caught up, for all requests up to this number.
-    Synced(u64),
-    /// The rate limit allows the caller another request.
-    Rested,
-    /// A long read has its answer.
-    Read(Revision, Answer),
-}
-
 impl Connection<'_> {
-    /// Fills the output with all replies and events that are ready, as far as it has room.
+    /// Moves all replies and events that are ready to the output, until the output is full.
     pub(super) fn answer(&mut self, context: &mut Context<'_>) -> Result<(), Closed> {
         while !self.is_output_full() {
             if let Some(wait) = &mut self.wait {
@@ -50,18 +40,12 @@ impl Connection<'_> {
                 }
             }
             #[cfg(madsim)]
-            if ringfence_probes::on(ringfence_probes::Bug::ZkReplyOutOfTurn) {
-                self.queue.move_read_to_head();
-            }
+            ringfence_probes::plant!(ZkReplyOutOfTurn => self.queue.move_read_to_head());
             match self.queue.slots().front().map(|head| (head.op, &head.stage)) {
                 Some((_, Stage::Read(_))) => self.read()?,
                 Some((op, &Stage::Done(revision, _))) => {
                     #[cfg(madsim)]
-                    if ringfence_probes::on(ringfence_probes::Bug::ZkReplyBeforeEvent) {
-                        self.seen = self.seen.max(revision);
-                        self.reply();
-                        continue;
-                    }
+                    ringfence_probes::plant!(ZkReplyBeforeEvent => { self.reply_early(revision); continue });
                     let applied = self.observed();
                     self.send_events(if op == op::CLOSE_SESSION { applied } else { revision })?;
                     self.reply();
@@ -129,7 +113,8 @@ impl Connection<'_> {
         }
         let view = self.view(&state);
         let answer = match (admitted, changed.map_err(|refused: Refused| log.refused(address, &refused))) {
-            // Close the connection, or the client would wait for events that never come.
+            // Close the connection if the watches can't be restored. Otherwise the client would
+            // wait for events that never come.
             (_, Err(_)) if matches!(request, Request::SetWatches(_)) => return Err(Closed::Overflow),
             (_, Err(code)) => Err(code),
             (Ok(()), _) if is_allowed && view.cost(request) < NODES_MANY => view.answer(request),
@@ -185,7 +170,7 @@ impl Connection<'_> {
 
     /// Moves the answer at the head of the queue to the output.
     fn reply(&mut self) {
-        let Some(Slot { xid, op, came, stage: Stage::Done(_, result), .. }) = self.queue.pop() else { return };
+        let Some(Slot { xid, op, arrived, stage: Stage::Done(_, result), .. }) = self.queue.pop() else { return };
         let outcome = match result {
             Ok(_) => Outcome::Ok,
             Err(code::SYSTEM | code::READ_ONLY) => Outcome::Failed,
@@ -204,16 +189,21 @@ impl Connection<'_> {
             Err(code::AUTH_FAILED) if op == op::SASL => Reply::encode_sasl_failure(xid, zxid, &mut self.socket.output),
             result => Reply { xid, zxid, result }.encode(&mut self.socket.output),
         }
-        self.traffic.reply(op, outcome, came.elapsed());
-        self.traffic.last.note(op, xid, zxid, came.elapsed());
+        self.traffic.reply(op, outcome, arrived.elapsed());
+        self.traffic.last.note(op, xid, zxid, arrived.elapsed());
+    }
+
+    /// Planted mistake: replies without first sending the events up to the reply's revision.
+    #[cfg(madsim)]
+    fn reply_early(&mut self, revision: Revision) {
+        self.seen = self.seen.max(revision);
+        self.reply();
     }
 
     /// Moves the events up to a revision to the output.
     fn send_events(&mut self, up_to: Revision) -> Result<(), Closed> {
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::ZkOwnZxid) {
-            self.seen = up_to;
-        }
+        ringfence_probes::plant!(ZkOwnZxid => self.seen = up_to);
         self.seen = self.seen.max(up_to);
         while let Some(notice) = self.client.next_notice(self.seen)? {
             if self.may_see(&notice) {
@@ -224,7 +214,8 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// Checks the roles, and the ACL that the node had when it changed.
+    /// Whether the client may get this event, according to its roles and the ACL that the node had
+    /// when it changed.
     fn may_see(&self, Notice { kind, path, acl, .. }: &Notice) -> bool {
         let has_role = match *kind {
             event::CHILDREN => self.service.is_allowed(&Children(path)),

@@ -11,7 +11,7 @@ use super::{Connection, unavailable};
 use crate::{client::Closed, quotas::Check, writes::Writer};
 
 impl Connection<'_> {
-    /// Sends the writes that may leave now. Returns whether it has started anything.
+    /// Proposes the queued writes that can be sent now. Returns whether it started anything.
     pub(super) fn start_group(&mut self, context: &mut Context<'_>) -> Result<bool, Closed> {
         if let Some(counting) = &mut self.counting {
             let Poll::Ready(counted) = counting.poll_unpin(context) else { return Ok(false) };
@@ -36,8 +36,8 @@ impl Connection<'_> {
         let first = RequestId { session, sequence: self.sequence };
         let written = service.write_in_order(commands, first, self.client.connection);
         self.group = Some(if closes {
-            // The reply to a close carries no revision to wait for, but must follow the events of
-            // the deleted nodes. So the member catches up first.
+            // The reply to `closeSession` must follow the events for the deleted ephemeral nodes,
+            // but it carries no revision to wait for. So the member catches up before it replies.
             Box::pin(async move {
                 let done = written.await?;
                 service.catch_up().await?;

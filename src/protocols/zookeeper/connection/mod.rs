@@ -1,7 +1,8 @@
 //! The task of one connection.
 //!
-//! Each wake-up takes one turn: read requests, renew the session, collect the group of writes,
-//! answer from the head of the queue, start the next group, and send all output in one write.
+//! Each time the task wakes, it does these steps: read requests, renew the session, collect the
+//! replies to the group of writes in flight, answer from the head of the queue, start the next
+//! group, and send all output in one write.
 
 mod answers;
 mod groups;
@@ -29,7 +30,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use self::{answers::Waited, queue::Queue};
+use self::queue::Queue;
 use crate::{
     client::{Client, Closed},
     frontend::Frontend,
@@ -37,12 +38,13 @@ use crate::{
     lease::Lease,
     limits::{BUFFER_BYTES_FREE, BUFFER_BYTES_SHARED, OUTPUT_BYTES_MAX, QUEUE_REQUESTS_MAX, REQUEST_BYTES_EXTRA},
     login::{Certificate, Login},
+    reads::Answer,
     refusals::Limit,
     socket::Socket,
     traffic::{Traffic, method},
 };
 
-/// How often a read-only connection looks for a majority.
+/// How often a read-only connection checks whether the member has a majority again.
 const MAJORITY_CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// Serves a client at `address` with the permissions of `service`, until either side closes the
@@ -85,6 +87,16 @@ fn run(
     })
 }
 
+/// The result of a wait by the request at the head of the queue.
+enum Waited {
+    /// This member has caught up with the cluster. That covers all requests up to this number.
+    Synced(u64),
+    /// The rate limit allows the caller another request.
+    Rested,
+    /// A long read has its answer.
+    Read(Revision, Answer),
+}
+
 struct Connection<'a> {
     frontend: &'a Frontend,
     service: &'a Service,
@@ -92,20 +104,23 @@ struct Connection<'a> {
     client: Arc<Client>,
     login: Login,
     lease: Lease,
-    /// Resolves when the member's contact with a majority changes.
+    /// Resolves when the member loses its majority or, for a read-only connection, regains it. The
+    /// connection then closes.
     contact: BoxFuture<'a, Closed>,
     queue: Queue,
     /// The xids of unanswered pings, which bypass the queue.
     pings: Vec<i32>,
     /// The writes in flight.
     group: Option<BoxFuture<'a, Result<InOrder, ServiceError>>>,
-    /// The next group waits for this count of a subtree with a quota.
+    /// A running count of the nodes in a subtree with a quota. The next group of writes waits for
+    /// it.
     counting: Option<BoxFuture<'a, Result<(), ServiceError>>>,
-    /// The number of the next write.
+    /// The sequence number of the next write.
     sequence: u64,
-    /// The head of the queue waits for this.
+    /// What the request at the head of the queue is waiting for, if anything.
     wait: Option<BoxFuture<'a, Result<Waited, ServiceError>>>,
-    /// This member has caught up with the cluster since the request with this number arrived.
+    /// The number of the newest request that arrived before this member's last catch-up with the
+    /// cluster. Requests up to it need no further catch-up.
     synced: u64,
     /// The zxid in replies. All events up to it are in the output.
     seen: Revision,
@@ -171,7 +186,8 @@ impl<'a> Connection<'a> {
         }
         let input_was_full = self.is_input_full();
         match self.lease.poll(context, now) {
-            // A renewal can lose the race against the client's own close, which needs its reply.
+            // A renewal can fail because the client has just closed its own session. Stay open,
+            // since the client still needs the reply to its close.
             Err(Closed::SessionGone) if self.closes_session => context.waker().wake_by_ref(),
             polled => polled?,
         }
@@ -188,7 +204,8 @@ impl<'a> Connection<'a> {
         if self.input_ended && is_sent && self.queue.slots().is_empty() {
             return Err(Closed::ByClient);
         }
-        // More work is possible, but other connections get their turns first.
+        // More work is possible. Wake this task again instead of looping, so that other connections
+        // run first.
         if (input_was_full && !self.is_input_full()) || (output_was_full && !self.is_output_full()) {
             context.waker().wake_by_ref();
         }
@@ -233,7 +250,8 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
-    /// Publishes the counters. Fails if the buffers have grown while the member has no room.
+    /// Publishes the traffic counters, and accounts for the buffers. Fails if they have grown while
+    /// all connections together are over their limit.
     fn count_buffers(&mut self) -> Result<(), Closed> {
         self.traffic.queued = self.queue.slots().len();
         *self.client.traffic.lock() = self.traffic;
@@ -250,7 +268,7 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
-    /// Logs the end, and counts the requests that get no answer.
+    /// Logs why the connection closed, and counts its unanswered requests in the metrics.
     fn report(&self, why: Closed) {
         tracing::debug!(client = %self.client.address, ?why, "a ZooKeeper connection has closed");
         if why == Closed::Overflow {
@@ -259,7 +277,7 @@ impl<'a> Connection<'a> {
         }
         let outcome = if why == Closed::ByClient { Outcome::Cancelled } else { Outcome::Failed };
         for slot in self.queue.slots() {
-            ZOOKEEPER.ended(method(slot.op), outcome, slot.came.elapsed());
+            ZOOKEEPER.ended(method(slot.op), outcome, slot.arrived.elapsed());
         }
     }
 }

@@ -18,9 +18,9 @@ use crate::{
 pub struct Slot {
     pub xid: i32,
     pub op: i32,
-    /// Counts the connection's requests from 1.
+    /// The request's position on its connection, counting from 1.
     pub number: u64,
-    pub came: Instant,
+    pub arrived: Instant,
     pub stage: Stage,
     bytes: usize,
 }
@@ -63,7 +63,8 @@ impl Queue {
         self.slots.len() >= QUEUE_REQUESTS_MAX || self.bytes >= QUEUE_BYTES_MAX
     }
 
-    /// Whether an unsent reply may be older than the applied state. New events must wait for it.
+    /// Whether new events must be held back, because the next reply may have an older revision than
+    /// the applied state and must go first.
     pub fn holds_events(&self) -> bool {
         self.slots.front().is_some_and(|head| head.number <= self.newest_sent || matches!(head.stage, Stage::Reading))
     }
@@ -73,7 +74,7 @@ impl Queue {
         xid: i32,
         request: Result<Request, Malformed>,
         bytes: usize,
-        came: Instant,
+        arrived: Instant,
         read_only: bool,
     ) {
         self.newest += 1;
@@ -91,7 +92,7 @@ impl Queue {
         };
         let bytes = bytes + size_of::<Slot>();
         self.bytes += bytes;
-        self.slots.push_back(Slot { xid, op, number: self.newest, came, stage, bytes });
+        self.slots.push_back(Slot { xid, op, number: self.newest, arrived, stage, bytes });
     }
 
     /// Replaces the stage of the first request, and returns the former one.
@@ -115,19 +116,13 @@ impl Queue {
         Some(slot)
     }
 
-    /// Takes up to `count` writes, which [`Self::count_ready`] has counted. Invalid ones get their
-    /// answers here.
+    /// Takes up to `count` writes, which [`Self::count_ready`] has counted. Invalid writes are
+    /// answered here, and not returned.
     pub fn next_group(&mut self, count: usize, writer: &mut Writer<'_>, quotas: &mut Check<'_>) -> Vec<Command> {
         let (mut commands, mut bytes) = (Vec::with_capacity(count), 0);
         for slot in self.slots.iter_mut().filter(|slot| matches!(slot.stage, Stage::Write(_))).take(count) {
             #[cfg(madsim)]
-            if ringfence_probes::on(ringfence_probes::Bug::ZkLocalSequence)
-                && let Stage::Write(Request::Create(create)) = &mut slot.stage
-                && matches!(writes::mode(create), Ok((_, true)))
-            {
-                create.flags = ringfence_zookeeper_wire::flags::EPHEMERAL;
-                create.path += &format!("{:010}", slot.number);
-            }
+            ringfence_probes::plant!(ZkLocalSequence => number_locally(slot));
             let Stage::Write(write) = &slot.stage else { continue };
             let over_quota = match quotas.next(write) {
                 Verdict::Fits => None,
@@ -151,9 +146,7 @@ impl Queue {
             }
         }
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::ZkGroupReversed) {
-            commands.reverse();
-        }
+        ringfence_probes::plant!(ZkGroupReversed => commands.reverse());
         commands
     }
 
@@ -180,9 +173,7 @@ impl Queue {
     pub fn finish_group(&mut self, replies: Vec<Result<Reply, ServiceError>>) {
         let mut replies = replies.into_iter();
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::ZkGroupReversed) {
-            replies.as_mut_slice().reverse();
-        }
+        ringfence_probes::plant!(ZkGroupReversed => replies.as_mut_slice().reverse());
         for slot in self.slots.iter_mut().take_while(|slot| slot.number <= self.newest_sent) {
             if let Stage::Sent(form) = &slot.stage {
                 let (revision, answer) = form.answer(replies.next().unwrap_or(Err(ServiceError::UnexpectedReply)));
@@ -192,7 +183,8 @@ impl Queue {
     }
 }
 
-/// Adds the paths that a request reads. Returns false if no write may overtake it.
+/// Adds the paths that a request reads to `read`. Returns false if no write at all may overtake the
+/// request.
 fn note_paths<'a>(request: &'a Request, read: &mut BTreeSet<&'a str>) -> bool {
     match request {
         Request::Exists { path, .. }
@@ -209,12 +201,21 @@ fn note_paths<'a>(request: &'a Request, read: &mut BTreeSet<&'a str>) -> bool {
     }
 }
 
+/// Planted mistake: the member numbers a sequential node itself.
+#[cfg(madsim)]
+fn number_locally(slot: &mut Slot) {
+    if let Stage::Write(Request::Create(create)) = &mut slot.stage
+        && matches!(writes::mode(create), Ok((_, true)))
+    {
+        create.flags = ringfence_zookeeper_wire::flags::EPHEMERAL;
+        create.path += &format!("{:010}", slot.number);
+    }
+}
+
 /// Whether a write may change one of these nodes, or its list of children.
 fn changes_any(write: &Request, read: &BTreeSet<&str>) -> bool {
     #[cfg(madsim)]
-    if ringfence_probes::on(ringfence_probes::Bug::ZkWriteOvertakesRead) {
-        return false;
-    }
+    ringfence_probes::plant!(ZkWriteOvertakesRead => return false);
     let has_parent = |path: &str| path.rfind('/').is_some_and(|slash| read.contains(&path[..slash.max(1)]));
     match write {
         // A sequential create gives only a prefix of the new node's path.

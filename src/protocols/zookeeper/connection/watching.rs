@@ -17,8 +17,9 @@ use crate::{
 };
 
 impl Connection<'_> {
-    /// Makes a request's changes to watches. No entry may be applied during the call. As in
-    /// ZooKeeper, the parts of a `multiRead` set none, whatever their flags say.
+    /// Applies a request's changes to watches. The caller must keep entries from being applied
+    /// during the call. As in ZooKeeper, the parts of a `multiRead` set no watches, regardless of
+    /// their flags.
     pub(super) fn change_watches(&self, request: &Request, state: &State, revision: Revision) -> Result<(), Refused> {
         let error = |path: &str| self.view(state).readable(path).err();
         match request {
@@ -59,8 +60,8 @@ impl Connection<'_> {
         self.frontend.watches.0.lock().add(self.client.connection, kind, path.as_bytes(), self.service)
     }
 
-    /// Fires the watches whose events the client has missed, and sets the others again. Leaves out
-    /// those that the roles forbid.
+    /// Handles `setWatches` after a reconnect: fires the watches whose events the client has
+    /// missed, and sets the others again. Skips watches that the client's roles forbid.
     fn restore(&self, watches: &SetWatches, state: &State, revision: Revision) -> Result<(), Refused> {
         let has_role = |path: &&String| self.service.is_allowed(&Node(path.as_bytes()));
         // If the ACL hides a node, its watch is restored without firing. Firing would reveal the
@@ -68,8 +69,7 @@ impl Connection<'_> {
         let stat = |path: &str| self.view(state).readable(path).map(|node| node.stat);
         let is_missed = |revision: Revision| revision.cast_signed() > watches.zxid;
         #[cfg(madsim)]
-        let is_missed =
-            |revision| is_missed(revision) && !ringfence_probes::on(ringfence_probes::Bug::ZkMissedChangeIgnored);
+        let is_missed = |revision| is_missed(revision) && !ringfence_probes::plant!(ZkMissedChangeIgnored);
         let fire = |kind, path: &str| {
             self.client.notify(Notice { revision, kind, path: path.as_bytes().into(), acl: Acl::default() });
         };

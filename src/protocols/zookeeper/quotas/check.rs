@@ -13,31 +13,33 @@ pub enum Verdict {
     Fits,
     /// The operation with this index would exceed a hard quota.
     Exceeds(usize, Limit),
-    /// The write must wait for the next group, when its quota and the usage are better known.
+    /// The write must wait for the next group, because its verdict depends on the outcome of
+    /// earlier writes or on a count of the subtree.
     Later,
 }
 
 /// Changes of usage, by the paths of quotas.
 type Growth = BTreeMap<Arc<[u8]>, Usage>;
 
-/// The check of one group.
+/// The state of the quota check for one group of writes.
 pub struct Check<'a> {
     frontend: &'a Frontend,
     /// The applied state, or `None` if there are no quotas.
     state: Option<State>,
-    /// The most that the earlier writes of the group add. Any of them may fail.
+    /// An upper bound on the usage that the group's earlier writes add. It isn't exact, because any
+    /// of them may fail.
     earlier: Growth,
     is_first: bool,
     /// An earlier write of the group may change a quota.
     follows_change: bool,
-    /// This subtree must be counted before the next group.
+    /// A subtree whose usage isn't known yet, and must be counted before the next group.
     pub uncounted: Option<Arc<Counter>>,
 }
 
 impl<'a> Check<'a> {
     pub fn new(frontend: &'a Frontend) -> Self {
-        // Read between two entries, so that the quotas include every write answered on this
-        // connection.
+        // Read the state while no entry is being applied, so that the quotas include every write
+        // answered on this connection.
         let state =
             frontend.replica.between_entries(|state, _| (!frontend.quotas.0.lock().is_empty()).then_some(state));
         Self { frontend, state, earlier: Growth::new(), is_first: true, follows_change: false, uncounted: None }
@@ -60,7 +62,8 @@ impl<'a> Check<'a> {
         let (mut growth, mut sizes) = (Growth::new(), BTreeMap::new());
         for (index, op) in ops.iter().enumerate() {
             let Some(path) = path(op) else { continue };
-            // Hold the lock for only one operation, because it blocks entries from being applied.
+            // Take the lock anew for each operation, because holding it blocks entries from being
+            // applied.
             let quotas = self.frontend.quotas.0.lock();
             let Some(quota) = nearest(&quotas, path.as_bytes()) else { continue };
             let (soft, hard, counter) = (quota.soft, quota.hard, quota.counter.clone());
@@ -121,8 +124,8 @@ fn added_by<'a>(op: &Request, path: Cow<'a, str>, state: &State, sizes: &mut BTr
     Usage { count, bytes: after - if count == 1 { 0 } else { before } }
 }
 
-/// Names the limit that the usage exceeds. As in ZooKeeper, a limit applies only if the operation
-/// changes the number that it limits.
+/// Describes the limit that the usage exceeds, if any. As in ZooKeeper, the node limit applies only
+/// if the operation changes the number of nodes, and likewise for bytes.
 fn passed(limits: Limits, usage: Usage, added: Usage) -> Option<String> {
     let both = [("nodes", limits.count, usage.count, added.count), ("bytes", limits.bytes, usage.bytes, added.bytes)];
     both.into_iter().find_map(|(unit, limit, used, added)| {

@@ -1,11 +1,13 @@
 //! Quotas on subtrees. Soft ones warn, and hard ones refuse.
 //!
 //! For a quota on `/a`, clients create `zookeeper_limits` and `zookeeper_stats` below
-//! `/zookeeper/quota/a`. The server computes the data of the second whenever a client reads it.
+//! `/zookeeper/quota/a`. The server computes the data of `zookeeper_stats` whenever a client reads
+//! it.
 //!
-//! Each member follows the limits, and adds every change to the quotas above it. It counts a
-//! subtree once, when the first write needs the number. As in ZooKeeper, a write is checked against
-//! the nearest quota before it enters the log, so concurrent writes can exceed a quota together.
+//! Each member tracks the limits, and adds every change of a node to the usage of the quotas above
+//! that node. It counts a whole subtree only once, when a write first needs its usage. As in
+//! ZooKeeper, a write is checked against the nearest quota before it enters the log, so concurrent
+//! writes can exceed a quota together.
 
 mod check;
 
@@ -24,12 +26,12 @@ use crate::ancestors::{Ancestors, PathMap};
 /// The parent of all quotas.
 pub const ROOT: &str = "/zookeeper/quota";
 
-/// Returns the subtree whose usage the node at this path shows, if it is such a node.
+/// If this path is a quota's `zookeeper_stats` node, returns the subtree that it measures.
 pub fn measured_by(path: &str) -> Option<&str> {
     path.strip_prefix(ROOT)?.strip_suffix("/zookeeper_stats").filter(|subtree| subtree.starts_with('/'))
 }
 
-/// Returns the subtree whose limits this key holds, if it is such a key.
+/// If this key is a quota's `zookeeper_limits` node, returns the subtree that it limits.
 fn limited_by(key: &[u8]) -> Option<&[u8]> {
     let subtree = path_of(key)?.strip_prefix(ROOT.as_bytes())?.strip_suffix(b"/zookeeper_limits")?;
     subtree.starts_with(b"/").then_some(subtree)
@@ -39,7 +41,8 @@ fn keys_below(path: &[u8]) -> Span {
     Span::Prefix([&key_of(path)[..], b"/"].concat().into())
 }
 
-/// The nodes of a subtree, including its top, and the bytes of their data; or a change of them.
+/// The number of nodes in a subtree, including its root, and the bytes of their data. It can also
+/// be a difference.
 #[derive(Clone, Copy, Default)]
 pub struct Usage {
     count: i64,
@@ -47,7 +50,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Visits every node of the subtree.
+    /// Counts a subtree's usage by visiting every node.
     pub fn of(state: &State, top: &[u8]) -> Self {
         let nodes = state.key_ref(&key_of(top)).into_iter().chain(state.keys_in(&keys_below(top)));
         nodes.fold(Self::default(), |sum, node| sum + Self { count: 1, bytes: node.value.len() as i64 })
@@ -114,7 +117,8 @@ pub struct Counter {
 
 #[derive(Default)]
 struct Tally {
-    /// The usage when the counter was made. `None` until the subtree is counted.
+    /// The subtree's usage when the counter was created; `since` holds the changes after that.
+    /// `None` until the subtree is counted.
     first: Option<Usage>,
     since: Usage,
     /// A warning that the subtree is over its quota has been logged.
@@ -122,7 +126,7 @@ struct Tally {
 }
 
 impl Counter {
-    /// Counts the subtree, unless that is done. Call it on a blocking thread.
+    /// Counts the subtree, unless it was counted before. Call it on a blocking thread.
     pub fn count(&self, replica: &Replica) {
         if self.usage().is_some() {
             return;
@@ -143,7 +147,8 @@ impl Counter {
 pub struct Quotas(Mutex<PathMap<Quota>>);
 
 impl Quotas {
-    /// Reads the limits from a state. No entry may be applied during the call.
+    /// Reads the limits from a state. The caller must keep entries from being applied during the
+    /// call.
     pub fn load(&self, state: &State) {
         let mut quotas = self.0.lock();
         quotas.clear();

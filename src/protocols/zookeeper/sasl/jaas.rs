@@ -2,8 +2,6 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use super::quoted;
-
 const EXAMPLE: &str = r#"Server { DigestLoginModule required user_alice="password"; };"#;
 
 /// The users that can log in with SASL. Their passwords stay in this member's memory.
@@ -27,7 +25,7 @@ enum Token {
 }
 
 impl SaslUsers {
-    /// Takes the options `user_NAME="PASSWORD"` of the section `Server`.
+    /// Parses the options `user_NAME="PASSWORD"` of the section `Server`.
     ///
     /// # Errors
     /// Returns the problem as a phrase to follow the file's name. It never quotes a password.
@@ -92,5 +90,17 @@ fn tokens(mut text: &str) -> Option<Vec<Token>> {
             tokens.push(Token::Word(text[..end].to_owned()));
             &text[end..]
         };
+    }
+}
+
+/// Reads up to the closing quote, and returns the value and the rest. A backslash escapes.
+pub(super) fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
+    let (mut value, mut chars) = (String::new(), text.chars());
+    loop {
+        match chars.next()? {
+            '\\' => value.push(chars.next()?),
+            char if char == quote => return Some((value, chars.as_str())),
+            char => value.push(char),
+        }
     }
 }

@@ -12,6 +12,7 @@ use std::{collections::BTreeMap, fmt};
 use md5::{Digest as _, Md5};
 
 pub use self::jaas::SaslUsers;
+use self::jaas::quoted;
 use crate::refusals::Limit;
 
 const REALM: &str = "zk-sasl-md5";
@@ -57,15 +58,15 @@ pub struct Step {
 /// One connection's login.
 #[derive(Default)]
 pub struct Exchange {
-    /// The nonce of the open challenge. It serves one response.
+    /// The nonce of the pending challenge. It is valid for one response only.
     nonce: Option<String>,
 }
 
 impl Exchange {
     pub fn step(&mut self, token: &[u8], users: Option<&SaslUsers>) -> Result<Step, Failure> {
         match (self.nonce.take(), users) {
-            // A first token with data means another mechanism: only in DIGEST-MD5 does the server
-            // speak first.
+            // A first token that isn't empty means another mechanism, because in DIGEST-MD5 the
+            // server speaks first.
             (None, _) if !token.is_empty() => Err(Failure::OtherMechanism),
             (_, None) => Err(Failure::NoUsers),
             (None, Some(_)) => {
@@ -98,7 +99,8 @@ fn verify(token: &[u8], nonce: &str, users: &SaslUsers) -> Result<Step, Failure>
         let (session, request) = (session.finalize(), Md5::digest(format!("{method}:{uri}")));
         format!("{:x}", Md5::digest(format!("{session:x}:{nonce}:00000001:{cnonce}:auth:{request:x}")))
     };
-    // The RFC hashes each part in Latin-1 if it can. Some clients always hash UTF-8.
+    // Accept both encodings: the RFC hashes each part in Latin-1 if it can, but some clients always
+    // hash UTF-8.
     let parts = [user, optional("realm").unwrap_or_default(), password];
     let secrets = [parts.map(latin_1_or_utf_8).join(&b':'), parts.join(":").into_bytes()];
     // The comparison's timing leaks nothing, since the nonce is never used again.
@@ -131,17 +133,5 @@ fn directives(mut text: &str) -> Option<BTreeMap<String, String>> {
             return None;
         }
         text = rest;
-    }
-}
-
-/// Reads up to the closing quote, and returns the value and the rest. A backslash escapes.
-fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
-    let (mut value, mut chars) = (String::new(), text.chars());
-    loop {
-        match chars.next()? {
-            '\\' => value.push(chars.next()?),
-            char if char == quote => return Some((value, chars.as_str())),
-            char => value.push(char),
-        }
     }
 }

@@ -39,7 +39,7 @@ fn a_wrong_response_fails_with_its_cause() {
 }
 
 #[test]
-fn only_the_section_server_of_a_jaas_file_counts() {
+fn only_the_server_section_of_a_jaas_file_counts() {
     let text = r#"
         QuorumServer { Module required user_peer="1"; };
         Server{ // user_old="2"

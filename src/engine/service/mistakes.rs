@@ -1,0 +1,17 @@
+//! Planted mistakes that need more than one line. Compiled only for the simulation.
+
+use ringfence_core::{Command, Request};
+
+use crate::{errors::ServiceError, proposer::Replies, service::Service, write_path::Scope};
+
+/// Whether the requests make more than one claim.
+pub fn is_set(requests: &[Request]) -> bool {
+    requests.iter().filter(|request| matches!(request.command, Command::Claim(_))).count() > 1
+}
+
+/// Proposes the last claim of a set in a log entry of its own.
+pub async fn split(service: &Service, mut requests: Vec<Request>) -> Result<Replies, ServiceError> {
+    let mut last = requests.split_off(requests.len() - 1);
+    let replies = service.execute(&mut requests, Scope::All, &mut 0).await?;
+    Ok([replies, service.execute(&mut last, Scope::All, &mut 0).await?].concat())
+}
