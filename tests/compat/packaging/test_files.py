@@ -62,10 +62,59 @@ class Archive(Case):
                 self.assertRegex(message, f"^Ringfence wasn't installed: .*{cause}.*\n\\Z")
                 self.assertFalse(self.prefix.exists())
 
+    def refused(self, cause: str, *wrapper: str) -> None:
+        """The script must name the cause in one line, and add or remove no file."""
+        before = set(self.directory.rglob("*"))
+        message = refusal(*wrapper, *NOBODY, self.install, self.prefix)
+        self.assertRegex(message, f"^Ringfence wasn't installed: .*{cause}.*\n\\Z")
+        self.assertEqual(set(self.directory.rglob("*")), before)
+
+    def test_it_follows_links_to_directories_and_replaces_links_to_files(self) -> None:
+        (self.prefix / "share").mkdir(parents=True)
+        for link, name in (("bin", "programs"), ("share/man", "pages")):
+            (self.directory / name).mkdir()
+            (self.prefix / link).symlink_to(self.directory / name)
+        other = self.directory / "other"
+        other.write_text("kept", encoding="utf-8")
+        (self.prefix / "bin/ringfence").symlink_to(other)
+        (self.prefix / "bin/ringfenced").symlink_to("gone")
+        # The second run is an upgrade.
+        for _ in range(2):
+            run(self.install, self.prefix)
+        self.assertEqual(set(os.listdir(self.directory / "programs")), {"ringfence", "ringfenced"})
+        self.assertIn("ringfenced", run(self.directory / "programs/ringfenced", "--version"))
+        self.assertTrue((self.directory / "pages/man1/ringfence.1").is_file())
+        self.assertEqual(other.read_text(encoding="utf-8"), "kept")
+
+    def test_it_checks_every_directory_before_it_copies(self) -> None:
+        man = self.prefix / "share/man"
+        man.mkdir(parents=True)
+        run("chown", "65534", self.prefix, man.parent)
+        self.refused("share/man isn't writable")
+        man.rmdir()
+        man.symlink_to("gone")
+        self.refused("share/man is a broken link to gone")
+        man.unlink()
+        man.touch()
+        self.refused("share/man isn't a directory")
+        man.unlink()
+        (man / "man1/ringfence.1").mkdir(parents=True)
+        run("chown", "65534", man / "man1")
+        self.refused("man1/ringfence.1 is a directory")
+
+    def test_a_full_disk_changes_no_file(self) -> None:
+        old = self.prefix / "bin/ringfence"
+        old.parent.mkdir(parents=True)
+        old.write_text("old", encoding="utf-8")
+        (self.prefix / "share").mkdir()
+        run("chown", "-R", "65534", self.prefix)
+        small = 'mount -t tmpfs -o size=4k tmpfs "$0" && exec "$@"'
+        mounted = ("unshare", "--mount", "sh", "-c", small, str(self.prefix / "share"))
+        self.refused("No space left on device", *mounted)
+        self.assertEqual(old.read_text(encoding="utf-8"), "old")
+
     def test_an_unwritable_directory_gets_one_message(self) -> None:
-        self.assertRegex(
-            refusal(*NOBODY, self.install, self.prefix), r"^.*programs/bin isn't writable.*\n\Z"
-        )
+        self.refused(f"{self.directory} isn't writable")
         for program in ("ringfenced", "ringfence"):
             message = refusal(
                 *NOBODY, self.install.parent / "bin" / program, "man-pages", self.prefix
