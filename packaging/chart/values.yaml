@@ -56,7 +56,7 @@ monitoring:
   # A ConfigMap for Grafana's sidecar.
   dashboard: false
 
-# Other keys of docs/configuration.md, such as `history_bytes: 134217728`.
+# Other keys of docs/configuration.md, such as `history_bytes: 134217728`. Unknown keys are refused.
 settings: {}
 
 # The disk must really sync when it says so. Kubernetes can't change these two after the install.

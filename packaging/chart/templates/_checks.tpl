@@ -19,9 +19,11 @@
 {{- if and $tls.requireClientCertificates (or .Values.roles.adminSecret .Values.backup.claim) (not $tls.jobSecret) }}
 {{- fail "The jobs for roles and backups need a client certificate. Name its Secret in tls.jobSecret." }}
 {{- end }}
-{{- range $key, $_ := .Values.settings }}
-{{- if not (regexMatch "^[a-z0-9_]+$" $key) }}
-{{- fail (printf "settings.%s isn't a key of the server. Keys look like history_bytes." $key) }}
+{{- /* The server ignores unknown variables, because other programs share the prefix RINGFENCE_. */}}
+{{- $keys := .Files.Get "files/keys.txt" | trim | splitList "\n" }}
+{{- range $key, $value := include "ringfence.settings" . | fromJson }}
+{{- if not (has $key $keys) }}
+{{- fail (printf "settings.%s isn't a key of the server. Keys look like history_bytes, and docs/configuration.md lists them." $key) }}
 {{- end }}
 {{- if has $key (list "members" "join" "found_without" "founding_wait_ms" "node_id" "cluster" "data_dir") }}
 {{- fail (printf "settings.%s could found a second cluster, so the chart sets it. Use the values cluster, members and restore." $key) }}

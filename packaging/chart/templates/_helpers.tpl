@@ -26,6 +26,19 @@ securityContext:
 {{- end }}
 {{- end }}
 
+{{/* The server's settings as a JSON map of strings. Lists become comma-separated. */}}
+{{- define "ringfence.settings" -}}
+{{- $settings := dict "log_format" "json" }}
+{{- range $key, $value := .Values.settings }}
+{{- $words := list }}
+{{- range kindIs "slice" $value | ternary $value (list $value) }}
+{{- $words = append $words (include "ringfence.string" (list (print "settings." $key) .)) }}
+{{- end }}
+{{- if not (kindIs "invalid" $value) }}{{ $_ := set $settings $key (join "," $words) }}{{ end }}
+{{- end }}
+{{- toJson $settings }}
+{{- end }}
+
 {{/* The optional ports that are on, as a JSON map from names such as `redis-tls` to numbers. */}}
 {{- define "ringfence.ports" -}}
 {{- $on := dict }}

@@ -80,10 +80,7 @@ spec:
             {{- end }}
             {{- end }}
             {{- end }}
-            {{- range $key, $value := merge (dict) .Values.settings (dict "log_format" "json") }}
-            {{- /* Helm reads numbers in files as floats, and would print large ones as 1e+08. */}}
-            {{- if kindIs "float64" $value }}{{ $value = int64 $value }}{{ end }}
-            {{- if kindIs "slice" $value }}{{ $value = join "," $value }}{{ end }}
+            {{- range $key, $value := include "ringfence.settings" . | fromJson }}
             - {name: RINGFENCE_{{ upper $key }}, value: {{ quote $value }}}
             {{- end }}
             # For `ringfence`, when an operator runs it with `kubectl exec`.

@@ -21,6 +21,10 @@ def documented(heading: str) -> str:
     return str(re.findall(r"^```sh\n(.*?)^```", text, re.MULTILINE | re.DOTALL)[0])
 
 
+def template(release: str = "ringfence") -> list[str | Path]:
+    return ["helm", "template", release, package("*-chart.tgz")]
+
+
 class Values(Case):
     def test_wrong_values_are_named(self) -> None:
         for values, words in {
@@ -28,14 +32,22 @@ class Values(Case):
             "replicas=5": "replicas",
             "settings.found_without=3": "could found a second cluster",
             "settings.FOUND_WITHOUT=3": "isn't a key",
+            "settings.histroy_bytes=5": "settings.histroy_bytes isn't a key",
             "settings.redis_listen=x": "Use the values ports and tls",
             "ports.redis=7601": "ports.redis is 7601",
             "ports.redisTls=6380": "needs tls.clientSecret",
             "tls.clientSecret=a,tls.requireClientCertificates=true,backup.claim=b": "tls.jobSecret",
         }.items():
             with self.subTest(values):
-                template = ("helm", "template", "ringfence", package("*-chart.tgz"))
-                self.assertIn(words, refusal(*template, "--set", values))
+                self.assertIn(words, refusal(*template(), "--set", values))
+
+    def test_the_chart_knows_exactly_the_servers_keys(self) -> None:
+        run("tar", "-xf", package("*-linux-*.tar.gz"), "-C", self.directory, "--wildcards", "*/bin")
+        (server,) = self.directory.glob("*/bin/ringfenced")
+        flags = run(server, "--help").split("Keys of the configuration:")[1]
+        keys = [flag.replace("-", "_") for flag in re.findall(r"(?m)^ +--([\w-]+)", flags)]
+        listed = run("tar", "-xOf", package("*-chart.tgz"), "ringfence/files/keys.txt")
+        self.assertCountEqual(listed.split(), keys, "update packaging/chart/files/keys.txt")
 
 
 class Recipes(Case):
