@@ -12,6 +12,7 @@ restore: false
 # By default, the name under which the released image loads: localhost/ringfence:VERSION.
 image: ""
 imagePullPolicy: IfNotPresent
+# Names of Secrets, such as [regcred].
 imagePullSecrets: []
 
 # Port 7601 always serves gRPC, etcd's API, HTTP and the operators' page. These ports are off at 0.
@@ -76,6 +77,7 @@ networkPolicy: true
 clusterDomain: cluster.local
 nodeSelector: {}
 tolerations: []
+# A constraint without a labelSelector counts the members.
 topologySpreadConstraints: []
 priorityClassName: ""
 podAnnotations: {}

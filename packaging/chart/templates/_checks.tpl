@@ -1,5 +1,15 @@
 {{/* Refuses values that contradict each other. */}}
 {{- define "ringfence.checkValues" -}}
+{{- /* It names Services, and YAML would read a name such as `no` as a boolean. */}}
+{{- $name := .Release.Name }}
+{{- if or (not (regexMatch "^[a-z][a-z0-9-]*$" $name)) (has $name (list "y" "n" "yes" "no" "on" "off" "true" "false" "null")) }}
+{{- fail (printf "The release can't be called %s. Begin with a letter, use no dots, and avoid YAML's words, such as no and null." $name) }}
+{{- end }}
+{{- /* Kubernetes allows 52 characters for a StatefulSet, and for the CronJob RELEASE-backup. */}}
+{{- $length_max := empty .Values.backup.claim | ternary 52 45 }}
+{{- if gt (len $name) $length_max }}
+{{- fail (printf "The release's name is too long for Kubernetes. Use at most %d characters." $length_max) }}
+{{- end }}
 {{- $tls := .Values.tls }}
 {{- $taken := list 7601 7611 7621 }}
 {{- range $name, $port := .Values.ports }}

@@ -19,10 +19,20 @@ securityContext:
   fsGroupChangePolicy: OnRootMismatch
   runAsNonRoot: true
   seccompProfile: {type: RuntimeDefault}
-{{- range $field := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
-{{- with get $.Values $field }}
-{{ $field }}: {{ toJson . }}
+{{- with include "ringfence.secretNames" .Values.imagePullSecrets | fromJsonArray }}
+imagePullSecrets:
+  {{- range . }}
+  - {name: {{ quote . }}}
+  {{- end }}
 {{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{ include "ringfence.strings" (list "nodeSelector" .) }}
+{{- end }}
+{{- if .Values.tolerations }}
+tolerations: {{ include "ringfence.tolerations" . }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
 {{- end }}
 {{- end }}
 

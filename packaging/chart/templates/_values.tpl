@@ -15,3 +15,54 @@ it would print large ones as 1e+08, and it has already lost digits of 1.10 and o
 {{- $value }}
 {{- end }}
 {{- end }}
+
+{{/* Takes (list path map), and prints a JSON map of strings. It drops keys that are set to null. */}}
+{{- define "ringfence.strings" -}}
+{{- $strings := dict }}
+{{- range $key, $value := last . }}
+{{- if not (kindIs "invalid" $value) }}
+{{- $_ := set $strings $key (include "ringfence.string" (list (print (first $) "." $key) $value)) }}
+{{- end }}
+{{- end }}
+{{- toJson $strings }}
+{{- end }}
+
+{{/* Takes a Secret's name or a list of them, also as {name: NAME}. Prints a JSON list of names. */}}
+{{- define "ringfence.secretNames" -}}
+{{- $names := list }}
+{{- range kindIs "slice" . | ternary . (list .) | compact }}
+{{- if kindIs "map" . }}{{ $names = append $names .name }}{{ else }}{{ $names = append $names . }}{{ end }}
+{{- end }}
+{{- $names | uniq | toJson }}
+{{- end }}
+
+{{- define "ringfence.tolerations" -}}
+{{- $all := deepCopy .Values.tolerations }}
+{{- range $one := $all }}
+{{- if hasKey $one "value" }}
+{{- $_ := set $one "value" (include "ringfence.string" (list "A value in tolerations" $one.value)) }}
+{{- end }}
+{{- end }}
+{{- toJson $all }}
+{{- end }}
+
+{{/* A constraint without a selector would count no pods, so it gets the members' label. */}}
+{{- define "ringfence.topologySpreadConstraints" -}}
+{{- $all := deepCopy .Values.topologySpreadConstraints }}
+{{- range $one := $all }}
+{{- if not (hasKey $one "labelSelector") }}
+{{- $_ := set $one "labelSelector" (dict "matchLabels" (dict "app" $.Release.Name)) }}
+{{- end }}
+{{- with $one.labelSelector.matchLabels }}
+{{- $_ := set $one.labelSelector "matchLabels" (include "ringfence.strings" (list "matchLabels" .) | fromJson) }}
+{{- end }}
+{{- range $expression := $one.labelSelector.matchExpressions }}
+{{- $values := list }}
+{{- range get $expression "values" | default list }}
+{{- $values = append $values (include "ringfence.string" (list "A value in matchExpressions" .)) }}
+{{- end }}
+{{- $_ := set $expression "values" $values }}
+{{- end }}
+{{- end }}
+{{- toJson $all }}
+{{- end }}

@@ -5,7 +5,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $name }}
-  labels: {{ toJson .Values.monitoring.labels }}
+  labels: {{ include "ringfence.strings" (list "monitoring.labels" .Values.monitoring.labels) }}
 spec:
   selector:
     matchLabels: {app: {{ $name }}}
@@ -23,7 +23,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ $name }}
-  labels: {{ toJson .Values.monitoring.labels }}
+  labels: {{ include "ringfence.strings" (list "monitoring.labels" .Values.monitoring.labels) }}
 spec:
   {{- .Files.Get "files/alerts.yaml" | replace `job="ringfence"` (printf "job=%q" $name) | nindent 2 }}
 {{- end }}

@@ -18,7 +18,7 @@ spec:
     metadata:
       labels: {app: {{ $name }}}
       {{- with .Values.podAnnotations }}
-      annotations: {{ toJson . }}
+      annotations: {{ include "ringfence.strings" (list "podAnnotations" .) }}
       {{- end }}
     spec:
       # Covers the pause before the stop, and the server's own 5 s.
@@ -33,8 +33,8 @@ spec:
               labelSelector:
                 matchLabels: {app: {{ $name }}}
       {{- end }}
-      {{- with .Values.topologySpreadConstraints }}
-      topologySpreadConstraints: {{ toJson . }}
+      {{- if .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ include "ringfence.topologySpreadConstraints" . }}
       {{- end }}
       containers:
         - name: ringfenced

@@ -1,4 +1,5 @@
-# Turns every part of the chart on.
+# Turns every part of the chart on. The API server refuses booleans and numbers as labels or
+# annotations, so the chart must turn these into strings.
 ports: {zookeeper: 2181, zookeeperTls: 2281, redis: 6379, redisTls: 6380}
 tls:
   clientSecret: ringfence-tls
@@ -7,7 +8,7 @@ tls:
   jobSecret: ringfence-tls
 roles: {adminSecret: ringfence-admin}
 backup: {claim: ringfence-backups, keep: 2}
-monitoring: {podMonitor: true, alerts: true, dashboard: true, labels: {release: prometheus}}
+monitoring: {podMonitor: true, alerts: true, dashboard: true, labels: {release: prometheus, tier: 1}}
 settings:
   history_bytes: 134217728
   http_names: [ops.example.net, page.example.net]
@@ -16,12 +17,17 @@ settings:
   election_timeout_ms_min: 1000
   election_timeout_ms_max: 1500
 storage: {size: 1Gi, className: fast}
-imagePullSecrets: [{name: registry}]
-nodeSelector: {disk: ssd}
-tolerations: [{key: dedicated, operator: Exists}]
+imagePullSecrets: [{name: registry}, mirror]
+nodeSelector: {disk: ssd, fast: true}
+tolerations: [{key: dedicated, operator: Exists}, {key: spot, value: false}]
 topologySpreadConstraints:
   - maxSkew: 1
     topologyKey: topology.kubernetes.io/zone
     whenUnsatisfiable: ScheduleAnyway
-    labelSelector: {matchLabels: {app: ringfence}}
-podAnnotations: {team: platform}
+  - maxSkew: 1
+    topologyKey: rack
+    whenUnsatisfiable: ScheduleAnyway
+    labelSelector:
+      matchLabels: {tier: 1}
+      matchExpressions: [{key: shard, operator: In, values: [1]}, {key: app, operator: Exists}]
+podAnnotations: {team: platform, prometheus.io/scrape: true, budget: 100000000}

@@ -34,12 +34,47 @@ class Values(Case):
             "settings.FOUND_WITHOUT=3": "isn't a key",
             "settings.histroy_bytes=5": "settings.histroy_bytes isn't a key",
             "settings.redis_listen=x": "Use the values ports and tls",
+            "settings.http_names[0].host=a": "http_names",
+            "imagePullSecrets[0].nmae=a": "nmae",
+            "podAnnotations.prometheus.io/scrape=true": "podAnnotations",
+            "nodeSelector.disk=very fast": "nodeSelector",
+            "tolerations={spot}": "tolerations",
+            "topologySpreadConstraints[0].maxSkew=1": "topologyKey",
+            "resources.limit.cpu=1": "limit",
+            "resources.limits.memory=2GB": "memory",
+            "storage.size=8GB": "size",
+            "tls.peerSecret=My_Secret": "peerSecret",
+            "backup.schedule=hourly": "schedule",
+            "backup.keep=null": "keep",
+            "members=null": "members",
             "ports.redis=7601": "ports.redis is 7601",
             "ports.redisTls=6380": "needs tls.clientSecret",
             "tls.clientSecret=a,tls.requireClientCertificates=true,backup.claim=b": "tls.jobSecret",
         }.items():
             with self.subTest(values):
                 self.assertIn(words, refusal(*template(), "--set", values))
+        for release in ("no", "1st", "a.b", "a" * 53):
+            self.assertIn("The release", refusal(*template(release)))
+        fraction = refusal(*template(), "--values=-", input="podAnnotations: {version: 1.10}")
+        self.assertIn("podAnnotations.version was read as the number 1.1", fraction)
+
+    def test_values_get_the_types_that_kubernetes_requires(self) -> None:
+        rendered = run(*template(), "--values", EVERYTHING, "--set=settings.history_bytes=null")
+        for words in (
+            '- {name: "registry"}',
+            '- {name: "mirror"}',
+            '{"budget":"100000000","prometheus.io/scrape":"true","team":"platform"}',
+            'labels: {"release":"prometheus","tier":"1"}',
+            '"fast":"true"',
+            '"value":"false"',
+            '"values":["1"]',
+            '"matchLabels":{"tier":"1"}',
+            '"matchLabels":{"app":"ringfence"}',
+            'HARD_QUOTAS, value: "false"',
+        ):
+            self.assertIn(words, rendered)
+        self.assertNotIn("HISTORY_BYTES", rendered)
+        self.assertIn('- {name: "regcred"}', run(*template(), "--set=imagePullSecrets=regcred"))
 
     def test_the_chart_knows_exactly_the_servers_keys(self) -> None:
         run("tar", "-xf", package("*-linux-*.tar.gz"), "-C", self.directory, "--wildcards", "*/bin")
