@@ -59,6 +59,9 @@ monitoring:
 
 # Other keys of docs/configuration.md, such as `history_bytes: 134217728`. Unknown keys are refused.
 settings: {}
+# Names of Secrets with files for settings such as jwt_keys and zookeeper_sasl_jaas. The members see
+# each key of a Secret as /etc/ringfence/secrets/NAME/KEY.
+extraSecrets: []
 
 # The disk must really sync when it says so. Kubernetes can't change these two after the install.
 storage:

@@ -41,6 +41,12 @@
 {{- if regexMatch "_listen$|^(client|peer)_(address|tls_)" $key }}
 {{- fail (printf "The chart sets %s itself. Use the values ports and tls." $key) }}
 {{- end }}
+{{- if hasPrefix "/etc/ringfence/secrets/" $value }}
+{{- $secret := index (splitList "/" $value) 4 }}
+{{- if not (has $secret (include "ringfence.secretNames" $.Values.extraSecrets | fromJsonArray)) }}
+{{- fail (printf "settings.%s names a file of the Secret %s. Add that Secret to extraSecrets." $key $secret) }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- end }}
 

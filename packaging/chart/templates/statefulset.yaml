@@ -2,6 +2,7 @@
 {{- include "ringfence.checkUpgrade" . }}
 {{- $name := .Release.Name }}
 {{- $ports := include "ringfence.ports" . | fromJson }}
+{{- $extraSecrets := include "ringfence.secretNames" .Values.extraSecrets | fromJsonArray }}
 {{- $secrets := dict "client" .Values.tls.clientSecret "peer" .Values.tls.peerSecret "job" .Values.tls.jobSecret -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -110,6 +111,9 @@ spec:
             - {name: {{ $port }}, mountPath: /etc/ringfence/{{ $port }}, readOnly: true}
             {{- end }}
             {{- end }}
+            {{- range $index, $secret := $extraSecrets }}
+            - {name: extra-{{ $index }}, mountPath: /etc/ringfence/secrets/{{ $secret }}, readOnly: true}
+            {{- end }}
       initContainers:
         # Restores before the first pod's server starts. The other pods wait for that server, so none
         # founds an empty cluster. A second restore would make a second cluster, so the backup is
@@ -148,6 +152,9 @@ spec:
         {{- if $secret }}
         - {name: {{ $port }}, secret: {secretName: {{ quote $secret }}}}
         {{- end }}
+        {{- end }}
+        {{- range $index, $secret := $extraSecrets }}
+        - {name: extra-{{ $index }}, secret: {secretName: {{ quote $secret }}}}
         {{- end }}
   volumeClaimTemplates:
     - metadata:

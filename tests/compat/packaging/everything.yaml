@@ -13,9 +13,14 @@ settings:
   history_bytes: 134217728
   http_names: [ops.example.net, page.example.net]
   zookeeper_hard_quotas: false
+  zookeeper_sasl_jaas: /etc/ringfence/secrets/ringfence-logins/jaas.conf
+  jwt_keys: /etc/ringfence/secrets/ringfence-logins/issuer.pem
+  jwt_issuer: https://login.example.net
+  jwt_audience: ringfence
   # The tests share their machine.
   election_timeout_ms_min: 1000
   election_timeout_ms_max: 1500
+extraSecrets: [ringfence-logins]
 storage: {size: 1Gi, className: fast}
 imagePullSecrets: [{name: registry}, mirror]
 nodeSelector: {disk: ssd, fast: true}

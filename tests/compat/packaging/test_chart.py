@@ -35,6 +35,8 @@ class Values(Case):
             "settings.histroy_bytes=5": "settings.histroy_bytes isn't a key",
             "settings.redis_listen=x": "Use the values ports and tls",
             "settings.http_names[0].host=a": "http_names",
+            "settings.jwt_keys=/etc/ringfence/secrets/a/b": "Add that Secret to extraSecrets",
+            "extraSecrets={a/b}": "extraSecrets",
             "imagePullSecrets[0].nmae=a": "nmae",
             "podAnnotations.prometheus.io/scrape=true": "podAnnotations",
             "nodeSelector.disk=very fast": "nodeSelector",
@@ -131,7 +133,11 @@ class Recipes(Case):
             self.assertNotIn("second cluster", member.output())
 
     def install(self) -> None:
-        for heading in ("TLS", "Roles"):
+        jaas = 'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a="b"; };'
+        (self.directory / "jaas.conf").write_text(jaas, encoding="utf-8")
+        key = run("openssl", "genpkey", "-algorithm", "ed25519")
+        run("openssl", "pkey", "-pubout", "-out", self.directory / "issuer.pem", input=key)
+        for heading in ("TLS", "Roles", "Files for settings"):
             run("bash", "-ec", documented(heading), cwd=self.directory, env=self.api.env)
         for kind in ("PodMonitor", "PrometheusRule"):
             self.api.define("monitoring.coreos.com", kind)
