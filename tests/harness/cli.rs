@@ -27,15 +27,15 @@ pub struct Cli {
 impl Cli {
     /// Targets all nodes of a cluster, with the client certificate if it has TLS.
     #[must_use]
-    pub fn of(world: &TestCluster) -> Self {
+    pub fn of(test_cluster: &TestCluster) -> Self {
         let mut environment = Vec::new();
-        if world.has_tls() {
-            let own = certs::of_name(&world.certs(), "client");
-            let files = [world.certs().join("ca.pem"), own.cert, own.key];
+        if test_cluster.has_tls() {
+            let own = certs::of_name(&test_cluster.certs(), "client");
+            let files = [test_cluster.certs().join("ca.pem"), own.cert, own.key];
             let names = ["RINGFENCE_CACERT", "RINGFENCE_CERT", "RINGFENCE_CERT_KEY"];
             environment.extend(names.into_iter().zip(files).map(|(name, path)| (name, path.display().to_string())));
         }
-        Self { endpoints: world.endpoints().join(","), environment }
+        Self { endpoints: test_cluster.endpoints().join(","), environment }
     }
 
     /// Targets these endpoints, without TLS.

@@ -42,9 +42,9 @@ pub async fn exchange(address: &str, request: &[u8]) -> std::io::Result<Answer> 
     stream.write_all(request).await?;
     let mut bytes = Vec::new();
     within("the answer", stream.read_to_end(&mut bytes)).await?;
-    let told = text(&bytes);
-    let (head, body) = told.split_once("\r\n\r\n").unwrap_or_else(|| panic!("no head in {told:?}"));
+    let response = text(&bytes);
+    let (head, body) = response.split_once("\r\n\r\n").unwrap_or_else(|| panic!("no head in {response:?}"));
     let head: Vec<String> = head.lines().map(str::to_lowercase).collect();
     let code = head[0].split(' ').nth(1).and_then(|code| code.parse().ok());
-    Ok(Answer { code: code.unwrap_or_else(|| panic!("no status code in {told:?}")), head, body: body.to_owned() })
+    Ok(Answer { code: code.unwrap_or_else(|| panic!("no status code in {response:?}")), head, body: body.to_owned() })
 }

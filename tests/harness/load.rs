@@ -18,7 +18,7 @@ use ringfence_simulation::{
 };
 use tokio::task::JoinHandle;
 
-use super::judge::judge;
+use super::history_check::check_history;
 use crate::{
     TestCluster,
     raw::text,
@@ -70,14 +70,14 @@ impl Shared {
 
 impl Load {
     /// Starts this many clients on a running cluster, and a watch from its first revision.
-    pub async fn start(world: &TestCluster, clients: ClientId) -> Self {
+    pub async fn start(test_cluster: &TestCluster, clients: ClientId) -> Self {
         // Use a counter as the clock. Its readings never tie, and no check depends on how long
         // something took on a busy machine.
         let moments = AtomicU64::new(0);
         let recorder = Recorder::new(move || moments.fetch_add(1, Ordering::SeqCst));
-        let watcher = tokio::spawn(watch(world.client().await, recorder.clone()));
+        let watcher = tokio::spawn(watch(test_cluster.client().await, recorder.clone()));
         let shared = Arc::new(Shared { recorder, stopping: AtomicBool::new(false), turns: AtomicU64::new(0) });
-        let endpoints = world.endpoints();
+        let endpoints = test_cluster.endpoints();
         let clients = (1..=clients).map(|id| tokio::spawn(work(id, connect(&endpoints), shared.clone()))).collect();
         Self { shared, clients, watcher, endpoints }
     }
@@ -104,7 +104,7 @@ impl Load {
     ///
     /// # Panics
     /// If a guarantee was violated.
-    pub async fn check(self, world: &TestCluster) {
+    pub async fn check(self, test_cluster: &TestCluster) {
         self.shared.stopping.store(true, Ordering::SeqCst);
         for client in self.clients {
             within("a client to finish its turn", client).await.expect("a client's task");
@@ -112,19 +112,20 @@ impl Load {
         // The clients have released their locks, and abandoned sessions expire. After that, the
         // state no longer changes.
         until("all sessions to be gone", async || {
-            let status = world.raw(world.ids()[0]).status().await.map_err(|status| format!("{status:?}"))?;
+            let status =
+                test_cluster.raw(test_cluster.ids()[0]).status().await.map_err(|status| format!("{status:?}"))?;
             if status.sessions == 0 { Ok(()) } else { Err(format!("{} are there", status.sessions)) }
         })
         .await;
         let (recorder, client) = (&self.shared.recorder, connect(&self.endpoints));
         let last = record_put(recorder, WATCHER, &client.kv(), END, "end").await;
         assert!(matches!(last, Ended::Ok(_)), "the last write of all: {last:?}");
-        let told = within("the watcher to see the last write", self.watcher).await.expect("the watcher's task");
+        let watched = within("the watcher to see the last write", self.watcher).await.expect("the watcher's task");
         let (found, revision) = whole_keyspace(&client).await.expect("the keyspace");
         recorder.last(found, revision);
-        record_log(recorder, &client.kv(), told).await;
-        judge(&recorder.finish());
-        world.settle().await;
+        record_log(recorder, &client.kv(), watched).await;
+        check_history(&recorder.finish());
+        test_cluster.settle().await;
     }
 }
 
@@ -217,7 +218,7 @@ async fn watch(client: Client, recorder: Recorder) -> ByRevision {
     let open = recorder.watch(WATCHER, "", 1, false);
     let options = WatchOptions::prefix("").from_revision(1);
     let mut watcher = client.watch(options).await.expect("a watch of a cluster that runs");
-    let mut told = ByRevision::new();
+    let mut watched = ByRevision::new();
     loop {
         let item = watcher.next().await.expect("the watch goes on").expect("the watch goes on");
         let WatchItem::Events(events) = item else {
@@ -228,11 +229,11 @@ async fn watch(client: Client, recorder: Recorder) -> ByRevision {
         let last = changes.iter().any(|change| change.version.key == END);
         let now = recorder.now();
         for change in changes {
-            told.entry(change.version.revision).or_insert((now, Vec::new())).1.push(change);
+            watched.entry(change.version.revision).or_insert((now, Vec::new())).1.push(change);
         }
         if last {
             open.stayed_to_the_end();
-            return told;
+            return watched;
         }
     }
 }
@@ -240,7 +241,7 @@ async fn watch(client: Client, recorder: Recorder) -> ByRevision {
 /// Reconstructs the log for the recorder. It reads the versions of the clients' keys one by one, so
 /// that the watch is checked against an independent source, which no response limit cuts short.
 /// Only the claims come from the watch.
-async fn record_log(recorder: &Recorder, kv: &Kv, mut told: ByRevision) {
+async fn record_log(recorder: &Recorder, kv: &Kv, mut watched: ByRevision) {
     let written = recorder.read(|history| {
         let keys = history.calls.iter().filter_map(|call| match &call.action {
             Action::Put { key, .. } | Action::FencedPut { key, .. } => Some(key.clone()),
@@ -248,16 +249,16 @@ async fn record_log(recorder: &Recorder, kv: &Kv, mut told: ByRevision) {
         });
         keys.collect::<BTreeSet<String>>()
     });
-    told.values_mut().for_each(|(_, changes)| changes.retain(|change| !written.contains(&change.version.key)));
+    watched.values_mut().for_each(|(_, changes)| changes.retain(|change| !written.contains(&change.version.key)));
     let now = recorder.now();
     for key in &written {
         for version in versions(kv, key).await {
             let change = Change { version, claimed_by: 0, first: false };
-            told.entry(change.version.revision).or_insert((now, Vec::new())).1.push(change);
+            watched.entry(change.version.revision).or_insert((now, Vec::new())).1.push(change);
         }
     }
     let (entries, known) =
-        recorder.read(|history| (watched_log::entries(&told, &history.calls), watched_log::known(history, &[])));
+        recorder.read(|history| (watched_log::entries(&watched, &history.calls), watched_log::known(history, &[])));
     for (revision, entry) in entries {
         recorder.entry(revision, entry);
     }

@@ -254,6 +254,6 @@ pub fn refusal<T: std::fmt::Debug>(result: Result<T, Status>) -> (Code, String) 
     let status = result.expect_err("a refusal");
     let info = status.get_details_error_info().unwrap_or_else(|| panic!("no ErrorInfo with {status:?}"));
     assert_eq!(info.domain, ringfence_proto::ERROR_DOMAIN, "{status:?}");
-    assert!(!status.message().is_empty(), "a refusal without words: {status:?}");
+    assert!(!status.message().is_empty(), "a refusal without a message: {status:?}");
     (status.code(), info.reason)
 }

@@ -13,10 +13,10 @@ use super::raw::{Raw, refusal};
 /// If it succeeded, or failed in another way.
 #[track_caller]
 pub fn refused<T: Debug>(what: &str, result: Result<Response<T>, Status>, code: Code, reason: &str) {
-    let told = refusal(result.inspect_err(|status| {
+    let response = refusal(result.inspect_err(|status| {
         assert!(status.message().len() < 2000, "{what}: a refusal must not repeat the whole input");
     }));
-    assert_eq!(told, (code, reason.to_owned()), "{what}");
+    assert_eq!(response, (code, reason.to_owned()), "{what}");
 }
 
 /// Asserts that a call was refused as invalid, with this reason.

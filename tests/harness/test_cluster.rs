@@ -10,7 +10,7 @@ use ringfence_client::Client;
 use ringfence_cluster::{Builder, Cluster, Node};
 use ringfence_simulation::history::{Applied, Recorder};
 
-use super::{binaries, judge::judge, raw::Raw, tls, wait::until};
+use super::{binaries, history_check::check_history, raw::Raw, tls, wait::until};
 
 /// Running nodes, each with its own data directory. They are killed on drop.
 #[derive(Debug)]
@@ -74,9 +74,9 @@ impl TestCluster {
     /// If it can't be started.
     pub async fn of_program(builder: Builder, program: &Path) -> Self {
         let cluster = builder.binary(program).start().await;
-        let world = Self { cluster: cluster.unwrap_or_else(|error| panic!("{error}")) };
-        world.level().await;
-        world
+        let test_cluster = Self { cluster: cluster.unwrap_or_else(|error| panic!("{error}")) };
+        test_cluster.level().await;
+        test_cluster
     }
 
     /// Ids of all nodes.
@@ -167,7 +167,7 @@ impl TestCluster {
                 indexes.insert(index);
             }
             // The states seen along the way must agree, too.
-            recorder.read(judge);
+            recorder.read(check_history);
             if indexes.len() == 1 { Ok(()) } else { Err(format!("they are at {indexes:?}")) }
         })
         .await;

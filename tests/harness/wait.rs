@@ -8,19 +8,19 @@ use std::{
 /// The timeout of each wait. It is far above what any condition needs on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Polls `look` until it succeeds, and returns its value.
+/// Polls `condition` until it succeeds, and returns its value.
 ///
 /// # Panics
 /// After [`PATIENCE`]. The message has `what` and the last error.
-pub async fn until<T, E: Debug>(what: &str, mut look: impl AsyncFnMut() -> Result<T, E>) -> T {
+pub async fn until<T, E: Debug>(what: &str, mut condition: impl AsyncFnMut() -> Result<T, E>) -> T {
     let start = Instant::now();
     loop {
-        let last = match tokio::time::timeout(PATIENCE, look()).await {
+        let last = match tokio::time::timeout(PATIENCE, condition()).await {
             Ok(Ok(found)) => return found,
             Ok(Err(not_yet)) => format!("{not_yet:?}"),
-            Err(_) => "the look itself hung".to_owned(),
+            Err(_) => "the check itself hung".to_owned(),
         };
-        assert!(start.elapsed() < PATIENCE, "waited {PATIENCE:?} for {what}; the last look said: {last}");
+        assert!(start.elapsed() < PATIENCE, "waited {PATIENCE:?} for {what}; the last check returned: {last}");
         // No test depends on the length of this pause.
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

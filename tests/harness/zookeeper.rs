@@ -29,19 +29,19 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// Connects to a node's ZooKeeper port, with the client's certificate if the cluster has TLS.
-pub async fn dial(world: &TestCluster, node: u64) -> Box<dyn Stream> {
-    dial_address(world, world.node(node).zookeeper_address().unwrap()).await
+pub async fn dial(test_cluster: &TestCluster, node: u64) -> Box<dyn Stream> {
+    dial_address(test_cluster, test_cluster.node(node).zookeeper_address().unwrap()).await
 }
 
 /// As [`dial`], for any of the cluster's ports.
-pub async fn dial_address(world: &TestCluster, address: &str) -> Box<dyn Stream> {
+pub async fn dial_address(test_cluster: &TestCluster, address: &str) -> Box<dyn Stream> {
     let stream = TcpStream::connect(address).await.unwrap();
     stream.set_nodelay(true).unwrap();
-    if !world.has_tls() {
+    if !test_cluster.has_tls() {
         return Box::new(stream);
     }
-    let (own, mut roots) = (certs::of_name(&world.certs(), "client"), RootCertStore::empty());
-    roots.add(CertificateDer::from_pem_file(world.certs().join("ca.pem")).unwrap()).unwrap();
+    let (own, mut roots) = (certs::of_name(&test_cluster.certs(), "client"), RootCertStore::empty());
+    roots.add(CertificateDer::from_pem_file(test_cluster.certs().join("ca.pem")).unwrap()).unwrap();
     let (cert, key) =
         (CertificateDer::from_pem_file(own.cert).unwrap(), PrivateKeyDer::from_pem_file(own.key).unwrap());
     let config = ClientConfig::builder().with_root_certificates(roots).with_client_auth_cert(vec![cert], key).unwrap();
@@ -49,8 +49,8 @@ pub async fn dial_address(world: &TestCluster, address: &str) -> Box<dyn Stream>
 }
 
 /// Returns a node's answer to a four-letter word.
-pub async fn word(world: &TestCluster, node: u64, word: &str) -> String {
-    let (mut stream, mut answer) = (dial(world, node).await, String::new());
+pub async fn word(test_cluster: &TestCluster, node: u64, word: &str) -> String {
+    let (mut stream, mut answer) = (dial(test_cluster, node).await, String::new());
     stream.write_all(word.as_bytes()).await.unwrap();
     within("the answer", stream.read_to_string(&mut answer)).await.unwrap();
     answer
@@ -99,19 +99,20 @@ pub struct Zk {
 
 impl Zk {
     /// Opens a session.
-    pub async fn open(world: &TestCluster, node: u64) -> Self {
-        Self::connect(world, node, &new_session()).await
+    pub async fn open(test_cluster: &TestCluster, node: u64) -> Self {
+        Self::connect(test_cluster, node, &new_session()).await
     }
 
     /// Repeats a handshake until the node answers it, as clients do.
-    pub async fn connect(world: &TestCluster, node: u64, request: &ConnectRequest) -> Self {
-        until("a handshake", async || Self::try_connect(world, node, request).await.ok_or("closed")).await
+    pub async fn connect(test_cluster: &TestCluster, node: u64, request: &ConnectRequest) -> Self {
+        until("a handshake", async || Self::try_connect(test_cluster, node, request).await.ok_or("closed")).await
     }
 
     /// Tries one handshake. Returns `None` if the node closes the connection without an answer.
-    pub async fn try_connect(world: &TestCluster, node: u64, request: &ConnectRequest) -> Option<Self> {
+    pub async fn try_connect(test_cluster: &TestCluster, node: u64, request: &ConnectRequest) -> Option<Self> {
         let (session, events, input, unanswered, mut output) = Default::default();
-        let mut zk = Self { stream: dial(world, node).await, session, zxid: 0, events, input, unanswered, xid: 0 };
+        let mut zk =
+            Self { stream: dial(test_cluster, node).await, session, zxid: 0, events, input, unanswered, xid: 0 };
         request.encode(&mut output);
         zk.stream.write_all(&output).await.ok()?;
         zk.session = ConnectResponse::decode(&zk.frame().await?).unwrap();

@@ -17,7 +17,7 @@ use ringfence_power::{
 const CUTS_PER_LIFE: usize = 40;
 
 /// How often progress is printed.
-const SAY_EVERY: Duration = Duration::from_secs(10);
+const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
 /// Works on a real log and real snapshot files, builds the images that power cuts at many moments
 /// could leave, opens each, and checks that nothing acknowledged is missing. Exits 0 if nothing
@@ -93,7 +93,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
         return Ok(true);
     }
     break_rules(&arguments.broken)?;
-    let (mut images, mut losses, mut told) = (0, 0, 0);
+    let (mut images, mut losses, mut printed) = (0, 0, 0);
     let mut said = Instant::now();
     for seed in arguments.seed.. {
         let plan = Plan::new(seed, CUTS_PER_LIFE, arguments.cut);
@@ -106,15 +106,15 @@ fn run(arguments: &Arguments) -> Result<bool> {
         images += outcome.images;
         losses += outcome.losses.len();
         let rules: String = arguments.broken.iter().map(|rule| format!(" --break {rule}")).collect();
-        for loss in outcome.losses.iter().take(arguments.show - told) {
-            told += 1;
+        for loss in outcome.losses.iter().take(arguments.show - printed) {
+            printed += 1;
             println!("{loss}{rules}");
         }
         if images >= arguments.images || arguments.cut.is_some() {
             println!("{images} images of {} lives: {losses} lost something", seed - arguments.seed + 1);
             return Ok(losses == 0);
         }
-        if said.elapsed() >= SAY_EVERY {
+        if said.elapsed() >= PROGRESS_EVERY {
             said = Instant::now();
             eprintln!("{images} of {} images, {losses} lost something", arguments.images);
         }

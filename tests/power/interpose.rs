@@ -9,7 +9,7 @@
 //! That no call is missed is checked by what is recorded: all of it together must give the files
 //! that are really there.
 
-#![allow(unsafe_code, reason = "functions of libc can be stood in for, and the real ones be called, in no other way")]
+#![allow(unsafe_code, reason = "there is no safe way to replace libc's functions and call the real ones")]
 
 use std::{
     ffi::{CStr, OsStr, c_char, c_int, c_uint, c_void},

@@ -134,7 +134,7 @@ async fn restored(root: &Path, backup: &Path, before: Before) -> Result<Record> 
     recording.note(Note::Begun);
     restore::restore(backup, &data, &founding)?;
     recording.note(Note::Done);
-    ensure!(found(root).await? == Found::All, "a restore without any cut isn't whole");
+    ensure!(found(root).await? == Found::All, "the restore is incomplete even without a power cut");
     Ok(recording.end())
 }
 
@@ -171,8 +171,8 @@ impl Moments {
     fn check(&self, at: usize, found: Found) -> Result<()> {
         match found {
             Found::Nothing if at > self.marked => bail!("an empty server starts"),
-            Found::CutOff if at > self.done => bail!("the restore was done, and is said to be cut off"),
-            Found::All if at <= self.marked => bail!("all is there before anything was done"),
+            Found::CutOff if at > self.done => bail!("the restore had finished, but is reported as cut off"),
+            Found::All if at <= self.marked => bail!("the whole backup is there before the restore wrote anything"),
             _ => Ok(()),
         }
     }
@@ -210,12 +210,12 @@ async fn found(image: &Path) -> Result<Found> {
         Err(StartError::HalfRestored { .. }) => return Ok(Found::CutOff),
         Err(error) => return Err(error.into()),
     };
-    let looked = look(&mut open).await;
+    let inspected = inspect(&mut open).await;
     open.log.close().await;
-    looked
+    inspected
 }
 
-async fn look(open: &mut OpenDisk) -> Result<Found> {
+async fn inspect(open: &mut OpenDisk) -> Result<Found> {
     let log = open.log.get_log_state().await?;
     let vote = open.log.read_vote().await?;
     let Some((meta, file)) = open.snapshots.current() else {

@@ -349,7 +349,7 @@ impl Trial {
         if matches!(cut.doing, Some(Step::Open))
             && let Verdict::Damaged(what) = verdict(&self.image)?
         {
-            bail!("a check says of a first start that was cut off: {what}");
+            bail!("the check reports damage after an interrupted first start: {what}");
         }
         let mut worker = Worker::open(&self.image)?;
         let found = worker.look().await?;
@@ -397,7 +397,7 @@ pub fn run_broken(plan: Plan) -> Result<Outcome> {
     match run(plan) {
         Err(error) if error.to_string().starts_with("a call was missed") => bail!(error),
         Err(error) => {
-            let what = format!("the life itself failed: {error:#}");
+            let what = format!("the run failed before any power cut: {error:#}");
             let loss = Loss::of(plan, 0, String::new(), None, what);
             Ok(Outcome { images: 0, losses: vec![loss] })
         }

@@ -231,7 +231,7 @@ impl Worker {
                     .collect();
                 let (done, flushed) = TypeConfig::oneshot();
                 log.append(entries, Flushed::signal(done)).await?;
-                flushed.await.map_err(|_| anyhow!("nobody told whether it is durable"))??;
+                flushed.await.map_err(|_| anyhow!("the flush callback was dropped"))??;
             }
             Step::Committed(index) => {
                 let term = self.promise.term(*index).context("no such entry")?;

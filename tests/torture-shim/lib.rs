@@ -6,7 +6,7 @@
 //! syncs fail, otherwise 0; and the milliseconds by which the wall clock is ahead. Each call reads
 //! the file, so a change applies at once.
 
-#![allow(unsafe_code, reason = "functions of libc can be stood in for, and the system be called, in no other way")]
+#![allow(unsafe_code, reason = "there is no safe way to replace libc's functions and make system calls")]
 
 use std::{
     ffi::{c_int, c_long},

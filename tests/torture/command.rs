@@ -32,7 +32,7 @@ use tokio::signal::unix::{SignalKind, signal};
 const SERVERS_MAX: u8 = 5;
 const CLIENTS_MAX: u8 = 16;
 /// The approximate time that a round takes besides its faults.
-const AROUND: Duration = Duration::from_secs(30);
+const ROUND_OVERHEAD: Duration = Duration::from_secs(30);
 /// The shortest useful time with faults.
 const SECONDS_MIN: u64 = 15;
 /// The exit code after Ctrl-C or TERM.
@@ -83,13 +83,13 @@ struct Arguments {
 
 fn kind(name: &str) -> Result<&'static str, String> {
     let found = Fault::KINDS.iter().find(|(kind, _)| *kind == name);
-    found.map(|(kind, _)| *kind).ok_or_else(|| format!("`{name}` is no fault"))
+    found.map(|(kind, _)| *kind).ok_or_else(|| format!("`{name}` is not a known fault"))
 }
 
 pub(crate) fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if let Some(name) = &arguments.clean {
-        take_away(name);
+        clean_up(name);
         return ExitCode::SUCCESS;
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build() {
@@ -110,7 +110,7 @@ fn directory(name: &str) -> PathBuf {
     std::env::temp_dir().join(format!("rf-{name}"))
 }
 
-fn take_away(name: &str) {
+fn clean_up(name: &str) {
     let directory = directory(name);
     clean::clean(name, &directory);
     if directory.exists()
@@ -121,11 +121,11 @@ fn take_away(name: &str) {
 }
 
 /// Cleans up after the named run when it is dropped.
-struct Made(String);
+struct CleanupGuard(String);
 
-impl Drop for Made {
+impl Drop for CleanupGuard {
     fn drop(&mut self) {
-        take_away(&self.0);
+        clean_up(&self.0);
     }
 }
 
@@ -145,7 +145,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
     let program = binary::find("ringfenced", binary::VARIABLE)?;
     let name = arguments.name.clone().unwrap_or_else(|| format!("{:x}", std::process::id()));
     let missing = if arguments.loopback { Some("--loopback".to_owned()) } else { net::why_not() };
-    let made = Made(name.clone());
+    let made = CleanupGuard(name.clone());
     fs::create_dir_all(directory(&name)).context("make a directory for the run")?;
     let net = match &missing {
         None => Some(Net::make(&name, SERVERS_MAX, CLIENTS_MAX)?),
@@ -159,7 +159,7 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
     let library = control::library();
     if library.is_none() {
         eprintln!(
-            "Without the library that stands between a server and its disk and clock: syncs are never slow, and clocks never step."
+            "Without the preloaded library that controls a server's syncs and clock: syncs are never slow, and clocks never step."
         );
     }
     let begun = Instant::now();
@@ -200,7 +200,7 @@ impl Torture<'_> {
             return (self.totals.seeds < rounds).then_some(usual);
         }
         let whole = Duration::from_secs(self.arguments.minutes * 60);
-        let left = whole.saturating_sub(self.begun.elapsed() + AROUND).as_secs();
+        let left = whole.saturating_sub(self.begun.elapsed() + ROUND_OVERHEAD).as_secs();
         match u32::try_from(left) {
             Ok(left) if left < usual => {
                 (u64::from(left) >= SECONDS_MIN || self.totals.seeds == 0).then(|| left.max(SECONDS_MIN as u32))
@@ -228,13 +228,13 @@ impl Torture<'_> {
         let played = round::play(&plan).await;
         progress.abort();
         let outcome = played?;
-        self.tell(&head, &outcome, &plan)?;
+        self.print_outcome(&head, &outcome, &plan)?;
         disks::unmount_below(&directory);
         fs::remove_dir_all(&directory).with_context(|| format!("take away {}", directory.display()))?;
         Ok(())
     }
 
-    fn tell(&mut self, head: &str, outcome: &Outcome, plan: &Plan) -> Result<()> {
+    fn print_outcome(&mut self, head: &str, outcome: &Outcome, plan: &Plan) -> Result<()> {
         let (run, seed) = (&outcome.run, plan.schedule.seed);
         self.totals.add(run);
         self.packets += outcome.packets;

@@ -108,8 +108,8 @@ impl Disk {
 
 /// Allocates all the space that the file system reports as free, in one call.
 fn allocate(file: &File) -> Result<u64> {
-    let room = rustix::fs::fstatvfs(file)?;
-    let free = room.f_bavail * room.f_frsize;
+    let stats = rustix::fs::fstatvfs(file)?;
+    let free = stats.f_bavail * stats.f_frsize;
     match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, free.max(1)) {
         Ok(()) => Ok(free),
         // The server took some space meanwhile, or the file system needs some for metadata.

@@ -26,7 +26,7 @@ const FROZEN_MAX: Duration = Duration::from_secs(120);
 #[derive(Debug)]
 pub struct Machine {
     handle: Handle,
-    ice: Arc<Ice>,
+    freezer: Arc<Freezer>,
     running: Mutex<Option<Running>>,
 }
 
@@ -38,9 +38,9 @@ struct Running {
 
 /// Blocks the machine's thread while it is frozen.
 #[derive(Debug, Default)]
-struct Ice {
+struct Freezer {
     frozen: Mutex<bool>,
-    melted: Condvar,
+    thawed: Condvar,
 }
 
 impl Machine {
@@ -51,25 +51,25 @@ impl Machine {
     pub fn start(name: &str, network: Option<&Path>) -> io::Result<Self> {
         let network = network.map(File::open).transpose()?;
         let (end, ended) = oneshot::channel();
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         let work = move || {
             if let Some(network) = network
                 && let Err(error) = move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))
             {
-                drop(tell.send(Err(io::Error::from(error))));
+                drop(sender.send(Err(io::Error::from(error))));
                 return;
             }
             let runtime = match Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => runtime,
-                Err(error) => return drop(tell.send(Err(error))),
+                Err(error) => return drop(sender.send(Err(error))),
             };
-            drop(tell.send(Ok(runtime.handle().clone())));
+            drop(sender.send(Ok(runtime.handle().clone())));
             drop(runtime.block_on(ended));
             runtime.shutdown_timeout(END_MAX);
         };
         let thread = thread::Builder::new().name(name.to_owned()).spawn(work)?;
-        let handle = told.recv().map_err(|_| io::Error::other("the machine's thread ended at once"))??;
-        Ok(Self { handle, ice: Arc::default(), running: Mutex::new(Some(Running { end, thread })) })
+        let handle = receiver.recv().map_err(|_| io::Error::other("the machine's thread ended at once"))??;
+        Ok(Self { handle, freezer: Arc::default(), running: Mutex::new(Some(Running { end, thread })) })
     }
 
     /// The runtime that runs the machine's tasks.
@@ -80,18 +80,18 @@ impl Machine {
 
     /// Blocks all its tasks. Returns false if it was frozen already.
     pub fn freeze(&self) -> bool {
-        let before = std::mem::replace(&mut *self.ice.frozen.lock().unwrap_or_else(PoisonError::into_inner), true);
+        let before = std::mem::replace(&mut *self.freezer.frozen.lock().unwrap_or_else(PoisonError::into_inner), true);
         if !before {
-            let ice = self.ice.clone();
-            self.handle.spawn(async move { ice.hold() });
+            let freezer = self.freezer.clone();
+            self.handle.spawn(async move { freezer.hold() });
         }
         !before
     }
 
     /// Lets its tasks continue. Returns whether it was frozen.
     pub fn thaw(&self) -> bool {
-        let before = std::mem::replace(&mut *self.ice.frozen.lock().unwrap_or_else(PoisonError::into_inner), false);
-        self.ice.melted.notify_all();
+        let before = std::mem::replace(&mut *self.freezer.frozen.lock().unwrap_or_else(PoisonError::into_inner), false);
+        self.freezer.thawed.notify_all();
         before
     }
 
@@ -109,10 +109,10 @@ impl Machine {
     }
 }
 
-impl Ice {
+impl Freezer {
     fn hold(&self) {
         let frozen = self.frozen.lock().unwrap_or_else(PoisonError::into_inner);
-        drop(self.melted.wait_timeout_while(frozen, FROZEN_MAX, |frozen| *frozen));
+        drop(self.thawed.wait_timeout_while(frozen, FROZEN_MAX, |frozen| *frozen));
     }
 }
 
@@ -133,11 +133,11 @@ mod tests {
         let machine = Machine::start("machine", None).expect("a thread");
         assert!(machine.freeze());
         assert!(!machine.freeze());
-        let (tell, told) = mpsc::channel();
-        machine.handle().spawn(async move { tell.send(Instant::now()) });
+        let (sender, receiver) = mpsc::channel();
+        machine.handle().spawn(async move { sender.send(Instant::now()) });
         thread::sleep(Duration::from_millis(50));
-        assert!(told.try_recv().is_err(), "it did something");
+        assert!(receiver.try_recv().is_err(), "it did something");
         machine.thaw();
-        assert!(told.recv_timeout(Duration::from_secs(5)).is_ok());
+        assert!(receiver.recv_timeout(Duration::from_secs(5)).is_ok());
     }
 }

@@ -44,7 +44,7 @@ const WORKS_WITHIN: Duration = Duration::from_secs(120);
 /// The timeout for all servers to reach the same state after everything is healed.
 const SAME_WITHIN: Duration = Duration::from_secs(120);
 /// The timeout for the log's watchers to receive the last revision.
-const TOLD_WITHIN: Duration = Duration::from_secs(30);
+const WATCHED_WITHIN: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(100);
 
 /// The configuration of a round.
@@ -94,7 +94,7 @@ pub async fn play(plan: &Plan) -> Result<Outcome> {
     let begun = Instant::now();
     let recorder = Recorder::new(move || u64::try_from(begun.elapsed().as_nanos()).unwrap_or(u64::MAX));
     let round = Round::start(plan, recorder.clone())?;
-    let (history, mut wrong) = round.tell(&plan.schedule).await;
+    let (history, mut wrong) = round.run_phases(&plan.schedule).await;
     let mut verdict = tokio::task::block_in_place(|| checkers::check(&history));
     wrong.extend(round.field.servers.wrong());
     wrong.extend(round.scroll.different());
@@ -199,7 +199,7 @@ impl Round {
     }
 
     /// Runs all phases. Returns the history, and the failures that it doesn't show.
-    async fn tell(&self, schedule: &Schedule) -> (History, Vec<Broken>) {
+    async fn run_phases(&self, schedule: &Schedule) -> (History, Vec<Broken>) {
         let servers = &self.field.servers;
         // Heal the links that the previous round cut.
         self.target.mend_network().await;
@@ -239,9 +239,9 @@ impl Round {
         let last = self.testbed.recorder().read(|history| history.last_revision);
         let told = || match self.scroll.whole() {
             whole if whole >= last => Ok(()),
-            whole => Err(format!("told up to revision {whole}, and there is {last}")),
+            whole => Err(format!("received up to revision {whole} of {last}")),
         };
-        self.in_time("those who follow the log are told all of it", TOLD_WITHIN, told).await;
+        self.in_time("the log's watchers receive every revision", WATCHED_WITHIN, told).await;
         (self.history(last), wrong)
     }
 
@@ -278,14 +278,14 @@ impl Round {
         }
     }
 
-    /// Polls `look` until it succeeds, and records whether it did so within `limit`.
-    async fn in_time(&self, what: &str, limit: Duration, look: impl Fn() -> Result<(), String>) {
+    /// Polls `condition` until it succeeds, and records whether it did so within `limit`.
+    async fn in_time(&self, what: &str, limit: Duration, condition: impl Fn() -> Result<(), String>) {
         let recorder = self.testbed.recorder();
         let (from, begun) = (recorder.now(), Instant::now());
-        let mut last = look();
+        let mut last = condition();
         while last.is_err() && begun.elapsed() < limit {
             tokio::time::sleep(POLL).await;
-            last = look();
+            last = condition();
         }
         let done = last.is_ok().then(|| recorder.now());
         recorder.liveness(Liveness { what: what.to_owned(), from, done, last: last.err().unwrap_or_default() });

@@ -26,11 +26,11 @@ const DIFFERENT_MAX: usize = 10;
 /// The changes that the followers have received. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Scroll {
-    book: Arc<Mutex<Book>>,
+    received: Arc<Mutex<Received>>,
 }
 
 #[derive(Debug)]
-struct Book {
+struct Received {
     told: ByRevision,
     /// Every revision up to this one has reached at least one watch.
     whole: u64,
@@ -43,39 +43,39 @@ impl Scroll {
     /// All received changes.
     #[must_use]
     pub fn told(&self) -> ByRevision {
-        self.book().told.clone()
+        self.received().told.clone()
     }
 
     /// Returns the revision up to which every revision has reached at least one watch.
     #[must_use]
     pub fn whole(&self) -> u64 {
-        self.book().whole
+        self.received().whole
     }
 
     /// Returns the times at which the watches learned of revisions.
     #[must_use]
     pub fn heard(&self) -> Vec<(Time, u64)> {
-        self.book().heard.clone()
+        self.received().heard.clone()
     }
 
     /// The cases in which followers received different changes, or missed a revision.
     #[must_use]
     pub fn different(&self) -> Vec<Broken> {
-        self.book().different.clone()
+        self.received().different.clone()
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    fn received(&self) -> MutexGuard<'_, Received> {
+        self.received.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Default for Book {
+impl Default for Received {
     fn default() -> Self {
         Self { told: ByRevision::new(), whole: BLANK, heard: vec![(0, BLANK)], different: Vec::new() }
     }
 }
 
-impl Book {
+impl Received {
     fn different(&mut self, at: Time, what: String) {
         if self.different.len() < DIFFERENT_MAX {
             self.different.push(Broken { checker: "same log for all", at, what });
@@ -86,7 +86,7 @@ impl Book {
     fn revision(&mut self, at: Time, who: u64, before: u64, changes: Vec<Change>) {
         let Some(revision) = changes.first().map(|change| change.version.revision) else { return };
         if revision != before + 1 {
-            self.different(at, format!("follower {who} was told of revision {revision} after {before}"));
+            self.different(at, format!("follower {who} received revision {revision} after {before}"));
         }
         let (_, first) = self.told.entry(revision).or_insert_with(|| (at, changes.clone()));
         if *first != changes {
@@ -101,8 +101,7 @@ impl Book {
     /// Records a progress notice from a follower that had received all up to `before`.
     fn progress(&mut self, at: Time, who: u64, before: u64, revision: u64) {
         if revision > before {
-            let what =
-                format!("follower {who} was told of progress to revision {revision}, and of nothing after {before}");
+            let what = format!("follower {who} received progress to revision {revision}, but no change after {before}");
             self.different(at, what);
         }
     }
@@ -135,18 +134,20 @@ async fn read(field: &Field, scroll: &Scroll, who: u64, mut watcher: Watcher, kn
         let now = field.recorder.now();
         match item {
             Ok(WatchItem::Events(events)) => {
-                let mut book = scroll.book();
+                let mut received = scroll.received();
                 for events in events.chunk_by(|one, other| one.kv.mod_revision == other.kv.mod_revision) {
                     let mut changes: Vec<Change> = events.iter().map(Change::of).collect();
                     changes.sort();
                     let revision = changes.first().map_or(*knows, |change| change.version.revision);
-                    book.revision(now, who, *knows, changes);
+                    received.revision(now, who, *knows, changes);
                     *knows = revision;
                 }
-                field.told(book.whole);
+                field.told(received.whole);
             }
-            Ok(WatchItem::Progress(revision)) => scroll.book().progress(now, who, *knows, revision),
-            Ok(other) => scroll.book().different(now, format!("follower {who} was told something unasked: {other:?}")),
+            Ok(WatchItem::Progress(revision)) => scroll.received().progress(now, who, *knows, revision),
+            Ok(other) => {
+                scroll.received().different(now, format!("follower {who} received an unexpected item: {other:?}"))
+            }
             Err(error) => return compacted(&error, scroll, knows),
         }
     }
@@ -172,26 +173,26 @@ mod tests {
 
     #[test]
     fn followers_with_the_same_changes_agree() {
-        let mut book = Book::default();
-        book.revision(1, 1, BLANK, put(2, "a"));
-        book.revision(2, 1, 2, put(3, "b"));
-        book.progress(3, 1, 3, 3);
-        book.revision(4, 2, BLANK, put(2, "a"));
-        assert_eq!(book.different, []);
-        assert_eq!(book.whole, 3);
-        assert_eq!(book.told[&2].0, 1);
+        let mut received = Received::default();
+        received.revision(1, 1, BLANK, put(2, "a"));
+        received.revision(2, 1, 2, put(3, "b"));
+        received.progress(3, 1, 3, 3);
+        received.revision(4, 2, BLANK, put(2, "a"));
+        assert_eq!(received.different, []);
+        assert_eq!(received.whole, 3);
+        assert_eq!(received.told[&2].0, 1);
     }
 
     #[test]
     fn different_changes_gaps_and_early_progress_are_reported() {
-        let wrong = |tell: fn(&mut Book)| {
-            let mut book = Book::default();
-            book.revision(1, 1, BLANK, put(2, "a"));
-            tell(&mut book);
-            book.different.first().map(|broken| broken.what.clone()).unwrap_or_default()
+        let wrong = |feed: fn(&mut Received)| {
+            let mut received = Received::default();
+            received.revision(1, 1, BLANK, put(2, "a"));
+            feed(&mut received);
+            received.different.first().map(|broken| broken.what.clone()).unwrap_or_default()
         };
-        assert!(wrong(|book| book.revision(2, 2, BLANK, put(2, "b"))).contains("another"));
-        assert!(wrong(|book| book.revision(2, 1, 2, put(4, "b"))).contains("after 2"));
-        assert!(wrong(|book| book.progress(2, 1, 2, 3)).contains("progress to revision 3"));
+        assert!(wrong(|received| received.revision(2, 2, BLANK, put(2, "b"))).contains("another"));
+        assert!(wrong(|received| received.revision(2, 1, 2, put(4, "b"))).contains("after 2"));
+        assert!(wrong(|received| received.progress(2, 1, 2, 3)).contains("progress to revision 3"));
     }
 }

@@ -99,14 +99,14 @@ impl Servers {
         if node.condition() != Process::Gone {
             return false;
         }
-        self.judge(id, node, life).await;
+        self.check_exit(id, node, life).await;
         life.excused.store(false, Ordering::SeqCst);
         if !may() {
             return false;
         }
         life.number.fetch_add(1, Ordering::Relaxed);
         life.up.store(true, Ordering::Relaxed);
-        self.tell(Condition::Up(Machine::Server(id)));
+        self.record_condition(Condition::Up(Machine::Server(id)));
         if let Err(error) = node.spawn() {
             self.broken("start", format!("server {id} can't be started: {error}"));
         }
@@ -151,7 +151,7 @@ impl Servers {
                 self.note(format!("server {id}: {error}"));
             }
         }
-        self.tell(Condition::Down(Machine::Server(id)));
+        self.record_condition(Condition::Down(Machine::Server(id)));
         true
     }
 
@@ -161,7 +161,7 @@ impl Servers {
         let _turn = life.turn.lock().await;
         let paused = node.condition() == Process::Running && node.pause().await.is_ok();
         if paused {
-            self.tell(Condition::Paused(Machine::Server(id)));
+            self.record_condition(Condition::Paused(Machine::Server(id)));
         }
         paused
     }
@@ -172,7 +172,7 @@ impl Servers {
         let _turn = life.turn.lock().await;
         let resumed = node.condition() == Process::Paused && node.resume().await.is_ok();
         if resumed {
-            self.tell(Condition::Up(Machine::Server(id)));
+            self.record_condition(Condition::Up(Machine::Server(id)));
         }
         resumed
     }
@@ -189,19 +189,19 @@ impl Servers {
         for (id, life) in &self.inner.lives {
             let Some((node, _)) = self.of(*id) else { continue };
             let Ok(_turn) = life.turn.try_lock() else { continue };
-            self.judge(*id, node, life).await;
+            self.check_exit(*id, node, life).await;
         }
     }
 
     /// Records a server's unnoticed exit, as a failure unless it is excused. The caller holds the
     /// server's lock.
-    async fn judge(&self, id: u64, node: &Node, life: &Life) {
+    async fn check_exit(&self, id: u64, node: &Node, life: &Life) {
         if !life.up.load(Ordering::Relaxed) || node.condition() != Process::Gone {
             return;
         }
         drop(node.ended(GONE_WITHIN).await);
         life.up.store(false, Ordering::Relaxed);
-        self.tell(Condition::Down(Machine::Server(id)));
+        self.record_condition(Condition::Down(Machine::Server(id)));
         let code = node.exit_code().map_or("no exit code".to_owned(), |code| format!("exit code {code}"));
         match life.excused.load(Ordering::SeqCst) {
             true => self.note(format!("server {id} ended by itself, {code}, as its disk was full or failed")),
@@ -253,7 +253,7 @@ impl Servers {
         Some((self.inner.cluster.node(id).ok()?, self.inner.lives.get(&id)?))
     }
 
-    fn tell(&self, now: Condition) {
+    fn record_condition(&self, now: Condition) {
         self.inner.recorder.condition(now);
     }
 }

@@ -47,19 +47,19 @@ fn invalid_arguments_are_refused() {
 /// Sends a packet from one server to the other, and returns whether it arrives.
 fn arrives(from: &machines::Machine, to: &machines::Machine, address: (std::net::Ipv4Addr, u16)) -> bool {
     let (ready, is_ready) = mpsc::channel();
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     to.handle().spawn(async move {
         let socket = UdpSocket::bind(address).expect("a socket");
         socket.set_read_timeout(Some(Duration::from_millis(500))).expect("a limit");
         ready.send(()).expect("somebody listens");
-        tell.send(socket.recv_from(&mut [0; 8]).is_ok()).expect("somebody listens");
+        sender.send(socket.recv_from(&mut [0; 8]).is_ok()).expect("somebody listens");
     });
     is_ready.recv().expect("a socket");
     from.handle().spawn(async move {
         let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
         socket.send_to(b"x", address).expect("a packet leaves");
     });
-    told.recv().expect("an answer")
+    receiver.recv().expect("an answer")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

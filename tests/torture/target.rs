@@ -15,7 +15,7 @@ use ringfence_simulation::{
 use tokio::{sync::mpsc, task::JoinSet};
 
 use crate::{
-    control::{Control, Wanted as Told},
+    control::{Control, Wanted as ControlFaults},
     disks::Disk,
     field::Field,
     firewall::{Dropped, Firewall, Wanted},
@@ -96,7 +96,7 @@ impl ProcessTarget {
     }
 
     /// Changes a server's control file. Returns true if it has one and is running.
-    fn control(&self, server: Server, change: impl FnOnce(&mut Told)) -> bool {
+    fn control(&self, server: Server, change: impl FnOnce(&mut ControlFaults)) -> bool {
         let Some(control) = self.inner.controls.get(&server) else { return false };
         self.must("control", control.change(change)).is_some() && self.field.servers.is_up(server)
     }
@@ -237,14 +237,14 @@ impl Target for ProcessTarget {
 
     async fn slow_syncs(&self, server: Server, by: Option<Duration>) -> bool {
         let longer_us = i64::try_from(by.unwrap_or_default().as_micros()).unwrap_or(i64::MAX);
-        self.control(server, |told| told.delay_us = longer_us)
+        self.control(server, |faults| faults.delay_us = longer_us)
     }
 
     async fn fail_syncs(&self, server: Server, fail: bool) -> bool {
         if fail && self.inner.controls.contains_key(&server) {
             self.field.servers.excuse(server);
         }
-        self.control(server, |told| told.fails = fail)
+        self.control(server, |faults| faults.fails = fail)
     }
 
     async fn fill_disk(&self, server: Server, full: bool) -> bool {
@@ -270,7 +270,7 @@ impl Target for ProcessTarget {
             // A real clock's rate can't be changed here, so make the wall clock jump by `ppm`
             // seconds instead, forward or back.
             Fault::Clock { node: Machine::Server(server), ppm } => {
-                injection.target.control(*server, |told| told.ahead_ms = ppm * 1000)
+                injection.target.control(*server, |faults| faults.ahead_ms = ppm * 1000)
             }
             _ => false,
         });

@@ -29,7 +29,7 @@ const PROMOTION_LAG_MAX: u64 = 1000;
 /// How long a newly added learner may take to receive its first entries.
 const FIRST_ENTRIES_TIMEOUT: Duration = Duration::from_secs(2);
 /// The polling interval while waiting for a new learner's first entries.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_EVERY: Duration = Duration::from_millis(20);
 /// The leader finishes a half-done voter change if it sees the change at two checks this far apart.
 const UNFINISHED_AFTER: Duration = Duration::from_secs(1);
 /// The highest node id. Ids must stay positive in signed 64-bit formats.
@@ -44,7 +44,7 @@ pub struct Lag {
     /// The number of entries that the member lacks.
     pub entries: u64,
     /// The member has acknowledged entries since this node became leader.
-    heard_of: bool,
+    has_acknowledged: bool,
 }
 
 /// Changes the cluster's membership and transfers leadership.
@@ -112,7 +112,8 @@ impl Administrator {
         metrics.membership_config.get_node(&id).is_some()
     }
 
-    fn voters(&self) -> BTreeSet<u64> {
+    /// Returns the voters in this node's newest configuration.
+    pub fn voters(&self) -> BTreeSet<u64> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.voter_ids().collect()
@@ -142,14 +143,7 @@ impl Administrator {
             self.expect_follows(id).await?;
         }
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::VoterSwappedInOneStep) {
-            // The planted bug replaces another voter with the new one; see `one_step`.
-            let mut voters = self.voters();
-            let other = voters.iter().copied().find(|voter| voter != self.raft.node_id());
-            voters.retain(|voter| Some(*voter) != other);
-            voters.insert(id);
-            return self.change(ChangeMembers::ReplaceAllVoters(voters)).await;
-        }
+        ringfence_probes::plant!(VoterSwappedInOneStep => return self.change(self.swap_voter(id)).await);
         self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id]))).await
     }
 
@@ -162,7 +156,7 @@ impl Administrator {
             let _ = Runtime::timeout(FIRST_ENTRIES_TIMEOUT, self.first_entries(id)).await;
         }
         let lag = self.lag(id);
-        if !silent && lag.heard_of && lag.entries <= PROMOTION_LAG_MAX {
+        if !silent && lag.has_acknowledged && lag.entries <= PROMOTION_LAG_MAX {
             return Ok(());
         }
         self.expect_leader()?;
@@ -170,8 +164,8 @@ impl Administrator {
     }
 
     async fn first_entries(&self, id: u64) {
-        while !self.lag(id).heard_of && self.expect_leader().is_ok() {
-            Runtime::sleep(LOOK_EVERY).await;
+        while !self.lag(id).has_acknowledged && self.expect_leader().is_ok() {
+            Runtime::sleep(POLL_EVERY).await;
         }
     }
 
@@ -181,7 +175,7 @@ impl Administrator {
         let last = self.raft.data_metrics().borrow_watched().last_log;
         let matched = self.matched(id);
         let entries = next(last.map(|last| last.index)).saturating_sub(next(matched));
-        Lag { entries, heard_of: matched.is_some() }
+        Lag { entries, has_acknowledged: matched.is_some() }
     }
 
     /// On the leader, returns a member's match index: the last entry that it is known to have.
@@ -212,7 +206,7 @@ impl Administrator {
             let successor = self.successor(&left, self.patience).await;
             self.expect_leader()?;
             match successor {
-                Ok(heir) => return Err(AdminError::NotLeader { leader: self.hand_to(heir).await? }),
+                Ok(successor_id) => return Err(AdminError::NotLeader { leader: self.hand_to(successor_id).await? }),
                 Err(ineligible) if !force => return Err(AdminError::CannotLead(ineligible)),
                 Err(_) => {}
             }
@@ -292,7 +286,7 @@ impl Administrator {
             }
             let unfinished = self.unfinished();
             if unfinished.is_some() && unfinished == before {
-                tracing::info!(?unfinished, "finishing a change of voters that was left behind");
+                tracing::info!(?unfinished, "finishing an interrupted change of voters");
                 // Adding no voters completes the unfinished change, and keeps its target voters.
                 match self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await {
                     Ok(()) => {
@@ -364,8 +358,8 @@ impl Administrator {
     }
 
     /// Hands leadership over, waits for another node to lead and returns its id; `None` on timeout.
-    async fn hand_to(&self, heir: u64) -> Result<Option<u64>, AdminError> {
-        self.raft.trigger().transfer_leader(heir).await.map_err(|_| AdminError::Stopped)?;
+    async fn hand_to(&self, successor_id: u64) -> Result<Option<u64>, AdminError> {
+        self.raft.trigger().transfer_leader(successor_id).await.map_err(|_| AdminError::Stopped)?;
         match Runtime::timeout(self.timeout, self.led_by_another(*self.raft.node_id())).await {
             Ok(Some(leader)) => Ok(Some(leader)),
             Ok(None) => Err(AdminError::Stopped),
@@ -410,7 +404,7 @@ pub fn check_member(member: &Member) -> Result<(), AdminError> {
     for (what, address) in [("client", &member.client_address), ("peer", &member.peer_address)] {
         let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty()).map(|(_, port)| port.parse::<u16>());
         if !matches!(port, Some(Ok(1..))) {
-            return Err(AdminError::InvalidAddress(format!("{what} address {address:?}: host:port is wanted")));
+            return Err(AdminError::InvalidAddress(format!("{what} address {address:?}: expected host:port")));
         }
     }
     Ok(())

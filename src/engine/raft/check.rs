@@ -37,7 +37,7 @@ const QUARANTINE: &str = "move the directory away, and start the member with an 
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
     /// It isn't a data directory.
-    #[error("{path} is not the data directory of a member: {what}; name the directory that data_dir names", path = .path.display())]
+    #[error("{path} is not the data directory of a member: {what}; pass the directory that is set as data_dir", path = .path.display())]
     NotData {
         /// The path to check.
         path: PathBuf,
@@ -51,7 +51,7 @@ pub enum CheckError {
     #[error("{path}: this user may not read it; check it as root, or as the user that the server runs as", path = .0.display())]
     Denied(PathBuf),
     /// It can't be read, or the log can't be copied.
-    #[error("{path}: {error}; check that it may be read, and that there is room for the copy (TMPDIR names another place)", path = .path.display())]
+    #[error("{path}: {error}; check that it may be read, and that there is space for the copy (set TMPDIR to use another directory)", path = .path.display())]
     Io {
         /// Which file.
         path: PathBuf,

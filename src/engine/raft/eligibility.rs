@@ -17,7 +17,7 @@ use super::{
     network::leader_contact::LeaderContact,
     quorum::Quorum,
     runtime::Runtime,
-    stall::{Reach, Stall, StallObserver},
+    stall::{LogPosition, Stall, StallObserver},
     types::LogId,
 };
 
@@ -34,7 +34,7 @@ struct Inner {
     quorum: Quorum,
     heard: LeaderContact,
     /// Held while updating raft, so that the last update reflects the current state.
-    telling: Mutex<()>,
+    updating: Mutex<()>,
     /// The term in which this node began to give up leadership. It does so once per term.
     given_up: Mutex<Option<u64>>,
 }
@@ -47,8 +47,8 @@ impl Eligibility {
         quorum: Quorum,
         heard: LeaderContact,
     ) -> Self {
-        let (telling, given_up) = (Mutex::default(), Mutex::default());
-        let inner = Inner { administrator, free_space, stall, quorum, heard, telling, given_up };
+        let (updating, given_up) = (Mutex::default(), Mutex::default());
+        let inner = Inner { administrator, free_space, stall, quorum, heard, updating, given_up };
         Self { inner: Arc::new(inner) }
     }
 
@@ -74,13 +74,13 @@ impl Eligibility {
 
     /// Returns the leader heard from during a disk stall. Raft doesn't know that leader yet,
     /// because it still waits for the vote to be saved.
-    pub fn heard_meanwhile(&self) -> Option<u64> {
+    pub fn leader_heard_during_stall(&self) -> Option<u64> {
         if self.inner.stall.is_stalled() { self.inner.heard.last() } else { None }
     }
 
     /// Enables or disables raft's elections. Call it whenever eligibility changes.
     pub fn review(&self) {
-        let _telling = self.inner.telling.lock();
+        let _updating = self.inner.updating.lock();
         self.raft().runtime_config().elect(self.may_stand());
     }
 
@@ -93,9 +93,9 @@ impl Eligibility {
         }
     }
 
-    /// Calls `look` now and whenever eligibility may have changed, until it returns a value. Cancel
+    /// Calls `check` now and whenever eligibility may have changed, until it returns a value. Cancel
     /// safe.
-    pub async fn until<T>(&self, look: impl Fn() -> Option<T>) -> T {
+    pub async fn until<T>(&self, check: impl Fn() -> Option<T>) -> T {
         loop {
             let (mut free_space, mut stall) = (pin!(self.inner.free_space.changed()), pin!(self.inner.stall.changed()));
             let (mut quorum, mut heard) = (pin!(self.inner.quorum.changed()), pin!(self.inner.heard.changed()));
@@ -103,7 +103,7 @@ impl Eligibility {
                 // Register before the check, so that no change in between is missed.
                 changed.as_mut().enable();
             }
-            if let Some(found) = look() {
+            if let Some(found) = check() {
                 return found;
             }
             tokio::select! {
@@ -156,11 +156,11 @@ impl SpaceObserver for Eligibility {
 }
 
 impl StallObserver for Eligibility {
-    fn reach(&self) -> Reach {
+    fn log_position(&self) -> LogPosition {
         let metrics = self.raft().data_metrics();
         let metrics = metrics.borrow_watched();
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
-        Reach { last: index(metrics.last_log), applied: index(metrics.last_applied) }
+        LogPosition { last: index(metrics.last_log), applied: index(metrics.last_applied) }
     }
 
     fn stalled(&self) {

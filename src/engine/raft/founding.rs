@@ -41,7 +41,7 @@ pub struct Founder {
     /// The connections to the others.
     pub pool: Pool,
     /// Whether this member takes part.
-    pub standing: Participation,
+    pub participation: Participation,
     /// All founders, including this one.
     pub founders: BTreeMap<u64, Addresses>,
     /// How long a sole founder first listens for a leader. Its cluster may have grown since
@@ -74,7 +74,7 @@ enum Next {
 /// the others' answers; `None` means no answer.
 fn next(own: Stage, was_contacted: bool, others: &BTreeMap<u64, Option<Stage>>) -> Next {
     #[cfg(madsim)]
-    let was_contacted = was_contacted && !ringfence_probes::on(ringfence_probes::Bug::CalledFounderFounds);
+    let was_contacted = was_contacted && !ringfence_probes::plant!(CalledFounderFounds);
     let is = |stage| others.values().any(|answer| *answer == Some(stage));
     let silent: BTreeSet<u64> = others.iter().filter(|(_, answer)| answer.is_none()).map(|(id, _)| *id).collect();
     match own {
@@ -92,14 +92,14 @@ impl Founder {
     /// Founds the cluster, or discovers that it already exists. Ends when this member takes part,
     /// or stops.
     pub async fn run(self) {
-        if self.founders.len() == 1 && self.standing.stage() == Stage::Blank {
+        if self.founders.len() == 1 && self.participation.stage() == Stage::Blank {
             Runtime::sleep(self.listens).await;
         }
         let mut round = 0;
-        while self.standing.is_arriving() && !self.stopping.is_stopping() {
+        while self.participation.is_arriving() && !self.stopping.is_stopping() {
             let others = self.ask_others().await;
             round += 1;
-            let pause = match next(self.standing.stage(), self.standing.contacted_by().is_some(), &others) {
+            let pause = match next(self.participation.stage(), self.participation.contacted_by().is_some(), &others) {
                 Next::Found => {
                     if !self.found().await {
                         return;
@@ -107,18 +107,18 @@ impl Founder {
                     continue;
                 }
                 Next::TakePart => {
-                    if self.standing.take_part().await.is_ok() {
+                    if self.participation.take_part().await.is_ok() {
                         tracing::info!("the cluster is founded");
                         self.elect_first(&others).await;
                     }
                     return;
                 }
                 Next::AwaitReadmission => {
-                    self.standing.set_waits_for(self.readmission(&others));
+                    self.participation.set_waits_for(self.readmission(&others));
                     LONG_PAUSE
                 }
                 Next::Ask(silent) if round > PATIENT_ROUNDS => {
-                    self.standing.set_waits_for(self.missing(&silent));
+                    self.participation.set_waits_for(self.missing(&silent));
                     LONG_PAUSE
                 }
                 Next::Ask(_) | Next::AwaitFounders => PAUSE,
@@ -136,22 +136,22 @@ impl Founder {
         let own = self.raft.node_id();
         let others = self.founders.iter().filter(|(id, _)| *id != own && !self.without.contains(id));
         #[cfg(madsim)]
-        let others = others.filter(|_| !ringfence_probes::on(ringfence_probes::Bug::BlankFounds));
+        let others = others.filter(|_| !ringfence_probes::plant!(BlankFounds));
         let asked = others.map(|(id, addresses)| async move {
             let forwarder = Forwarder { pool: &self.pool, to: *id, address: &addresses.peer, deadline: self.patience };
-            (*id, forwarder.standing().await.map(|(stage, _)| stage))
+            (*id, forwarder.stage_and_start().await.map(|(stage, _)| stage))
         });
         join_all(asked).await.into_iter().collect()
     }
 
     /// Writes the first entry. Returns false if the member can't continue.
     async fn found(&self) -> bool {
-        if self.standing.begin_founding().await.is_err() {
+        if self.participation.begin_founding().await.is_err() {
             return false;
         }
         match self.raft.initialize(self.founders.clone()).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
-                self.standing.founds();
+                self.participation.founds();
                 true
             }
             Err(error) => {
@@ -212,8 +212,11 @@ impl Founder {
         };
         // The caller may be a forgotten member of an earlier cluster, which the operator must find.
         let is_unlisted = |id: &u64| !self.founders.contains_key(id);
-        let caller =
-            self.standing.contacted_by().filter(is_unlisted).map(|id| format!("; member {id} has called this one"));
+        let caller = self
+            .participation
+            .contacted_by()
+            .filter(is_unlisted)
+            .map(|id| format!("; member {id} has called this one"));
         let needed = needed + &caller.unwrap_or_default();
         format!(
             "this member's disk is empty, but its cluster exists: it votes again once the leader has sent it everything{needed}"

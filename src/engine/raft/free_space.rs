@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 use super::{DataPlace, runtime::Runtime};
 
 /// How often free space is checked, regardless of writes.
-const LOOK: Duration = Duration::from_millis(500);
+const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// The free space on a node's disk. Clones are the same disk's.
 #[derive(Clone)]
@@ -40,7 +40,7 @@ struct Inner {
     full: AtomicBool,
     /// Bytes of entries since the last check.
     appended: AtomicU64,
-    look: Notify,
+    check: Notify,
     changed: Notify,
 }
 
@@ -56,7 +56,7 @@ pub trait SpaceObserver {
 
 /// A change that a check detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Turn {
+enum Transition {
     /// There is less than the reserve now.
     Full,
     /// There is space again.
@@ -76,7 +76,7 @@ impl FreeSpace {
             free: AtomicU64::new(free),
             full: AtomicBool::new(free < reserve),
             appended: AtomicU64::new(0),
-            look: Notify::new(),
+            check: Notify::new(),
             changed: Notify::new(),
         };
         Ok(Self { inner: Arc::new(inner) })
@@ -103,7 +103,7 @@ impl FreeSpace {
         let most = self.inner.reserve / 16;
         let before = self.inner.appended.fetch_add(bytes, Ordering::AcqRel);
         if before < most && before + bytes >= most {
-            self.inner.look.notify_one();
+            self.inner.check.notify_one();
         }
     }
 
@@ -123,7 +123,7 @@ impl FreeSpace {
     }
 
     /// Checks the free space and returns any change of state.
-    async fn look(&self) -> Option<Turn> {
+    async fn check(&self) -> Option<Transition> {
         self.inner.appended.store(0, Ordering::Release);
         self.found(self.ask().await?)
     }
@@ -135,7 +135,7 @@ impl FreeSpace {
         asked.inspect_err(|error| tracing::warn!(%error, "can't read the free disk space")).ok()
     }
 
-    fn found(&self, free: u64) -> Option<Turn> {
+    fn found(&self, free: u64) -> Option<Transition> {
         let inner = &self.inner;
         inner.free.store(free, Ordering::Release);
         let full = free < if self.is_full() { enough(inner.reserve) } else { inner.reserve };
@@ -143,26 +143,26 @@ impl FreeSpace {
             return None;
         }
         inner.changed.notify_waiters();
-        Some(if full { Turn::Full } else { Turn::Freed })
+        Some(if full { Transition::Full } else { Transition::Freed })
     }
 
     /// Monitors free space and notifies the observer, until the node stops.
     pub async fn watch(self, observer: impl SpaceObserver, stopping: Stopping) {
         let reserve = self.inner.reserve;
-        let mut turn = self.is_full().then_some(Turn::Full);
+        let mut transition = self.is_full().then_some(Transition::Full);
         loop {
             let free = self.free_bytes();
-            match turn {
-                Some(Turn::Full) => {
+            match transition {
+                Some(Transition::Full) => {
                     tracing::error!(
                         free,
                         reserve,
-                        "the disk is full: no more entries are taken, and leadership is given up, until there is room"
+                        "the disk is full: this node refuses entries and gives up leadership until space is freed"
                     );
                     observer.filled();
                 }
-                Some(Turn::Freed) => {
-                    tracing::info!(free, "there is room on the disk again");
+                Some(Transition::Freed) => {
+                    tracing::info!(free, "the disk has free space again");
                     observer.freed().await;
                 }
                 None => {}
@@ -173,10 +173,10 @@ impl FreeSpace {
             tokio::select! {
                 biased;
                 () = stopping.wait() => return,
-                () = self.inner.look.notified() => {}
-                () = Runtime::sleep(LOOK) => {}
+                () = self.inner.check.notified() => {}
+                () = Runtime::sleep(CHECK_EVERY) => {}
             }
-            turn = self.look().await;
+            transition = self.check().await;
         }
     }
 }
@@ -223,16 +223,16 @@ mod tests {
     async fn it_is_full_below_the_reserve_and_not_before_a_quarter_more_is_free() {
         let (disk, space) = space(100);
         assert!(!space.is_full());
-        for (free, turn) in [
-            (99, Some(Turn::Full)),
+        for (free, transition) in [
+            (99, Some(Transition::Full)),
             (0, None),
             (124, None),
-            (125, Some(Turn::Freed)),
+            (125, Some(Transition::Freed)),
             (100, None),
-            (99, Some(Turn::Full)),
+            (99, Some(Transition::Full)),
         ] {
             disk.set_room(free);
-            assert_eq!(space.look().await, turn, "{free}");
+            assert_eq!(space.check().await, transition, "{free}");
         }
     }
 
@@ -242,7 +242,7 @@ mod tests {
         assert!(space.holds(50));
         assert!(!space.holds(51));
         disk.set_room(120);
-        space.look().await;
+        space.check().await;
         assert!(!space.holds(50));
         assert!(!space.holds(u64::MAX));
     }
@@ -251,11 +251,11 @@ mod tests {
     async fn appending_a_sixteenth_of_the_reserve_triggers_a_check() {
         let (_disk, space) = space(1000);
         space.appended(5);
-        let looked = space.inner.look.notified();
-        let mut looked = std::pin::pin!(looked);
-        assert!(futures::poll!(looked.as_mut()).is_pending());
+        let notified = space.inner.check.notified();
+        let mut notified = std::pin::pin!(notified);
+        assert!(futures::poll!(notified.as_mut()).is_pending());
         space.appended(1);
-        assert!(futures::poll!(looked).is_ready());
+        assert!(futures::poll!(notified).is_ready());
     }
 
     #[test]

@@ -24,12 +24,15 @@ mod growth;
 mod handle;
 mod identity;
 mod log_store;
+#[cfg(madsim)]
+mod mistakes;
 mod network;
 mod newcomer;
 mod node;
 #[cfg(madsim)]
 mod one_step;
 mod participation;
+mod payload;
 mod promotion;
 mod quorum;
 #[cfg(madsim)]

@@ -22,7 +22,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// [`AdminError::InvalidAddress`] if a different server definitely answers. Silence isn't an error.
 pub async fn expect_itself(pool: &Pool, new: &Member) -> Result<(), AdminError> {
     let forwarder = Forwarder { pool, to: new.id, address: &new.peer_address, deadline: ANSWER_TIMEOUT };
-    match forwarder.stranger().await {
+    match forwarder.wrong_server().await {
         Some(why) => Err(AdminError::InvalidAddress(format!("peer address {why}"))),
         None => Ok(()),
     }

@@ -6,7 +6,13 @@ use std::fmt;
 use openraft::entry::{RaftEntry, RaftPayload};
 use ringfence_probes::{Bug, on};
 
-use super::types::{LeaderId, LogId, Membership, Payload};
+use super::payload::{Addresses, Proposal};
+
+// The aliases in `types` derive from the type configuration, which itself names this entry type.
+type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
+type LogId = openraft::LogId<LeaderId>;
+type Membership = openraft::Membership<u64, Addresses>;
+type Payload = openraft::EntryPayload<Proposal, u64, Addresses>;
 
 /// An entry of the log.
 #[derive(Clone, Debug, PartialEq)]

@@ -22,7 +22,7 @@ use tonic::Status;
 use super::{disk::Disk, identity::StoredIdentity, runtime::Runtime};
 
 /// The polling interval of a caller that waits for the member to take part.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_EVERY: Duration = Duration::from_millis(10);
 
 /// A member's progress towards taking part in raft.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,15 +113,15 @@ impl Participation {
             quarantined_wall_ms: identity.quarantined_wall_ms,
             identity: disk.identity.clone(),
         };
-        let standing = Self { inner: Arc::new(inner) };
+        let participation = Self { inner: Arc::new(inner) };
         match stage {
-            Stage::TakesPart if !identity.takes_part => standing.take_part().await?,
+            Stage::TakesPart if !identity.takes_part => participation.take_part().await?,
             // Forget a stored vote, which would keep raft from founding a cluster. It is either for
             // the member itself, or from an interrupted readmission.
             Stage::Blank => disk.log.forget_vote(),
             _ => {}
         }
-        Ok(standing)
+        Ok(participation)
     }
 
     /// Returns the current stage.
@@ -185,7 +185,7 @@ impl Participation {
     pub async fn taking_part(&self, patience: Duration) -> Result<(), String> {
         let known = async {
             while self.is_arriving() && self.inner.waits_for.lock().is_none() {
-                Runtime::sleep(LOOK_EVERY).await;
+                Runtime::sleep(POLL_EVERY).await;
             }
         };
         let _ = Runtime::timeout(patience, known).await;
@@ -208,9 +208,7 @@ impl Participation {
     /// retries at its usual pace.
     pub fn expect_takes_part(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::BlankVotes) {
-            return Ok(());
-        }
+        ringfence_probes::plant!(BlankVotes => return Ok(()));
         if self.stage() == Stage::TakesPart {
             return Ok(());
         }
@@ -232,8 +230,8 @@ impl Participation {
     /// durable.
     pub fn expect_follows(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
         if self.stage() == Stage::Founding {
-            let standing = self.clone();
-            Runtime::spawn(async move { drop(standing.take_part().await) });
+            let participation = self.clone();
+            Runtime::spawn(async move { drop(participation.take_part().await) });
         }
         self.expect_takes_part(sender)
     }

@@ -13,7 +13,7 @@ use ringfence_consensus::Admin;
 use super::{admin::Administrator, runtime::Runtime};
 
 /// How often the leader looks for learners to promote.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// Promotes each marked learner once it has caught up, until the node stops.
 pub async fn promote_restored(administrator: Administrator) {
@@ -21,7 +21,7 @@ pub async fn promote_restored(administrator: Administrator) {
         tokio::select! {
             biased;
             () = administrator.stopping.wait() => return,
-            () = Runtime::sleep(LOOK_EVERY) => {}
+            () = Runtime::sleep(POLL_EVERY) => {}
         }
         for id in marked_learners(&administrator) {
             // Only a leader sees acknowledgements, and a member sends none before its readmission.

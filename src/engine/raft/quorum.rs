@@ -65,7 +65,7 @@ struct Inner {
 #[repr(u8)]
 enum State {
     /// A majority answers, or this node doesn't lead.
-    There,
+    Answering,
     /// A majority is still in this leader's term, but doesn't acknowledge replication.
     Silent,
     /// No majority confirms this leader.
@@ -74,7 +74,7 @@ enum State {
 
 /// The term in which this node leads, and when it first noticed that.
 #[derive(Clone, Copy, Debug)]
-struct Led {
+struct LeaderTerm {
     term: u64,
     since: Instant,
 }
@@ -82,7 +82,7 @@ struct Led {
 impl Quorum {
     /// This node leads, and no majority has answered it for too long.
     pub fn is_silent(&self) -> bool {
-        self.inner.state.load(Ordering::Acquire) != State::There as u8
+        self.inner.state.load(Ordering::Acquire) != State::Answering as u8
     }
 
     /// Whether the majority is silent and also doesn't confirm this node as leader.
@@ -113,12 +113,12 @@ impl Quorum {
             return;
         }
         match state {
-            State::There => {}
+            State::Answering => {}
             State::Silent => {
                 tracing::warn!("a majority follows this leader and doesn't answer it: their disks are slow")
             }
             State::Lost => {
-                tracing::warn!("no majority answers this leader any more: it takes nothing until one does");
+                tracing::warn!("no majority answers this leader any more: it refuses requests until one does");
                 #[cfg(madsim)]
                 ringfence_probes::hit(ringfence_probes::marks::QUORUM_LOST);
             }
@@ -141,7 +141,7 @@ impl Quorum {
             self.set(match silent {
                 Some(silent) if silent >= patience && followed => State::Silent,
                 Some(silent) if silent >= patience => State::Lost,
-                _ => State::There,
+                _ => State::Answering,
             });
             // The time until the leader starts asking the others; `None` if this node doesn't lead.
             let left = silent.map(|silent| doubt.saturating_sub(silent));
@@ -149,7 +149,7 @@ impl Quorum {
             if !doubtful {
                 (asking, followed) = (None, true);
             }
-            let news = async {
+            let confirmation = async {
                 match (led, left) {
                     (Some(led), Some(left)) if left.is_zero() && followed => {
                         let ask = || join(is_followed(&raft, &pool, led.term, asked_in), Runtime::sleep(asked_in));
@@ -172,7 +172,7 @@ impl Quorum {
                 // Wake on metrics changes only while the quorum is in doubt. Otherwise read them
                 // when the wait ends.
                 changed = data.changed(), if doubtful => changed.is_err(),
-                now = news => {
+                now = confirmation => {
                     followed = now;
                     false
                 }
@@ -210,16 +210,16 @@ pub fn has_majorities(these: &BTreeSet<u64>, sets: &[BTreeSet<u64>]) -> bool {
 }
 
 /// Returns the term in which this node leads, unless it is the only voter.
-fn leads(server: &RaftServerMetrics<TypeConfig>, before: Option<Led>) -> Option<Led> {
+fn leads(server: &RaftServerMetrics<TypeConfig>, before: Option<LeaderTerm>) -> Option<LeaderTerm> {
     let alone = server.membership_config.voter_ids().eq([server.id]);
     let term = server.vote.leader_id.term;
     let leads = server.state == ServerState::Leader && server.current_leader == Some(server.id) && !alone;
-    let begins = Led { term, since: Instant::now() };
+    let begins = LeaderTerm { term, since: Instant::now() };
     leads.then(|| before.filter(|before| before.term == term).unwrap_or(begins))
 }
 
 /// The time since a majority last answered. A new leader's election counts as an answer.
-fn silence(data: &RaftDataMetrics<TypeConfig>, led: Led) -> Duration {
+fn silence(data: &RaftDataMetrics<TypeConfig>, led: LeaderTerm) -> Duration {
     let acked = data.last_quorum_acked.map_or(Duration::MAX, |acked| acked.elapsed());
     acked.min(led.since.elapsed())
 }

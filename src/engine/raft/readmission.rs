@@ -22,6 +22,8 @@ use futures::future::join_all;
 use openraft::{ServerState, type_config::alias::SnapshotOf};
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use ringfence_core::Entry;
+#[cfg(madsim)]
+use ringfence_probes::plant;
 use ringfence_replica::Stopping;
 
 use super::{
@@ -36,10 +38,10 @@ use super::{
 type Snapshot = SnapshotOf<TypeConfig, Box<SnapshotFile>>;
 
 /// How often the leader looks for members that don't acknowledge anything.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How long to wait for a snapshot before requesting one again. A snapshot that was already in
 /// progress may not cover the barrier.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_millis(500);
+const SNAPSHOT_RETRY_AFTER: Duration = Duration::from_millis(500);
 /// The longest pause between two attempts for one start of a member. Each may send the whole state.
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
@@ -74,20 +76,20 @@ impl Readmission {
             tokio::select! {
                 biased;
                 () = self.stopping.wait() => return,
-                () = Runtime::sleep(LOOK_EVERY) => {}
+                () = Runtime::sleep(POLL_EVERY) => {}
             }
             let Some(vote) = self.leading_vote() else { continue };
-            let look_at = |(id, addresses)| {
-                let look = self.look_at(vote, id, addresses, failed.get(&id).copied());
-                async move { Some((id, look.await?)) }
+            let check_member = |(id, addresses)| {
+                let check = self.check_member(vote, id, addresses, failed.get(&id).copied());
+                async move { Some((id, check.await?)) }
             };
-            let look = join_all(self.silent().into_iter().map(look_at));
-            let looked = tokio::select! {
+            let check = join_all(self.silent().into_iter().map(check_member));
+            let checked = tokio::select! {
                 biased;
                 () = self.stopping.wait() => return,
-                looked = look => looked,
+                checked = check => checked,
             };
-            failed = looked.into_iter().flatten().collect();
+            failed = checked.into_iter().flatten().collect();
         }
     }
 
@@ -110,13 +112,19 @@ impl Readmission {
 
     /// Readmits the member if it awaits readmission and its backoff has passed. Returns the failed
     /// attempts.
-    async fn look_at(&self, vote: Vote, id: u64, addresses: Addresses, failed: Option<Attempts>) -> Option<Attempts> {
+    async fn check_member(
+        &self,
+        vote: Vote,
+        id: u64,
+        addresses: Addresses,
+        failed: Option<Attempts>,
+    ) -> Option<Attempts> {
         let (pool, deadline) = (&self.administrator.pool, self.administrator.patience);
         let forwarder = Forwarder { pool, to: id, address: &addresses.peer, deadline };
-        let Some((Stage::Blank, start)) = forwarder.standing().await else { return failed };
+        let Some((Stage::Blank, start)) = forwarder.stage_and_start().await else { return failed };
         let mut attempts = failed.filter(|failed| failed.of == (vote, start)).unwrap_or_else(|| {
-            tracing::info!(member = id, "the member doesn't take part yet; it is sent everything first");
-            Attempts { of: (vote, start), barrier: None, pause: LOOK_EVERY, not_before: Instant::now() }
+            tracing::info!(member = id, "the member doesn't take part yet; it is sent a snapshot first");
+            Attempts { of: (vote, start), barrier: None, pause: POLL_EVERY, not_before: Instant::now() }
         });
         if Instant::now() < attempts.not_before {
             return Some(attempts);
@@ -129,7 +137,7 @@ impl Readmission {
             Err(why) => {
                 // Back off only if a barrier exists. Without one nothing was sent, and the cluster
                 // may need this member urgently.
-                let pause = if attempts.barrier.is_some() { (attempts.pause * 2).min(PAUSE_MAX) } else { LOOK_EVERY };
+                let pause = if attempts.barrier.is_some() { (attempts.pause * 2).min(PAUSE_MAX) } else { POLL_EVERY };
                 tracing::warn!(member = id, why, next_try_in = ?pause, "the member can't be readmitted yet");
                 Some(Attempts { pause, not_before: Instant::now() + pause, ..attempts })
             }
@@ -140,12 +148,7 @@ impl Readmission {
     async fn readmit(&self, id: u64, addresses: &Addresses, attempts: &mut Attempts) -> Result<u64, String> {
         let (vote, start) = attempts.of;
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::ReadmittedWithoutBarrier)
-            && let Ok(Some(newest)) = self.administrator.raft.get_snapshot().await
-        {
-            self.network.readmit(id, addresses, vote, newest, start).await?;
-            return Ok(0);
-        }
+        plant!(ReadmittedWithoutBarrier if self.readmit_at_once(id, addresses, attempts.of).await? => return Ok(0));
         let kept = match attempts.barrier {
             Some(barrier) => self.newest_with(barrier).await?.map(|snapshot| (barrier, snapshot)),
             None => None,
@@ -193,7 +196,7 @@ impl Readmission {
             let covered = async {
                 while metrics.borrow_and_update().snapshot < Some(barrier) && metrics.changed().await.is_ok() {}
             };
-            let _ = Runtime::timeout(SNAPSHOT_PATIENCE, covered).await;
+            let _ = Runtime::timeout(SNAPSHOT_RETRY_AFTER, covered).await;
         }
     }
 }

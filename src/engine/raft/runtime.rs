@@ -82,7 +82,7 @@ impl AsyncRuntime for Runtime {
         tokio::time::sleep(duration)
     }
 
-    #[cfg_attr(madsim, allow(clippy::useless_conversion, reason = "there tokio's instant is std's"))]
+    #[cfg_attr(madsim, allow(clippy::useless_conversion, reason = "in simulation, tokio's Instant is std's"))]
     fn sleep_until(deadline: Instant) -> Self::Sleep {
         tokio::time::sleep_until(deadline.into())
     }
@@ -104,7 +104,7 @@ impl AsyncRuntime for Runtime {
     }
 
     #[cfg(not(madsim))]
-    #[allow(clippy::expect_used, reason = "without threads there is no program; only tests make a runtime here")]
+    #[allow(clippy::expect_used, reason = "nothing can run without threads, and only tests create a runtime here")]
     fn new(threads: usize) -> Self {
         let tokio = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(threads)

@@ -25,16 +25,16 @@ use tokio::sync::Notify;
 use super::runtime::Runtime;
 
 /// Number of checks within the time limit of a batch.
-const LOOKS: u32 = 6;
+const CHECKS: u32 = 6;
 /// A batch counts as quick if it was under way at no more than this many checks.
-const QUICK_LOOKS: u32 = LOOKS / 2;
+const QUICK_CHECKS: u32 = CHECKS / 2;
 /// Consecutive checks without a slow batch after which the disk is steady again. This is four times
 /// the stall limit, or about two elections, so that a node with a flaky disk doesn't stand in each
 /// one.
-const STEADY_LOOKS: u32 = 4 * LOOKS;
+const STEADY_CHECKS: u32 = 4 * CHECKS;
 /// How many times between two checks the node tests whether it can give up leadership, since
 /// clients wait for that.
-const PARTS: u32 = 10;
+const POLLS_PER_CHECK: u32 = 10;
 
 /// Tracks whether a node's disk completes the log's writes. Clones share their state.
 #[derive(Clone, Default)]
@@ -59,7 +59,7 @@ struct Inner {
 
 /// A change that a check detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Turn {
+enum Transition {
     /// The disk has stalled.
     Stalled,
     /// The disk has been quick for long enough.
@@ -68,7 +68,7 @@ enum Turn {
 
 /// A node's last log index and last applied index.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Reach {
+pub struct LogPosition {
     /// Index of its last entry, on disk or not.
     pub last: u64,
     /// Index of the last entry that is applied, and so is on the disks of a majority.
@@ -78,7 +78,7 @@ pub struct Reach {
 /// The member's reactions to a stalling disk.
 pub trait StallObserver {
     /// Returns how far the member's log goes.
-    fn reach(&self) -> Reach;
+    fn log_position(&self) -> LogPosition;
     /// Called when the disk stalls.
     fn stalled(&self);
     /// Called repeatedly while another member should lead instead.
@@ -89,15 +89,15 @@ pub trait StallObserver {
 
 /// The results of the checks so far.
 #[derive(Debug, Default)]
-struct Looks {
+struct Checks {
     /// The count at the last check.
     batches: u64,
     /// Consecutive checks at which the same batch was under way.
     under_way: u32,
-    /// The log's last index when the batch was first seen; updated every [`LOOKS`] checks.
+    /// The log's last index when the batch was first seen; updated every [`CHECKS`] checks.
     last: u64,
     /// A majority has since committed that entry without this disk, so the other disks are quick.
-    others_go_on: bool,
+    others_commit: bool,
     /// Consecutive checks without a slow batch.
     quick: u32,
     /// The highest number of checks that saw one batch under way, since the disk was last steady.
@@ -113,26 +113,26 @@ impl Drop for Waiting<'_> {
     }
 }
 
-impl Reach {
+impl LogPosition {
     /// Whether all entries in the log are applied.
     pub fn is_settled(self) -> bool {
         self.applied >= self.last
     }
 }
 
-impl Looks {
-    fn add(&mut self, batches: u64, reach: Reach) {
+impl Checks {
+    fn add(&mut self, batches: u64, log_position: LogPosition) {
         let same = std::mem::replace(&mut self.batches, batches) == batches;
         self.under_way = match batches % 2 {
             0 => 0,
             _ if same => self.under_way.saturating_add(1),
             _ => 1,
         };
-        if self.under_way % LOOKS == 1 {
-            self.others_go_on = self.under_way > 1 && reach.applied >= self.last;
-            self.last = reach.last;
+        if self.under_way % CHECKS == 1 {
+            self.others_commit = self.under_way > 1 && log_position.applied >= self.last;
+            self.last = log_position.last;
         }
-        self.quick = if self.under_way > QUICK_LOOKS { 0 } else { self.quick.saturating_add(1) };
+        self.quick = if self.under_way > QUICK_CHECKS { 0 } else { self.quick.saturating_add(1) };
         self.longest = self.longest.max(self.under_way);
     }
 }
@@ -199,20 +199,20 @@ impl Stall {
     }
 
     /// Checks the disk and returns any change of state.
-    fn look(&self, looks: &mut Looks, reach: Reach) -> Option<Turn> {
-        looks.add(self.inner.batches.load(Ordering::Acquire), reach);
+    fn check(&self, checks: &mut Checks, log_position: LogPosition) -> Option<Transition> {
+        checks.add(self.inner.batches.load(Ordering::Acquire), log_position);
         // The batch began some time before the first check that saw it.
-        let stalled = looks.under_way > LOOKS;
-        let unsteady = stalled || (self.is_unsteady() && looks.quick < STEADY_LOOKS);
+        let stalled = checks.under_way > CHECKS;
+        let unsteady = stalled || (self.is_unsteady() && checks.quick < STEADY_CHECKS);
         let was_unsteady = self.inner.unsteady.swap(unsteady, Ordering::AcqRel);
-        let aside = stalled && looks.others_go_on;
+        let aside = stalled && checks.others_commit;
         let was_aside = self.inner.aside.swap(aside, Ordering::AcqRel);
         if self.inner.stalled.swap(stalled, Ordering::SeqCst) != stalled || was_aside != aside {
             self.inner.changed.notify_waiters();
         }
         match (was_unsteady, unsteady) {
-            (false, true) => Some(Turn::Stalled),
-            (true, false) => Some(Turn::Steady),
+            (false, true) => Some(Transition::Stalled),
+            (true, false) => Some(Transition::Steady),
             _ => None,
         }
     }
@@ -224,10 +224,10 @@ impl Stall {
     /// needs a sync, so a node with a slower disk can't take part in elections. A leader change
     /// takes about as long, so it is better to wait out a shorter stall.
     pub async fn watch(self, limit: Duration, observer: impl StallObserver, stopping: Stopping) {
-        let pause = limit / LOOKS;
-        let mut looks = Looks::default();
+        let pause = limit / CHECKS;
+        let mut checks = Checks::default();
         loop {
-            let parts = if self.is_aside() { PARTS } else { 1 };
+            let parts = if self.is_aside() { POLLS_PER_CHECK } else { 1 };
             for _ in 0..parts {
                 tokio::select! {
                     biased;
@@ -236,27 +236,27 @@ impl Stall {
                 }
                 // This node proposes nothing more. Its callers get their answers before raft blocks
                 // on saving the next vote.
-                if self.is_aside() && observer.reach().is_settled() {
+                if self.is_aside() && observer.log_position().is_settled() {
                     observer.step_aside();
                 }
             }
-            let turn = self.look(&mut looks, observer.reach());
-            let ms = |looks: u32| u64::try_from((pause * looks).as_millis()).unwrap_or(u64::MAX);
-            match turn {
-                Some(Turn::Stalled) => {
+            let transition = self.check(&mut checks, observer.log_position());
+            let ms = |checks: u32| u64::try_from((pause * checks).as_millis()).unwrap_or(u64::MAX);
+            match transition {
+                Some(Transition::Stalled) => {
                     tracing::warn!(
-                        under_way_ms = ms(looks.under_way - 1),
-                        others_go_on = looks.others_go_on,
-                        "the disk stalls: a write to the log doesn't end. This node doesn't stand for election until it is quick again, and doesn't lead while the others go on; look at the disk, and at what else uses it"
+                        under_way_ms = ms(checks.under_way - 1),
+                        others_go_on = checks.others_commit,
+                        "the disk stalls: a write to the log hangs. This node doesn't stand for election until the disk is fast again, and doesn't lead while the other members commit; check the disk, and what else uses it"
                     );
                     observer.stalled();
                 }
-                Some(Turn::Steady) => {
-                    let longest_ms = ms(std::mem::take(&mut looks.longest));
+                Some(Transition::Steady) => {
+                    let longest_ms = ms(std::mem::take(&mut checks.longest));
                     tracing::info!(longest_ms, "the disk doesn't stall any more");
                     observer.recovered();
                 }
-                None if !self.is_unsteady() => looks.longest = 0,
+                None if !self.is_unsteady() => checks.longest = 0,
                 None => {}
             }
         }
@@ -269,22 +269,22 @@ mod tests {
 
     struct Disk {
         stall: Stall,
-        looks: Looks,
+        checks: Checks,
     }
 
     impl Disk {
         fn new() -> Self {
-            Self { stall: Stall::default(), looks: Looks::default() }
+            Self { stall: Stall::default(), checks: Checks::default() }
         }
 
         /// Runs this many checks and returns the changes.
-        fn looked(&mut self, times: u32) -> Vec<Turn> {
-            self.looked_at(times, Reach::default())
+        fn run_checks(&mut self, times: u32) -> Vec<Transition> {
+            self.run_checks_at(times, LogPosition::default())
         }
 
-        /// As [`Disk::looked`], with these log indexes.
-        fn looked_at(&mut self, times: u32, reach: Reach) -> Vec<Turn> {
-            (0..times).filter_map(|_| self.stall.look(&mut self.looks, reach)).collect()
+        /// As [`Disk::run_checks`], with these log indexes.
+        fn run_checks_at(&mut self, times: u32, log_position: LogPosition) -> Vec<Transition> {
+            (0..times).filter_map(|_| self.stall.check(&mut self.checks, log_position)).collect()
         }
 
         fn batch(&self) {
@@ -297,25 +297,25 @@ mod tests {
     fn a_batch_that_does_not_end_is_a_stall_once_it_has_lasted() {
         let mut disk = Disk::new();
         disk.stall.begun();
-        assert_eq!(disk.looked(LOOKS), []);
+        assert_eq!(disk.run_checks(CHECKS), []);
         assert!(!disk.stall.is_stalled());
-        assert_eq!(disk.looked(1), [Turn::Stalled]);
+        assert_eq!(disk.run_checks(1), [Transition::Stalled]);
         assert!(disk.stall.is_stalled() && disk.stall.is_unsteady());
-        assert_eq!(disk.looked(100), [], "it is said once");
+        assert_eq!(disk.run_checks(100), [], "a stall is reported only once");
     }
 
     #[test]
     fn a_stalled_leader_steps_aside_if_the_others_commit_without_it() {
         let mut disk = Disk::new();
         disk.stall.begun();
-        disk.looked_at(1, Reach { last: 7, applied: 6 });
+        disk.run_checks_at(1, LogPosition { last: 7, applied: 6 });
         // New entries arrive, and the earlier ones are committed.
-        disk.looked_at(LOOKS - 1, Reach { last: 9, applied: 7 });
+        disk.run_checks_at(CHECKS - 1, LogPosition { last: 9, applied: 7 });
         assert!(!disk.stall.is_aside());
-        assert_eq!(disk.looked_at(1, Reach { last: 9, applied: 7 }), [Turn::Stalled]);
+        assert_eq!(disk.run_checks_at(1, LogPosition { last: 9, applied: 7 }), [Transition::Stalled]);
         assert!(disk.stall.is_aside());
         disk.stall.ended();
-        disk.looked_at(1, Reach { last: 9, applied: 9 });
+        disk.run_checks_at(1, LogPosition { last: 9, applied: 9 });
         assert!(!disk.stall.is_aside());
     }
 
@@ -323,14 +323,14 @@ mod tests {
     fn it_goes_on_leading_while_all_stall_and_steps_aside_once_the_others_do_not() {
         let mut disk = Disk::new();
         disk.stall.begun();
-        let all = Reach { last: 7, applied: 6 };
-        assert_eq!(disk.looked_at(LOOKS + 1, all), [Turn::Stalled]);
+        let all = LogPosition { last: 7, applied: 6 };
+        assert_eq!(disk.run_checks_at(CHECKS + 1, all), [Transition::Stalled]);
         assert!(disk.stall.is_stalled() && !disk.stall.is_aside());
         // The other disks were slow too, so a leader change wouldn't help.
-        disk.looked_at(LOOKS - 1, all);
-        disk.looked_at(LOOKS - 1, Reach { last: 7, applied: 7 });
+        disk.run_checks_at(CHECKS - 1, all);
+        disk.run_checks_at(CHECKS - 1, LogPosition { last: 7, applied: 7 });
         assert!(disk.stall.is_stalled());
-        disk.looked_at(1, Reach { last: 7, applied: 7 });
+        disk.run_checks_at(1, LogPosition { last: 7, applied: 7 });
         assert!(disk.stall.is_aside());
     }
 
@@ -340,12 +340,12 @@ mod tests {
         for _ in 0..100 {
             disk.stall.begun();
             // Each check sees a different batch.
-            assert_eq!(disk.looked(1), []);
+            assert_eq!(disk.run_checks(1), []);
             disk.stall.ended();
         }
         for _ in 0..100 {
             disk.stall.begun();
-            assert_eq!(disk.looked(LOOKS), [], "as slow as it may be");
+            assert_eq!(disk.run_checks(CHECKS), [], "as slow as it may be");
             disk.stall.ended();
         }
     }
@@ -354,15 +354,15 @@ mod tests {
     fn the_stall_ends_with_its_batch_and_the_disk_is_steady_later() {
         let mut disk = Disk::new();
         disk.stall.begun();
-        disk.looked(LOOKS + 1);
+        disk.run_checks(CHECKS + 1);
         disk.stall.ended();
-        assert_eq!(disk.looked(1), []);
+        assert_eq!(disk.run_checks(1), []);
         assert!(!disk.stall.is_stalled() && disk.stall.is_unsteady());
         // The disk is idle, or writes only quick batches.
-        assert_eq!(disk.looked(STEADY_LOOKS / 2), []);
+        assert_eq!(disk.run_checks(STEADY_CHECKS / 2), []);
         disk.batch();
-        assert_eq!(disk.looked(STEADY_LOOKS / 2 - 2), []);
-        assert_eq!(disk.looked(1), [Turn::Steady]);
+        assert_eq!(disk.run_checks(STEADY_CHECKS / 2 - 2), []);
+        assert_eq!(disk.run_checks(1), [Transition::Steady]);
         assert!(!disk.stall.is_unsteady());
     }
 
@@ -370,20 +370,20 @@ mod tests {
     fn slow_batches_delay_recovery_without_a_new_report() {
         let mut disk = Disk::new();
         disk.stall.begun();
-        disk.looked(LOOKS + 1);
+        disk.run_checks(CHECKS + 1);
         disk.stall.ended();
         for _ in 0..10 {
             // The first checks of a batch can't tell whether it is slow.
-            assert_eq!(disk.looked(STEADY_LOOKS - QUICK_LOOKS - 1), []);
+            assert_eq!(disk.run_checks(STEADY_CHECKS - QUICK_CHECKS - 1), []);
             disk.stall.begun();
-            assert_eq!(disk.looked(QUICK_LOOKS + 1), []);
+            assert_eq!(disk.run_checks(QUICK_CHECKS + 1), []);
             disk.stall.ended();
         }
         disk.stall.begun();
-        assert_eq!(disk.looked(LOOKS + 1), [], "another stall");
+        assert_eq!(disk.run_checks(CHECKS + 1), [], "another stall");
         assert!(disk.stall.is_stalled());
         disk.stall.ended();
-        assert_eq!(disk.looked(STEADY_LOOKS), [Turn::Steady]);
+        assert_eq!(disk.run_checks(STEADY_CHECKS), [Transition::Steady]);
     }
 
     #[tokio::test]
@@ -395,7 +395,7 @@ mod tests {
         disk.stall.begun();
         let waiting = stall.wait();
         assert!(futures::poll!(held_up.as_mut()).is_pending(), "it doesn't stall");
-        disk.looked(LOOKS + 1);
+        disk.run_checks(CHECKS + 1);
         assert!(futures::poll!(held_up).is_ready());
         drop(waiting);
 
@@ -416,7 +416,7 @@ mod tests {
                 true => stall.begun(),
                 false => stall.ended(),
             }
-            disk.looked(LOOKS + 1);
+            disk.run_checks(CHECKS + 1);
             assert!(futures::poll!(changed).is_ready(), "{begins}");
         }
     }

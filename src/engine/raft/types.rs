@@ -1,12 +1,9 @@
-//! Aliases for openraft's types. This is the only place that spells out their generics.
+//! Aliases for openraft's types. Other files use these instead of spelling out the generics.
 
-use std::{fmt, sync::Arc};
-
-use bytes::Bytes;
 use openraft::type_config::alias;
-use ringfence_codec::{self as codec, DecodeError};
-use ringfence_core::{Entry, Refusal, Reply};
+use ringfence_core::{Refusal, Reply};
 
+pub use super::payload::{Addresses, Proposal};
 use super::runtime::Runtime;
 
 openraft::declare_raft_types!(
@@ -43,63 +40,6 @@ pub type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 pub type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 /// The callback for entries that have become durable.
 pub type Flushed = openraft::storage::IOFlushed<TypeConfig>;
-
-/// A member's addresses.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Addresses {
-    /// `host:port` for clients.
-    pub client: String,
-    /// `host:port` for members.
-    pub peer: String,
-    /// A restore listed this member, so the leader promotes it once it has caught up.
-    pub promote: bool,
-}
-
-/// An entry that raft replicates, with its bytes. It is encoded once for the log and all members.
-#[derive(Clone)]
-pub struct Proposal {
-    /// The entry, decoded from `bytes`.
-    pub entry: Arc<Entry>,
-    /// The encoding, as stored in the log.
-    pub bytes: Bytes,
-}
-
-impl Proposal {
-    /// Encodes the entry and decodes it again, so that the leader applies exactly the same entry as
-    /// its followers.
-    ///
-    /// # Errors
-    /// Only if the codec is inconsistent; no input can cause an error.
-    pub fn new(entry: &Entry) -> Result<Self, DecodeError> {
-        Self::from_bytes(codec::entry_to(entry))
-    }
-
-    /// Decodes bytes from the log or from a member.
-    ///
-    /// # Errors
-    /// If the bytes aren't an entry.
-    pub fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
-        Ok(Self { entry: Arc::new(codec::entry_from(&bytes)?), bytes })
-    }
-}
-
-impl fmt::Debug for Proposal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
-impl fmt::Display for Proposal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} requests in {} bytes", self.entry.requests.len(), self.bytes.len())
-    }
-}
-
-impl PartialEq for Proposal {
-    fn eq(&self, other: &Self) -> bool {
-        self.bytes == other.bytes
-    }
-}
 
 /// The result of applying an entry.
 #[derive(Clone, Debug, Default)]

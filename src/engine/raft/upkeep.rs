@@ -10,14 +10,14 @@ use super::{growth::Growth, handle::Raft, log_store::LogStore, snapshots::Snapsh
 /// How much of the log before the newest snapshot stays for members that lag a little: so many
 /// entries, unless they take more than these bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct Kept {
+pub struct Retention {
     /// Entries.
     pub entries: u64,
     /// Bytes that they may take.
     pub bytes: u64,
 }
 
-impl Kept {
+impl Retention {
     /// Returns the last entry that may be purged. Those after the snapshot before the newest stay
     /// in any case.
     fn purgeable(self, log: &LogStore, snapshots: &Snapshots) -> Option<u64> {
@@ -30,7 +30,7 @@ impl Kept {
 /// Keeps the log short until the node stops.
 pub async fn keep_short(
     growth: Arc<Growth>,
-    kept: Kept,
+    kept: Retention,
     raft: Raft,
     log: LogStore,
     snapshots: Snapshots,

@@ -114,7 +114,7 @@ impl Counts {
     fn load(&self) -> anyhow::Result<Load> {
         let load = Load { done: self.done.load(Ordering::Relaxed), refused: self.refused.load(Ordering::Relaxed) };
         if load.done == 0 {
-            bail!("not one call of the load was done");
+            bail!("no call of the load succeeded");
         }
         Ok(load)
     }

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 /// Samples the memory of all servers until it is dropped.
 pub struct Watch {
     most: Arc<AtomicU64>,
-    _looking: JoinSet<()>,
+    _sampler: JoinSet<()>,
 }
 
 impl Watch {
@@ -23,8 +23,8 @@ impl Watch {
     pub fn start(cluster: &Cluster) -> Self {
         let processes: Vec<i32> = cluster.nodes().iter().filter_map(|node| Some(node.process()?.pid())).collect();
         let most = Arc::<AtomicU64>::default();
-        let (found, mut looking) = (most.clone(), JoinSet::new());
-        looking.spawn(async move {
+        let (found, mut sampler) = (most.clone(), JoinSet::new());
+        sampler.spawn(async move {
             loop {
                 for process in &processes {
                     found.fetch_max(resident(*process), Ordering::Relaxed);
@@ -32,7 +32,7 @@ impl Watch {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         });
-        Self { most, _looking: looking }
+        Self { most, _sampler: sampler }
     }
 
     /// The highest resident memory of any server so far, in bytes.

@@ -1,25 +1,25 @@
 //! Overloads a cluster, and checks what an ordinary client sees meanwhile.
 //!
-//! Each [`Kind`] is a load on a cluster of three. Beside it, a [`witness`] renews its session,
+//! Each [`Kind`] is a load on a cluster of three. Beside it, a [`canary`] renews its session,
 //! takes locks, writes and reads. The witness must get its lock within its TTL, the leader must not
 //! change, and no server may use more than [`MEMORY_MAX`].
 
+mod canary;
 mod idle;
 mod kinds;
 mod load;
 mod memory;
 mod storm;
-mod witness;
 
 use std::fmt::{self, Display};
 
 use ringfence_cluster::Cluster;
 
+use self::{canary::Canary, load::Load};
 pub use self::{
+    canary::Seen,
     kinds::{Kind, Size},
-    witness::Seen,
 };
-use self::{load::Load, witness::Witness};
 use crate::raw::Raw;
 
 /// The most resident memory, in bytes, that a server with a small state may use under any load.
@@ -88,7 +88,7 @@ impl Report {
 pub async fn run(cluster: &Cluster, kind: Kind, size: Size) -> anyhow::Result<Report> {
     let before = terms(cluster).await?;
     let memory = memory::Watch::start(cluster);
-    let witness = Witness::start(cluster)?;
+    let canary = Canary::start(cluster)?;
     let load = match kind {
         Kind::IdleConnections => idle::connections(cluster, size).await?,
         Kind::SilentWatchers => idle::watchers(cluster, size).await?,
@@ -96,7 +96,7 @@ pub async fn run(cluster: &Cluster, kind: Kind, size: Size) -> anyhow::Result<Re
         Kind::RangeLoop => Load::ranges(cluster, size).await?,
         Kind::ExpiryStorm => storm::expire(cluster, size).await?,
     };
-    let (seen, mut broken) = witness.end().await?;
+    let (seen, mut broken) = canary.end().await?;
     let after = terms(cluster).await?;
     if after != before {
         broken.push(format!("the leader was lost: term {before}, then {after}"));

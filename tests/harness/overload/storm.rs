@@ -50,7 +50,7 @@ pub async fn expire(cluster: &Cluster, size: Size) -> anyhow::Result<Load> {
     // The witness has a session too.
     while account.status().await?.sessions > 1 {
         if renewed.elapsed() > size.ttl * 3 {
-            bail!("sessions are there three times as long as their TTL");
+            bail!("sessions still exist after three times their TTL");
         }
         sleep(std::time::Duration::from_millis(200)).await;
     }

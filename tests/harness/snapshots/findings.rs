@@ -117,7 +117,7 @@ impl Findings {
         let worst_during = worst(&during, &times);
         let worst_without = worst(&without, &windows(&times, whole, window));
         if worst_during.is_empty() {
-            bail!("no write met a snapshot");
+            bail!("no write overlapped a snapshot");
         }
         if worst_without.is_empty() {
             bail!(

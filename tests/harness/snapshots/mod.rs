@@ -1,11 +1,11 @@
 //! Measures how much snapshots delay writes. Clients write at a constant rate to a cluster with
 //! many keys, whose members keep writing snapshots.
 //!
-//! [`lookout`] detects the start and end of each snapshot, [`writers`] make the load, and
+//! [`monitor`] detects the start and end of each snapshot, [`writers`] make the load, and
 //! [`findings`] compares the latencies.
 
 mod findings;
-mod lookout;
+mod monitor;
 mod size;
 mod writers;
 
@@ -21,7 +21,7 @@ pub use self::{
     findings::{Findings, Span, Waits, Write},
     size::{CLIENTS, Size, VALUE_BYTES},
 };
-use self::{lookout::Lookout, writers::Writers};
+use self::{monitor::Monitor, writers::Writers};
 
 /// A member clones the state before a snapshot's file appears, and afterwards deletes an older
 /// snapshot and purges the log. These margins count that work as part of the snapshot.
@@ -37,15 +37,15 @@ const EACH_WITHIN: Duration = Duration::from_secs(180);
 /// Starts a cluster below a directory, writes all keys, restarts it with snapshots that are due
 /// often, and measures.
 ///
-/// It reports its progress to `told`.
+/// It reports its progress to `report_progress`.
 ///
 /// # Errors
 /// If the cluster can't be started or written to, snapshots don't come, or they leave no time
 /// without one.
-pub async fn run(directory: &Path, size: Size, told: impl Fn(&str)) -> anyhow::Result<Findings> {
+pub async fn run(directory: &Path, size: Size, report_progress: impl Fn(&str)) -> anyhow::Result<Findings> {
     let cluster = Cluster::builder().name("snapshots").directory(directory).start().await?;
-    writers::fill(&cluster, size.keys, &told).await.context("write the keys")?;
-    told("restarting with snapshots that are due often");
+    writers::fill(&cluster, size.keys, &report_progress).await.context("write the keys")?;
+    report_progress("restarting with snapshots that are due often");
     cluster.stop().await?;
     for node in cluster.nodes() {
         let mut settings = NodeSettings::load(node.config())?;
@@ -55,15 +55,15 @@ pub async fn run(directory: &Path, size: Size, told: impl Fn(&str)) -> anyhow::R
     cluster.start().await?;
 
     let begun = Instant::now();
-    let lookout = Lookout::start(&cluster, begun)?;
+    let monitor = Monitor::start(&cluster, begun)?;
     let writers = Writers::start(&cluster, size, begun).await?;
-    let waited = wait(&lookout, size.times, begun, &told).await;
+    let waited = wait(&monitor, size.times, begun, &report_progress).await;
     let writes = writers.end().await?;
-    let (written, given_up) = lookout.end();
+    let (written, given_up) = monitor.end();
     waited?;
     cluster.stop().await?;
     if given_up > 0 {
-        bail!("{given_up} snapshots were begun and never stood; the servers' logs may say why");
+        bail!("{given_up} snapshots were begun and never finished; the servers' logs may say why");
     }
     let counted = writes.into_iter().filter(|write| write.meant >= WARMUP).collect();
     let whole = Span { from: WARMUP, to: begun.elapsed() };
@@ -71,18 +71,18 @@ pub async fn run(directory: &Path, size: Size, told: impl Fn(&str)) -> anyhow::R
 }
 
 /// Waits until `times` periods with a snapshot have ended.
-async fn wait(lookout: &Lookout, times: usize, begun: Instant, told: impl Fn(&str)) -> anyhow::Result<()> {
+async fn wait(monitor: &Monitor, times: usize, begun: Instant, report_progress: impl Fn(&str)) -> anyhow::Result<()> {
     let mut before = 0;
     loop {
         tokio::time::sleep(POLL).await;
-        let written = lookout.written();
+        let written = monitor.written();
         let over = written.iter().all(|span| span.to + AFTER < begun.elapsed());
         let seen = findings::joined(&written, BEFORE, AFTER).len();
         if seen > before {
-            told(&format!("snapshots for the {seen}. time of {times}"));
+            report_progress(&format!("snapshot period {seen} of {times}"));
             before = seen;
         }
-        if seen >= times && over && !lookout.sees_one() {
+        if seen >= times && over && !monitor.is_writing() {
             return Ok(());
         }
         let limit = EACH_WITHIN * u32::try_from(times + 1).unwrap_or(u32::MAX);

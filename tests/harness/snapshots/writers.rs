@@ -25,7 +25,7 @@ const AT_A_TIME: usize = 512;
 const STRIDE: usize = 7_368_787;
 
 /// Writes this many keys.
-pub async fn fill(cluster: &Cluster, keys: usize, told: impl Fn(&str)) -> anyhow::Result<()> {
+pub async fn fill(cluster: &Cluster, keys: usize, report_progress: impl Fn(&str)) -> anyhow::Result<()> {
     let client = cluster.client_builder().deadline(Duration::from_secs(60)).build()?;
     let put = |number| {
         let client = client.clone();
@@ -36,7 +36,7 @@ pub async fn fill(cluster: &Cluster, keys: usize, told: impl Fn(&str)) -> anyhow
     while putting.try_next().await?.is_some() {
         done += 1;
         if done % (keys / 10).max(1) == 0 {
-            told(&format!("{done} of {keys} keys are written"));
+            report_progress(&format!("{done} of {keys} keys are written"));
         }
     }
     Ok(())

@@ -38,7 +38,7 @@ const CLIENTS: usize = 8;
 /// The pause between a client's calls, so that the CPU isn't the bottleneck.
 const PAUSE: Duration = Duration::from_millis(5);
 /// The time for the disks to settle before each stall.
-const CALM: Duration = Duration::from_secs(4);
+const SETTLE_FOR: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
@@ -80,8 +80,8 @@ async fn main() -> Result<()> {
     let mut controls = Vec::new();
     for id in 1..=NODES {
         let file = directory.path().join(format!("control-{id}"));
-        let told = format!("{}={}", control::VARIABLE, file.display());
-        builder = builder.through(id, vec!["env".to_owned(), format!("LD_PRELOAD={}", library.display()), told]);
+        let assignment = format!("{}={}", control::VARIABLE, file.display());
+        builder = builder.through(id, vec!["env".to_owned(), format!("LD_PRELOAD={}", library.display()), assignment]);
         controls.push(Control::make(file)?);
     }
     let cluster = builder.start().await?;
@@ -94,7 +94,7 @@ async fn main() -> Result<()> {
 
     let mut all = Vec::new();
     for number in 1..=stalls {
-        tokio::time::sleep(CALM).await;
+        tokio::time::sleep(SETTLE_FOR).await;
         let seen = stall(&cluster, &controls, length, &calls).await?;
         print(number, &seen, json);
         all.push(seen);
@@ -149,7 +149,7 @@ async fn stall(cluster: &Cluster, controls: &[Control], length: Duration, calls:
     // but later syncs aren't delayed.
     tokio::time::sleep(length / 2).await;
     control.change(|wanted| wanted.delay_us = 0)?;
-    tokio::time::sleep(length / 2 + CALM).await;
+    tokio::time::sleep(length / 2 + SETTLE_FOR).await;
     let leads = cluster.leader().await?;
     let calls = std::mem::take(&mut *calls.lock().unwrap_or_else(PoisonError::into_inner));
     let concerned: Vec<&Call> = calls.iter().filter(|call| call.begun + call.took >= begun).collect();

@@ -43,9 +43,7 @@ impl Checkpoints {
         let inner = self.inner.lock();
         let index = index.min(inner.newest_index);
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::HashesNotCompared) {
-            return Some(Checkpoint { index, hash: 0 });
-        }
+        ringfence_probes::plant!(HashesNotCompared => return Some(Checkpoint { index, hash: 0 }));
         let age = usize::try_from(inner.newest_index - index).ok()?;
         Some(Checkpoint { index, hash: *inner.hashes.iter().nth_back(age)? })
     }

@@ -64,10 +64,7 @@ impl Contents<'_> {
         let refused = |name: &str, what: &str| Verdict::Refused(Flaw::new(&directory.join(name), what));
         let has_snapshots = covered.is_some() || unreadable.is_some();
         #[cfg(madsim)]
-        if has_snapshots && identity.is_none() && ringfence_probes::on(ringfence_probes::Bug::SnapshotProvesMembership)
-        {
-            return Verdict::Whole;
-        }
+        ringfence_probes::plant!(SnapshotProvesMembership if has_snapshots && identity.is_none() => return Verdict::Whole);
         // A leader's vote is durable before its snapshot is installed.
         let has_followed =
             identity.is_some_and(|identity| identity.takes_part) || log.vote.is_some_and(|vote| vote.committed);

@@ -19,7 +19,7 @@ const POOL_THREADS: usize = 7;
 /// A flush that finishes before it is polled parks no thread, so several attempts may be needed.
 const ATTEMPTS_MAX: usize = 1000;
 /// How long to wait for the next thread. The pool is smaller if the system refused threads.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PARK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Blocks the waking thread until the sender that it hands over is dropped.
 struct Park(mpsc::Sender<mpsc::Sender<()>>);
@@ -40,7 +40,7 @@ pub fn park_spare<F: Future>(flush: impl Fn() -> F) {
         let (arrive, arrivals) = mpsc::channel();
         let waker = Waker::from(Arc::new(Park(arrive)));
         let is_pending = |_: &usize| pin!(flush()).poll(&mut Context::from_waker(&waker)).is_pending();
-        let parked = (0..ATTEMPTS_MAX).filter(is_pending).map_while(|_| arrivals.recv_timeout(PATIENCE).ok());
+        let parked = (0..ATTEMPTS_MAX).filter(is_pending).map_while(|_| arrivals.recv_timeout(PARK_TIMEOUT).ok());
         // Parking all and then releasing one leaves a thread at work, however large the pool is.
         parked.take(POOL_THREADS).collect::<Vec<_>>().into_iter().skip(1).for_each(std::mem::forget);
     });

@@ -22,29 +22,29 @@ use crate::snapshots::files::{FileWriter, Files};
 pub struct MemoryDisk {
     inner: Arc<Mutex<Inner>>,
     #[cfg(not(madsim))]
-    gate: Arc<Gate>,
+    sync_blocker: Arc<SyncBlocker>,
 }
 
 /// Blocks the log's syncs while it is shut. In a simulation nothing may block, so syncs take
 /// simulated time instead.
 #[cfg(not(madsim))]
 #[derive(Debug, Default)]
-struct Gate {
-    shut: Mutex<bool>,
-    opened: parking_lot::Condvar,
+struct SyncBlocker {
+    blocked: Mutex<bool>,
+    unblocked: parking_lot::Condvar,
 }
 
 #[cfg(not(madsim))]
-impl Gate {
-    fn pass(&self) {
-        self.opened.wait_while(&mut self.shut.lock(), |shut| *shut);
+impl SyncBlocker {
+    fn wait_while_blocked(&self) {
+        self.unblocked.wait_while(&mut self.blocked.lock(), |blocked| *blocked);
     }
 }
 
 #[derive(Debug, Default)]
 struct Inner {
     /// Counts the crashes. A handle of an earlier life is dead.
-    life: u64,
+    generation: u64,
     log: Log,
     synced: Log,
     /// Written since the last sync, in order.
@@ -100,7 +100,7 @@ impl MemoryDisk {
     pub fn crash_keeping(&self, writes: usize) {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
-        inner.life += 1;
+        inner.generation += 1;
         for write in inner.pending.drain(..).take(writes) {
             inner.synced.apply(&write);
         }
@@ -152,8 +152,8 @@ impl MemoryDisk {
     /// Sets whether the log's syncs block their thread. Blocked ones continue after `false`.
     #[cfg(not(madsim))]
     pub fn hold_syncs(&self, hold: bool) {
-        *self.gate.shut.lock() = hold;
-        self.gate.opened.notify_all();
+        *self.sync_blocker.blocked.lock() = hold;
+        self.sync_blocker.unblocked.notify_all();
     }
 
     /// Flips one bit of the record at this index; false if there is none.
@@ -225,25 +225,25 @@ impl MemoryDisk {
 
     /// A handle on the log and the files, which a crash kills.
     pub(crate) fn open(&self) -> Handle {
-        Handle { life: self.inner.lock().life, disk: self.clone() }
+        Handle { generation: self.inner.lock().generation, disk: self.clone() }
     }
 }
 
 fn full() -> io::Error {
-    io::Error::new(io::ErrorKind::StorageFull, "no room is left on the disk")
+    io::Error::new(io::ErrorKind::StorageFull, "no space is left on the disk")
 }
 
 /// An open [`MemoryDisk`].
 #[derive(Clone, Debug)]
 pub(crate) struct Handle {
-    life: u64,
+    generation: u64,
     disk: MemoryDisk,
 }
 
 impl Handle {
     fn with<T>(&self, use_it: impl FnOnce(&mut Inner) -> T) -> io::Result<T> {
         let mut inner = self.disk.inner.lock();
-        if inner.life != self.life {
+        if inner.generation != self.generation {
             return Err(io::Error::other("the disk is gone: power was cut"));
         }
         Ok(use_it(&mut inner))
@@ -267,12 +267,12 @@ impl LogEngine for Handle {
 
     fn sync(&self) -> io::Result<()> {
         #[cfg(not(madsim))]
-        self.disk.gate.pass();
+        self.disk.sync_blocker.wait_while_blocked();
         self.with(|inner| {
             if inner.fail_syncs {
                 // Like a kernel, drop the unwritten data, and report nothing at the next sync.
                 inner.pending.clear();
-                return Err(io::Error::other("the sync failed, as it was told to"));
+                return Err(io::Error::other("the sync failed (injected fault)"));
             }
             for write in std::mem::take(&mut inner.pending) {
                 inner.synced.apply(&write);
@@ -294,9 +294,9 @@ impl LogEngine for Handle {
         self.with(|inner| {
             let mut bytes = 0;
             let within = inner.log.records.range(indexes).take_while(|(_, record)| {
-                let room = bytes < bytes_max;
+                let fits = bytes < bytes_max;
                 bytes += record.len();
-                room
+                fits
             });
             within.map(|(index, record)| (*index, record.clone())).collect()
         })
@@ -388,7 +388,7 @@ impl FileWriter for Writing {
         let bytes = Bytes::copy_from_slice(&self.bytes);
         self.handle.with(|inner| {
             if inner.fail_syncs {
-                return Err(io::Error::other("the sync failed, as it was told to"));
+                return Err(io::Error::other("the sync failed (injected fault)"));
             }
             inner.files.insert(self.name.clone(), bytes);
             Ok(())

@@ -54,7 +54,7 @@ const SLICE_CHUNKS_MIN: usize = 16;
 const CACHE_BYTES: u64 = 4 << 20;
 /// How long an open waits for the database's lock. After a close in this process, sled's threads
 /// hold it a little longer.
-const LOCK_PATIENCE: Duration = Duration::from_secs(5);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// In the tree of marks: the number of the last batch that was begun.
 const NUMBER: &[u8] = b"syncs";
@@ -105,7 +105,7 @@ impl Database {
         if kept(Rule::LeftoversDeleted) && path.exists() {
             remove_half_written(path)?;
         }
-        let db = open_patiently(path)?;
+        let db = open_with_retries(path)?;
         let (log, marks) = (db.open_tree("log")?, db.open_tree("marks")?);
         let number = |key| marks.get(key).map(|value| Some(u64::from_be_bytes(value?.as_ref().try_into().ok()?)));
         let mut database = Self {
@@ -290,7 +290,7 @@ impl Database {
     }
 
     fn append(&mut self, index: u64, record: &[u8]) -> io::Result<()> {
-        let length = u32::try_from(record.len()).map_err(|_| io::Error::other("a record passes 4 GiB"))?;
+        let length = u32::try_from(record.len()).map_err(|_| io::Error::other("a record exceeds 4 GiB"))?;
         let chunk_bytes = if kept(Rule::Chunks) { CHUNK_BYTES } else { usize::MAX };
         let (head, rest) = record.split_at(record.len().min(chunk_bytes - LENGTH_BYTES));
         let first = [&length.to_be_bytes(), head].concat();
@@ -392,7 +392,7 @@ impl Drop for Database {
         if std::thread::panicking() {
             self.leave_open();
         } else if let Err(error) = self.db.flush().map_err(io::Error::from).and_then(|_| self.sync_file()) {
-            tracing::warn!(%error, "the log was not closed in good order");
+            tracing::warn!(%error, "the log was not closed cleanly");
         }
     }
 }
@@ -416,7 +416,7 @@ fn segment_bytes(path: &Path) -> io::Result<usize> {
     let text = fs::read(&conf).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
     let size = text.lines().find_map(|line| line.strip_prefix("segment_size: ")?.parse().ok());
-    size.ok_or_else(|| Flaw::new(&conf, "it doesn't say how the log was made").into())
+    size.ok_or_else(|| Flaw::new(&conf, "it doesn't state the log's segment size").into())
 }
 
 /// Rule 6.
@@ -471,12 +471,12 @@ fn remove_half_written(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn open_patiently(path: &Path) -> io::Result<sled::Db> {
+fn open_with_retries(path: &Path) -> io::Result<sled::Db> {
     let begun = Instant::now();
     loop {
         match config(path, segment_bytes(path)?).open() {
             Err(sled::Error::Io(error)) if error.to_string().contains("could not acquire lock") => {
-                if begun.elapsed() >= LOCK_PATIENCE {
+                if begun.elapsed() >= LOCK_TIMEOUT {
                     return Err(io::Error::new(io::ErrorKind::WouldBlock, error));
                 }
                 std::thread::sleep(Duration::from_millis(10));

@@ -2,7 +2,7 @@ use std::{fs::File, path::Path};
 
 use bytes::Bytes;
 
-use super::{CHUNK_BYTES, Database, SLICE_CHUNKS_MIN, create, open_patiently};
+use super::{CHUNK_BYTES, Database, SLICE_CHUNKS_MIN, create, open_with_retries};
 use crate::engine::{Mark, Write};
 
 fn record(index: u64, bytes: usize) -> Bytes {
@@ -55,7 +55,7 @@ fn after_a_failed_sync_the_database_is_never_closed() {
         assert_eq!(database.end_batch().is_err(), fails);
         drop(database);
         // An open database holds its lock, and sled's threads release it a little after a close.
-        assert_eq!(open_patiently(&directory.path().join("log")).is_err(), fails);
+        assert_eq!(open_with_retries(&directory.path().join("log")).is_err(), fails);
     }
 }
 

@@ -78,9 +78,9 @@ impl Cache {
         let Some(skip) = indexes.start.checked_sub(first) else { return Vec::new() };
         let mut bytes = 0;
         let within = self.entries.iter().skip(skip as usize).take_while(|entry| {
-            let room = entry.log_id.index < indexes.end && bytes < bytes_max;
+            let fits = entry.log_id.index < indexes.end && bytes < bytes_max;
             bytes += size(entry);
-            room
+            fits
         });
         within.cloned().collect()
     }
@@ -129,7 +129,7 @@ mod tests {
             tokio::time::advance(AGE).await;
         }
         cache.durable(2);
-        assert_eq!(cache.first(), Some(3), "what isn't on the disk stays, however old");
+        assert_eq!(cache.first(), Some(3), "entries that aren't durable stay cached, however old");
         cache.durable(5);
         assert_eq!(cache.first(), Some(4), "the newest stay");
     }

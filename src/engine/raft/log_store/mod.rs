@@ -54,7 +54,7 @@ const APPLY_BYTES_MAX: usize = 1 << 20;
 tokio::task_local! {
     /// Set for a replication stream while it is polled. The flag turns true if the next entry that
     /// the stream needs is purged, so that it can't continue.
-    pub static PURGED_UNDER: Arc<AtomicBool>;
+    pub static NEXT_ENTRY_PURGED: Arc<AtomicBool>;
 }
 
 /// The log. Clones are the same log.
@@ -287,7 +287,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         }
     }
 
-    /// Returns no entries if the first one is purged; see [`PURGED_UNDER`].
+    /// Returns no entries if the first one is purged; see [`NEXT_ENTRY_PURGED`].
     ///
     /// A stream to a follower may begin, or go on, after the purge of what it was to send next:
     /// openraft takes up an older order again while a snapshot is on its way. Later entries, sent
@@ -300,7 +300,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if self.purged().is_some_and(|purged| purged >= start) {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::PURGED_UNDER_READER);
-            let _ = PURGED_UNDER.try_with(|purged| purged.store(true, Ordering::Release));
+            let _ = NEXT_ENTRY_PURGED.try_with(|purged| purged.store(true, Ordering::Release));
         }
         Ok(Vec::new())
     }

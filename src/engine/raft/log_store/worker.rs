@@ -227,19 +227,13 @@ impl Worker {
                 last = records.last().map(|(index, _)| *index);
                 writes.extend(records.into_iter().map(|(index, record)| Write::Append { index, record }));
                 #[cfg(madsim)]
-                if ringfence_probes::on(ringfence_probes::Bug::AppendBeforeSync) {
-                    flushed.io_completed(Ok(()));
-                    return last;
-                }
+                ringfence_probes::plant!(AppendBeforeSync => { flushed.io_completed(Ok(())); return last });
                 waiters.push(Waiter::Append(flushed));
             }
             Job::Mark { mark, value, done } => {
                 writes.push(Write::Mark { mark, value });
                 #[cfg(madsim)]
-                if mark == Mark::Vote && ringfence_probes::on(ringfence_probes::Bug::VoteBeforeSync) {
-                    drop(done.send(Ok(())));
-                    return last;
-                }
+                ringfence_probes::plant!(VoteBeforeSync if mark == Mark::Vote => { drop(done.send(Ok(()))); return last });
                 waiters.push(Waiter::Other(done));
             }
             Job::Truncate { from, done } => {
@@ -264,9 +258,7 @@ impl Worker {
         #[cfg(madsim)]
         if result.is_err() {
             ringfence_probes::hit(ringfence_probes::marks::DISK_FAILED);
-            if sync && ringfence_probes::on(ringfence_probes::Bug::SyncErrorIgnored) {
-                return Ok(());
-            }
+            ringfence_probes::plant!(SyncErrorIgnored if sync => return Ok(()));
         }
         if let Err(error) = &result {
             self.failure.set_by_disk("the log can't be written", error);
@@ -421,9 +413,9 @@ mod tests {
         let (disk, failure) = (MemoryDisk::new(), Arc::new(Failure::default()));
         let stall = Stall::default();
         let mut worker = Worker::new(Arc::new(disk.open()), failure.clone(), stall, 1, Arc::new(Ignored));
-        let (done, mut told) = tokio::sync::oneshot::channel();
+        let (done, mut outcome) = tokio::sync::oneshot::channel();
         worker.run(vec![Job::Purge { upto: 1000, value: Bytes::new(), done }]);
-        assert!(told.try_recv().expect("an answer").is_ok());
+        assert!(outcome.try_recv().expect("an answer").is_ok());
         assert!(worker.has_more());
         disk.crash();
         worker.run(Vec::new());
@@ -439,7 +431,7 @@ mod tests {
         let storage = Storage::start(worker).expect("a thread");
         assert!(!stall.is_under_way());
         disk.hold_syncs(true);
-        let (done, told) = tokio::sync::oneshot::channel();
+        let (done, outcome) = tokio::sync::oneshot::channel();
         storage.submit(Job::Sync { done });
         let give_up = std::time::Instant::now() + std::time::Duration::from_secs(60);
         while !stall.is_under_way() {
@@ -447,7 +439,7 @@ mod tests {
             std::thread::yield_now();
         }
         disk.hold_syncs(false);
-        assert!(told.blocking_recv().expect("an answer").is_ok());
+        assert!(outcome.blocking_recv().expect("an answer").is_ok());
         assert!(!stall.is_under_way());
         storage.close();
     }

@@ -50,7 +50,7 @@ impl Admission {
     /// As for [`Self::check`].
     pub fn check_names<'a>(&self, sender: Option<&'a pb::Sender>) -> Result<&'a pb::Sender, Status> {
         let Self { cluster, node, .. } = self;
-        let sender = sender.ok_or_else(|| Status::invalid_argument("the request doesn't say whom it is from"))?;
+        let sender = sender.ok_or_else(|| Status::invalid_argument("the request doesn't name its sender"))?;
         if sender.cluster != *cluster {
             return Err(Status::failed_precondition(format!(
                 "this is a member of cluster {cluster:016x}, and the request is from node {} of cluster {:016x}",
@@ -59,7 +59,7 @@ impl Admission {
         }
         if sender.to != *node {
             return Err(Status::failed_precondition(format!(
-                "this is node {node}, and the request means node {}: an address is wrong",
+                "this is node {node}, and the request is for node {}: an address is wrong",
                 sender.to
             )));
         }
@@ -75,7 +75,7 @@ impl Admission {
     pub fn other_instance(&self, member: u64, instance: u64) -> Option<String> {
         let (node, own) = (self.node, self.instance.get());
         #[cfg(madsim)]
-        let own = if ringfence_probes::on(ringfence_probes::Bug::InstanceNotCompared) { instance } else { own };
+        let own = if ringfence_probes::plant!(InstanceNotCompared) { instance } else { own };
         if own == instance || own == 0 || instance == 0 {
             return None;
         }

@@ -24,10 +24,10 @@ use tokio::{sync::oneshot, time::Sleep};
 use tonic::{Request, Status, transport::Channel};
 
 use super::{commit_notice::with_commit_notices, convert};
-use crate::{log_store::PURGED_UNDER, runtime::Runtime, types::TypeConfig};
+use crate::{log_store::NEXT_ENTRY_PURGED, runtime::Runtime, types::TypeConfig};
 
 /// The transport that carries the replication stream to a member.
-pub enum Way {
+pub enum Transport {
     /// A dedicated link connection.
     #[cfg(not(madsim))]
     Link(Box<dyn ringfence_link::Wire>),
@@ -35,7 +35,7 @@ pub enum Way {
     Grpc(pb::peer_client::PeerClient<Channel>),
 }
 
-impl Way {
+impl Transport {
     async fn carry<S>(self, messages: S) -> Result<BoxStream<'static, Result<pb::AppendResponse, Status>>, Status>
     where
         S: Stream<Item = pb::AppendRequest> + Send + Unpin + 'static,
@@ -53,7 +53,7 @@ impl Way {
 /// # Errors
 /// If the member can't be reached in time.
 pub async fn open<S>(
-    way: Way,
+    transport: Transport,
     sender: Option<pb::Sender>,
     requests: S,
     reply_timeout: Duration,
@@ -61,24 +61,31 @@ pub async fn open<S>(
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
-    let owed = Owed::default();
-    let sent = owed.clone();
+    let in_flight = InFlight::default();
+    let sent = in_flight.clone();
     let purged = Arc::new(AtomicBool::new(false));
-    let requests = Possible { requests, purged: purged.clone() };
+    let requests = UntilPurged { requests, purged: purged.clone() };
     let messages = with_commit_notices(requests).map(move |request| {
         sent.add();
         convert::append_request_to(&request, sender)
     });
-    let (asking, given_up) = oneshot::channel();
+    let (requests_guard, given_up) = oneshot::channel();
     let messages = until(given_up, messages);
     #[cfg(madsim)]
     let messages = in_order("stream", sender.map_or(0, |sender| sender.to), messages);
-    let opening = way.carry(messages);
+    let opening = transport.carry(messages);
     let answers = match Runtime::timeout(reply_timeout, opening).await {
         Ok(opened) => opened?,
-        Err(_) => return Err(Status::deadline_exceeded("the stream doesn't open")),
+        Err(_) => return Err(Status::deadline_exceeded("opening the replication stream timed out")),
     };
-    let answers = Answers { answers, owed, purged, reply_timeout, look: look(reply_timeout), _asking: asking };
+    let answers = Answers {
+        answers,
+        in_flight,
+        purged,
+        reply_timeout,
+        deadline_timer: deadline_timer(reply_timeout),
+        _requests_guard: requests_guard,
+    };
     Ok(futures::stream::unfold(Some(answers), |answers| async move {
         let mut answers = answers?;
         match answers.next().await? {
@@ -88,18 +95,18 @@ where
     }))
 }
 
-/// Forwards requests, and ends the stream when one needs purged entries; see [`PURGED_UNDER`].
-struct Possible<S> {
+/// Forwards requests, and ends the stream when one needs purged entries; see [`NEXT_ENTRY_PURGED`].
+struct UntilPurged<S> {
     requests: S,
     purged: Arc<AtomicBool>,
 }
 
-impl<S: Stream + Unpin> Stream for Possible<S> {
+impl<S: Stream + Unpin> Stream for UntilPurged<S> {
     type Item = S::Item;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<S::Item>> {
         let purged = self.purged.clone();
-        let next = PURGED_UNDER.sync_scope(purged, || self.requests.poll_next_unpin(context));
+        let next = NEXT_ENTRY_PURGED.sync_scope(purged, || self.requests.poll_next_unpin(context));
         if self.purged.load(Ordering::Acquire) { Poll::Ready(None) } else { next }
     }
 }
@@ -140,11 +147,11 @@ pub fn in_order<T: Send + 'static>(
 
 /// The send times of unanswered requests.
 #[derive(Clone, Default)]
-struct Owed {
+struct InFlight {
     since: Arc<Mutex<VecDeque<Instant>>>,
 }
 
-impl Owed {
+impl InFlight {
     fn add(&self) {
         self.since.lock().push_back(Instant::now());
     }
@@ -160,13 +167,13 @@ impl Owed {
 
 struct Answers {
     answers: BoxStream<'static, Result<pb::AppendResponse, Status>>,
-    owed: Owed,
+    in_flight: InFlight,
     /// Set if the request stream ended because it needed purged entries.
     purged: Arc<AtomicBool>,
     reply_timeout: Duration,
-    look: Pin<Box<Sleep>>,
+    deadline_timer: Pin<Box<Sleep>>,
     /// Dropping this sender together with the responses ends the request stream.
-    _asking: oneshot::Sender<()>,
+    _requests_guard: oneshot::Sender<()>,
 }
 
 impl Answers {
@@ -176,7 +183,7 @@ impl Answers {
                 biased;
                 answer = self.answers.next() => return match answer {
                     Some(Ok(answer)) => {
-                        self.owed.settle();
+                        self.in_flight.settle();
                         Some(Ok(answer))
                     }
                     // End with an error: after a clean end, openraft would resume where it stopped.
@@ -186,12 +193,12 @@ impl Answers {
                     None => None,
                     Some(Err(status)) => Some(Err(status)),
                 },
-                () = &mut self.look => {
-                    let late = self.owed.oldest().is_some_and(|since| since.elapsed() >= self.reply_timeout);
+                () = &mut self.deadline_timer => {
+                    let late = self.in_flight.oldest().is_some_and(|since| since.elapsed() >= self.reply_timeout);
                     if late {
-                        return Some(Err(Status::deadline_exceeded("an answer on the log's stream is overdue")));
+                        return Some(Err(Status::deadline_exceeded("a response on the replication stream timed out")));
                     }
-                    self.look = look(self.reply_timeout);
+                    self.deadline_timer = deadline_timer(self.reply_timeout);
                 }
             }
         }
@@ -200,6 +207,6 @@ impl Answers {
 
 /// Returns the timer for the next check for overdue answers. Half the timeout is soon enough to
 /// notice a request sent meanwhile.
-fn look(reply_timeout: Duration) -> Pin<Box<Sleep>> {
+fn deadline_timer(reply_timeout: Duration) -> Pin<Box<Sleep>> {
     Box::pin(tokio::time::sleep(reply_timeout / 2))
 }

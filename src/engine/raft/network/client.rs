@@ -64,7 +64,7 @@ pub struct Network {
     /// The source of the snapshots to send.
     pub snapshots: Snapshots,
     /// Whether this member may ask for votes.
-    pub standing: Participation,
+    pub participation: Participation,
     /// The timeout for each response on the replication stream.
     pub reply_timeout: Duration,
     /// Reports followers that have lost entries.
@@ -109,7 +109,7 @@ impl Network {
         };
         let answered = send_snapshot(client, header, self.snapshots.clone(), snapshot.snapshot).await;
         let answered = answered.map_err(|status| reason(&status))?;
-        if answered == vote { Ok(()) } else { Err(format!("it knows of a later vote: {answered}")) }
+        if answered == vote { Ok(()) } else { Err(format!("the member has seen a newer vote: {answered}")) }
     }
 }
 
@@ -140,7 +140,7 @@ impl Link {
 
     /// Keeps a quarantined member from leading, if it couldn't hand leadership over.
     async fn expect_not_quarantined(&self) -> Result<(), Status> {
-        if self.network.standing.stage() != Stage::Quarantined {
+        if self.network.participation.stage() != Stage::Quarantined {
             return Ok(());
         }
         // Pause, or openraft would retry at once.
@@ -172,25 +172,25 @@ impl Link {
     ///
     /// # Errors
     /// Another link made that attempt first.
-    async fn turn(&self) -> Result<(), RPCError<TypeConfig>> {
-        let gate = self.network.pool.gate();
-        let Err(left) = gate.enter(&self.address, Instant::now()) else { return Ok(()) };
+    async fn wait_for_retry(&self) -> Result<(), RPCError<TypeConfig>> {
+        let limiter = self.network.pool.limiter();
+        let Err(left) = limiter.enter(&self.address, Instant::now()) else { return Ok(()) };
         Runtime::sleep(left).await;
-        gate.enter(&self.address, Instant::now()).map_err(|_| rpc_error(&not_now()))
+        limiter.enter(&self.address, Instant::now()).map_err(|_| rpc_error(&not_now()))
     }
 
     /// Records an attempt's result, which paces later attempts.
-    fn told<T>(&self, result: Result<T, Status>) -> Result<T, RPCError<TypeConfig>> {
+    fn record_attempt<T>(&self, result: Result<T, Status>) -> Result<T, RPCError<TypeConfig>> {
         let (pool, now) = (&self.network.pool, Instant::now());
         match &result {
             Ok(_) => {
-                pool.gate().reached(&self.address);
+                pool.limiter().reached(&self.address);
                 if pool.troubles().over(&self.address) {
                     tracing::info!(member = self.target, address = self.address, "the member is reached again");
                 }
             }
             Err(status) => {
-                pool.gate().failed(&self.address, status, now);
+                pool.limiter().failed(&self.address, status, now);
                 if let Some(why) = pool.troubles().failed(&self.address, status, now) {
                     tracing::warn!(member = self.target, address = self.address, why, "a member can't be reached");
                 }
@@ -207,7 +207,7 @@ impl Link {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         // Request no votes before taking part: other founders take this member's stage as proof
         // that it has never led, and has acknowledged nothing.
-        if self.network.standing.stage() != Stage::TakesPart {
+        if self.network.participation.stage() != Stage::TakesPart {
             return Err(rpc_error(&Status::unavailable("this member asks for no votes until it takes part")));
         }
         let request = pb::VoteRequest {
@@ -218,7 +218,8 @@ impl Link {
             pre,
         };
         let mut client = self.client(Lane::Urgent)?;
-        let answer = self.told(within(option.soft_ttl(), ask!("vote", self.target, client.vote(request))).await)?;
+        let answer =
+            self.record_attempt(within(option.soft_ttl(), ask!("vote", self.target, client.vote(request))).await)?;
         convert::vote_response_from(&answer).map_err(|error| network_error(&error))
     }
 }
@@ -234,12 +235,13 @@ impl RaftNetworkV2<TypeConfig> for Link {
         self.expect_not_quarantined().await.map_err(|status| rpc_error(&status))?;
         // If the rate limiter refuses a heartbeat, fail instead of waiting: the next heartbeat
         // comes soon.
-        let entered = self.network.pool.gate().enter(&self.address, Instant::now());
+        let entered = self.network.pool.limiter().enter(&self.address, Instant::now());
         entered.map_err(|_| rpc_error(&not_now()))?;
         let request = convert::append_request_to(&rpc, self.sender());
-        let client = self.network.pool.asking(&self.address, self.lane);
+        let client = self.network.pool.call_client(&self.address, self.lane);
         let mut client = client.map_err(|status| rpc_error(&status))?;
-        let answer = self.told(within(option.soft_ttl(), ask!("append", self.target, client.append(request))).await)?;
+        let answer =
+            self.record_attempt(within(option.soft_ttl(), ask!("append", self.target, client.append(request))).await)?;
         let answer = convert::append_response_from(&answer).map_err(|error| network_error(&error))?;
         // A heartbeat names an entry that the member has acknowledged, so a conflict means that the
         // member lost it.
@@ -265,11 +267,12 @@ impl RaftNetworkV2<TypeConfig> for Link {
         }
         Box::pin(async move {
             self.expect_not_quarantined().await.map_err(|status| rpc_error(&status))?;
-            self.turn().await?;
-            let standing = self.network.standing.clone();
-            let input = input.take_while(move |_| std::future::ready(standing.stage() != Stage::Quarantined));
-            let way = self.told(self.network.pool.way_for_the_log(&self.address).await)?;
-            let replies = self.told(append::open(way, self.sender(), input, self.network.reply_timeout).await)?;
+            self.wait_for_retry().await?;
+            let participation = self.network.participation.clone();
+            let input = input.take_while(move |_| std::future::ready(participation.stage() != Stage::Quarantined));
+            let transport = self.record_attempt(self.network.pool.log_transport(&self.address).await)?;
+            let replies =
+                self.record_attempt(append::open(transport, self.sender(), input, self.network.reply_timeout).await)?;
             let link: &'s Self = self;
             let replies: BoxStream<'s, _> = Box::pin(replies.map(move |reply| {
                 match reply {
@@ -323,7 +326,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let sent = sent.unwrap_or_else(|_| Err(Status::deadline_exceeded("the snapshot wasn't received in time")));
         // Log the failure here, because openraft retries silently.
         sent.map(SnapshotResponse::new).map_err(|status| {
-            tracing::warn!(member = self.target, why = reason(&status), "a snapshot couldn't be handed over");
+            tracing::warn!(member = self.target, why = reason(&status), "sending a snapshot failed");
             streaming_error(&status)
         })
     }
@@ -340,8 +343,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
             to: *rpc.to_node_id(),
         };
         let mut client = self.client(Lane::Urgent)?;
-        let answer =
-            self.told(within(option.soft_ttl(), ask!("transfer", self.target, client.transfer_leader(request))).await)?;
+        let answer = self.record_attempt(
+            within(option.soft_ttl(), ask!("transfer", self.target, client.transfer_leader(request))).await,
+        )?;
         convert::transfer_response_from(answer).map_err(|error| network_error(&error))
     }
 
@@ -374,12 +378,12 @@ async fn send_snapshot(
     let stream = futures::stream::once(async { start }).chain(chunks).inspect(move |_| taken.notify_one());
     #[cfg(madsim)]
     let stream = append::in_order("snapshot", target, stream);
-    let answer = while_it_moves(&moved, client.install_snapshot(Request::new(stream))).await?.into_inner();
+    let answer = while_progressing(&moved, client.install_snapshot(Request::new(stream))).await?.into_inner();
     codec::vote_from(answer.vote.as_ref()).map_err(|error| Status::internal(error.to_string()))
 }
 
 /// Abandons a transfer that makes no progress, since a lost message causes no error by itself.
-async fn while_it_moves<T>(
+async fn while_progressing<T>(
     moved: &Notify,
     transfer: impl Future<Output = Result<T, Status>> + Send,
 ) -> Result<T, Status> {
@@ -389,7 +393,7 @@ async fn while_it_moves<T>(
             biased;
             ended = &mut transfer => return ended,
             moving = Runtime::timeout(SNAPSHOT_STALL, moved.notified()) => {
-                moving.map_err(|_| Status::deadline_exceeded("the transfer of a snapshot stands still"))?;
+                moving.map_err(|_| Status::deadline_exceeded("the snapshot's transfer has stalled"))?;
             }
         }
     }
@@ -425,7 +429,7 @@ async fn within<T>(
 }
 
 fn not_now() -> Status {
-    Status::unavailable("the member was not reached a moment ago")
+    Status::unavailable("the member was unreachable a moment ago; backing off")
 }
 
 /// Makes openraft pause after every failure: immediate retries would only burden a failing member.

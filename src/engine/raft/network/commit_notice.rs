@@ -21,11 +21,11 @@ use tokio::time::Instant;
 use crate::types::TypeConfig;
 
 /// How long a notice waits for further entries.
-const PATIENCE: Duration = Duration::from_millis(1);
+const DELAY: Duration = Duration::from_millis(1);
 /// The delay after entries with many requests, whose callers take longer to write again. Followers
 /// then apply while the next entries are being written to disk, instead of competing with the
 /// callers for CPU.
-const PATIENCE_FOR_MANY: Duration = Duration::from_millis(5);
+const DELAY_AFTER_LARGE_BATCH: Duration = Duration::from_millis(5);
 /// Entries that arrive this soon after the delay could still have carried the notice: timers fire
 /// up to a millisecond late.
 const LATE: Duration = Duration::from_millis(1);
@@ -39,18 +39,19 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
     // Don't delay the first request: it may be a probe for the member's match index.
-    let alone = Some(Instant::now());
-    let news = CommitNotices { requests: requests.fuse(), patience: PATIENCE, alarm: None, alone, awaited: None };
-    Box::pin(futures::stream::unfold(news, |mut news| async move { Some((news.next().await?, news)) }))
+    let sent_alone_at = Some(Instant::now());
+    let notices =
+        CommitNotices { requests: requests.fuse(), notice_delay: DELAY, timer: None, sent_alone_at, awaited: None };
+    Box::pin(futures::stream::unfold(notices, |mut notices| async move { Some((notices.next().await?, notices)) }))
 }
 
 struct CommitNotices<S> {
     requests: Fuse<S>,
     /// The current delay, chosen from the last entries.
-    patience: Duration,
-    alarm: Option<std::pin::Pin<Box<tokio::time::Sleep>>>,
+    notice_delay: Duration,
+    timer: Option<std::pin::Pin<Box<tokio::time::Sleep>>>,
     /// The time of the last notice, if no entries came within its delay.
-    alone: Option<Instant>,
+    sent_alone_at: Option<Instant>,
     /// The last entry with a write of an attached session, until a notice covers it.
     awaited: Option<u64>,
 }
@@ -59,40 +60,41 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> CommitNotices<S
     async fn next(&mut self) -> Option<AppendEntriesRequest<TypeConfig>> {
         let mut request = self.requests.next().await?;
         let came = Instant::now();
-        while self.alone.is_none() && self.awaited.is_none() && request.entries.is_empty() {
+        while self.sent_alone_at.is_none() && self.awaited.is_none() && request.entries.is_empty() {
             // Reuse an earlier notice's timer, and reset it if it fires early. That is cheaper than
             // a timer per notice.
-            let ringing = self.alarm.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(came + self.patience)));
+            let expiry = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(came + self.notice_delay)));
             tokio::select! {
                 biased;
                 next = self.requests.next() => match next {
                     Some(next) => request = next,
                     None => break,
                 },
-                () = ringing => {
-                    self.alarm = None;
-                    if came.elapsed() >= self.patience {
+                () = expiry => {
+                    self.timer = None;
+                    if came.elapsed() >= self.notice_delay {
                         break;
                     }
                 }
             }
         }
         if request.entries.is_empty() {
-            self.alone = Some(came);
+            self.sent_alone_at = Some(came);
         } else {
-            self.alone = self.alone.filter(|alone| came - *alone >= self.patience + LATE);
-            self.set_patience(patience_after(&request));
+            self.sent_alone_at =
+                self.sent_alone_at.filter(|sent_alone_at| came - *sent_alone_at >= self.notice_delay + LATE);
+            self.set_delay(delay_after(&request));
         }
         let committed = request.leader_commit.map(|id| id.index);
         self.awaited = last_attached_write(&request).or(self.awaited).filter(|index| Some(*index) > committed);
         Some(request)
     }
 
-    fn set_patience(&mut self, patience: Duration) {
-        if patience != self.patience {
+    fn set_delay(&mut self, notice_delay: Duration) {
+        if notice_delay != self.notice_delay {
             // Drop the timer, which was set for the old delay and may fire too late.
-            self.alarm = None;
-            self.patience = patience;
+            self.timer = None;
+            self.notice_delay = notice_delay;
         }
     }
 }
@@ -106,12 +108,12 @@ fn last_attached_write(request: &AppendEntriesRequest<TypeConfig>) -> Option<u64
 }
 
 /// Returns the delay for a notice that follows these entries.
-fn patience_after(request: &AppendEntriesRequest<TypeConfig>) -> Duration {
+fn delay_after(request: &AppendEntriesRequest<TypeConfig>) -> Duration {
     let many = request.entries.iter().any(|entry| match &entry.payload {
         EntryPayload::Normal(proposal) => proposal.entry.requests.len() >= MANY,
         _ => false,
     });
-    if many { PATIENCE_FOR_MANY } else { PATIENCE }
+    if many { DELAY_AFTER_LARGE_BATCH } else { DELAY }
 }
 
 #[cfg(all(test, not(madsim)))]
@@ -158,7 +160,7 @@ mod tests {
     }
 
     /// Returns a request's commit index and number of entries.
-    fn told(request: Option<AppendEntriesRequest<TypeConfig>>) -> Option<(u64, usize)> {
+    fn summary(request: Option<AppendEntriesRequest<TypeConfig>>) -> Option<(u64, usize)> {
         request.map(|request| (request.leader_commit.map_or(0, |id| id.index), request.entries.len()))
     }
 
@@ -170,33 +172,33 @@ mod tests {
         let begun = tokio::time::Instant::now();
 
         send(1, &[]);
-        assert_eq!(told(sent.next().await), Some((1, 0)), "the first asks how far the member is");
+        assert_eq!(summary(sent.next().await), Some((1, 0)), "the first request probes the member's match index");
         send(1, &[2]);
-        assert_eq!(told(sent.next().await), Some((1, 1)));
+        assert_eq!(summary(sent.next().await), Some((1, 1)));
         send(2, &[]);
         send(2, &[3]);
-        assert_eq!(told(sent.next().await), Some((2, 1)));
+        assert_eq!(summary(sent.next().await), Some((2, 1)));
         assert_eq!(begun.elapsed(), Duration::ZERO);
 
         send(3, &[]);
         send(4, &[]);
-        assert_eq!(told(sent.next().await), Some((4, 0)), "the newest alone");
-        assert_eq!(begun.elapsed(), PATIENCE);
+        assert_eq!(summary(sent.next().await), Some((4, 0)), "the newest alone");
+        assert_eq!(begun.elapsed(), DELAY);
 
         send(5, &[]);
-        assert_eq!(told(sent.next().await), Some((5, 0)), "no entries came the last time, so it doesn't wait");
-        assert_eq!(begun.elapsed(), PATIENCE);
+        assert_eq!(summary(sent.next().await), Some((5, 0)), "no entries came the last time, so it doesn't wait");
+        assert_eq!(begun.elapsed(), DELAY);
         send(5, &[6]);
-        assert_eq!(told(sent.next().await), Some((5, 1)));
+        assert_eq!(summary(sent.next().await), Some((5, 1)));
 
         send(6, &[]);
         send(6, &[7]);
-        assert_eq!(told(sent.next().await), Some((6, 1)), "entries came soon after it, so it waits again");
+        assert_eq!(summary(sent.next().await), Some((6, 1)), "entries came soon after it, so it waits again");
         send(7, &[]);
         drop(openraft);
-        assert_eq!(told(sent.next().await), Some((7, 0)), "it isn't lost at the end");
-        assert_eq!(told(sent.next().await), None);
-        assert_eq!(begun.elapsed(), PATIENCE);
+        assert_eq!(summary(sent.next().await), Some((7, 0)), "it isn't lost at the end");
+        assert_eq!(summary(sent.next().await), None);
+        assert_eq!(begun.elapsed(), DELAY);
     }
 
     #[tokio::test(start_paused = true)]
@@ -206,12 +208,12 @@ mod tests {
         let requests = vec![Request { connection: 7, ..Command::Compact { revision: 0 }.into() }];
         let mut attached = request(0, &[1]);
         attached.entries[0].payload = Payload::Normal(Proposal::new(&Entry { requests, ..Entry::default() }).unwrap());
-        for (entries, index, delay) in [(attached, 1, Duration::ZERO), (request(1, &[2]), 2, PATIENCE)] {
+        for (entries, index, delay) in [(attached, 1, Duration::ZERO), (request(1, &[2]), 2, DELAY)] {
             let begun = Instant::now();
             openraft.unbounded_send(entries).unwrap();
             openraft.unbounded_send(request(index, &[])).unwrap();
             sent.next().await;
-            assert_eq!((told(sent.next().await), begun.elapsed()), (Some((index, 0)), delay));
+            assert_eq!((summary(sent.next().await), begun.elapsed()), (Some((index, 0)), delay));
         }
     }
 
@@ -221,17 +223,17 @@ mod tests {
         let mut sent = with_commit_notices(requests);
         let send = |request| openraft.unbounded_send(request).unwrap();
         send(of_many(0, 1, MANY));
-        assert_eq!(told(sent.next().await), Some((0, 1)));
+        assert_eq!(summary(sent.next().await), Some((0, 1)));
         let begun = Instant::now();
         send(request(1, &[]));
         assert!(futures::poll!(sent.next()).is_pending());
-        tokio::time::sleep(PATIENCE * 3).await;
+        tokio::time::sleep(DELAY * 3).await;
         send(of_many(1, 2, 2));
-        assert_eq!(told(sent.next().await), Some((1, 1)), "they were waited for");
+        assert_eq!(summary(sent.next().await), Some((1, 1)), "they were waited for");
 
         let few = Instant::now();
         send(request(2, &[]));
-        assert_eq!(told(sent.next().await), Some((2, 0)));
-        assert_eq!((few - begun, few.elapsed()), (PATIENCE * 3, PATIENCE));
+        assert_eq!(summary(sent.next().await), Some((2, 0)));
+        assert_eq!((few - begun, few.elapsed()), (DELAY * 3, DELAY));
     }
 }

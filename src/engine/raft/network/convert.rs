@@ -235,7 +235,7 @@ fn ineligible_from(one: pb::Ineligible) -> Ineligible {
         Some(Why::Behind(behind)) => Ineligibility::Lags { behind },
         Some(Why::DiskFull(_)) => Ineligibility::DiskFull,
         Some(Why::DiskStalls(_)) => Ineligibility::DiskStalls,
-        None => Ineligibility::Unreachable("the reason is of a newer version".to_owned()),
+        None => Ineligibility::Unreachable("the reason comes from a newer version".to_owned()),
     };
     Ineligible { id: one.id, why }
 }
@@ -269,7 +269,7 @@ pub fn admin_response_from(message: pb::AdminResponse) -> Result<AdminDone, Admi
         Some(Message::Busy(_)) => Err(AdminError::Busy),
         Some(Message::Unknown(why)) => Err(AdminError::Unknown(why)),
         Some(Message::Stopped(_)) => Err(AdminError::Stopped),
-        None => Err(AdminError::Unknown("the answer is of a newer version".to_owned())),
+        None => Err(AdminError::Unknown("the answer comes from a newer version".to_owned())),
     }
 }
 

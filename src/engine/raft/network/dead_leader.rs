@@ -34,8 +34,8 @@ const STAGGER: Duration = Duration::from_millis(50);
 
 /// The number of probes, and the pause between them. A dying process may close its connections a
 /// little before its port.
-const KNOCKS: u32 = 8;
-const KNOCK_PAUSE: Duration = Duration::from_millis(25);
+const PROBES: u32 = 8;
+const PROBE_PAUSE: Duration = Duration::from_millis(25);
 
 /// Starts an early election when the leader's process dies. Clones share their state.
 #[derive(Clone)]
@@ -46,7 +46,7 @@ pub struct DeadLeaderDetector {
     eligibility: Eligibility,
     stopping: Stopping,
     /// Set while a check runs. One at a time is enough.
-    looking: Arc<AtomicBool>,
+    checking: Arc<AtomicBool>,
 }
 
 /// A leader that may be dead, and the data needed to replace it.
@@ -59,32 +59,32 @@ struct Suspect {
 
 impl DeadLeaderDetector {
     pub fn new(raft: Raft, pool: Pool, node: u64, eligibility: Eligibility, stopping: Stopping) -> Self {
-        Self { raft, pool, node, eligibility, stopping, looking: Arc::default() }
+        Self { raft, pool, node, eligibility, stopping, checking: Arc::default() }
     }
 
     /// Reports that the replication stream from `leader` broke.
     pub fn broke_off(&self, leader: u64) {
-        if self.stopping.is_stopping() || self.looking.swap(true, Ordering::AcqRel) {
+        if self.stopping.is_stopping() || self.checking.swap(true, Ordering::AcqRel) {
             return;
         }
         let detector = self.clone();
         Runtime::spawn(async move {
-            detector.look(leader).await;
-            detector.looking.store(false, Ordering::Release);
+            detector.check_leader(leader).await;
+            detector.checking.store(false, Ordering::Release);
         });
     }
 
-    async fn look(&self, leader: u64) {
+    async fn check_leader(&self, leader: u64) {
         let Some(suspect) = self.suspect(leader) else { return };
-        tracing::debug!(leader, "the leader's stream broke off; knocking");
-        let mut knocks = 1;
+        tracing::debug!(leader, "the leader's stream broke off; probing its port");
+        let mut probes = 1;
         while !self.pool.is_closed(&suspect.address).await {
-            if knocks == KNOCKS {
+            if probes == PROBES {
                 tracing::debug!(leader, "the leader's port is open");
                 return;
             }
-            knocks += 1;
-            Runtime::sleep(KNOCK_PAUSE).await;
+            probes += 1;
+            Runtime::sleep(PROBE_PAUSE).await;
         }
         Runtime::sleep(STAGGER * suspect.rank).await;
         if self.suspect(leader).is_none_or(|now| now.vote != suspect.vote) || self.stopping.is_stopping() {

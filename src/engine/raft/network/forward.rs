@@ -10,8 +10,8 @@ use tonic::{Code, Response, Status};
 
 use super::{
     convert,
-    pool::{Asking, Lane, Pool, surely_not_sent},
-    trouble::{keeps_out, reason},
+    pool::{CallClient, Lane, Pool, surely_not_sent},
+    trouble::{is_tls_mismatch, reason},
 };
 use crate::{codec, participation::Stage, runtime::Runtime};
 
@@ -32,8 +32,8 @@ impl Forwarder<'_> {
         self.pool.client(self.address, Lane::Forward).map_err(|status| self.unreachable(&status))
     }
 
-    fn asking(&self) -> Result<Asking, ForwardError> {
-        self.pool.asking(self.address, Lane::Forward).map_err(|status| self.unreachable(&status))
+    fn call_client(&self) -> Result<CallClient, ForwardError> {
+        self.pool.call_client(self.address, Lane::Forward).map_err(|status| self.unreachable(&status))
     }
 
     fn sender(&self) -> Option<pb::Sender> {
@@ -79,7 +79,7 @@ impl Forwarder<'_> {
     ) -> Result<Vec<Result<Reply, Refusal>>, ForwardError> {
         let requests = requests.iter().map(codec::request_to).collect();
         let request = pb::ProposeRequest { sender: self.sender(), requests, traces };
-        let mut client = self.asking()?;
+        let mut client = self.call_client()?;
         let answer = self.within(ask!("forward", self.to, client.propose(request))).await?;
         use pb::propose_response::Result as Message;
         match answer.result {
@@ -89,8 +89,8 @@ impl Forwarder<'_> {
             }
             Some(Message::NotLeader(not)) => Err(ForwardError::NotLeader { leader: convert::not_leader_from(&not) }),
             Some(Message::Stopped(_)) => Err(ForwardError::Unreachable("the member is stopping".to_owned())),
-            Some(Message::Unknown(_)) => Err(ForwardError::Unknown("the leader doesn't know".to_owned())),
-            None => Err(ForwardError::Unknown("the answer is of a newer version".to_owned())),
+            Some(Message::Unknown(_)) => Err(ForwardError::Unknown("the leader doesn't know the outcome".to_owned())),
+            None => Err(ForwardError::Unknown("the answer comes from a newer version".to_owned())),
         }
     }
 
@@ -100,7 +100,7 @@ impl Forwarder<'_> {
     /// See [`ForwardError`].
     pub async fn read_index(&self) -> Result<u64, ForwardError> {
         let request = pb::ReadIndexRequest { sender: self.sender() };
-        let mut client = self.asking()?;
+        let mut client = self.call_client()?;
         let answer = self.within(ask!("forward", self.to, client.read_index(request))).await?;
         use pb::read_index_response::Result as Message;
         match answer.result {
@@ -108,7 +108,7 @@ impl Forwarder<'_> {
             Some(Message::NotLeader(not)) => Err(ForwardError::NotLeader { leader: convert::not_leader_from(&not) }),
             Some(Message::NoQuorum(_)) => Err(ForwardError::Unknown("no quorum answered the leader".to_owned())),
             Some(Message::Stopped(_)) => Err(ForwardError::Unreachable("the member is stopping".to_owned())),
-            None => Err(ForwardError::Unknown("the answer is of a newer version".to_owned())),
+            None => Err(ForwardError::Unknown("the answer comes from a newer version".to_owned())),
         }
     }
 
@@ -129,7 +129,7 @@ impl Forwarder<'_> {
     /// See [`ForwardError`].
     pub async fn status(&self) -> Result<v1::MemberStatus, ForwardError> {
         let answer = self.ask_status().await?;
-        answer.status.ok_or_else(|| ForwardError::Unknown("the answer is of a newer version".to_owned()))
+        answer.status.ok_or_else(|| ForwardError::Unknown("the answer comes from a newer version".to_owned()))
     }
 
     /// See [`ringfence_consensus::Membership::exchange`].
@@ -144,7 +144,7 @@ impl Forwarder<'_> {
 
     /// Asks for the member's stage and the number of its current start. `None` if it doesn't
     /// answer.
-    pub async fn standing(&self) -> Option<(Stage, u64)> {
+    pub async fn stage_and_start(&self) -> Option<(Stage, u64)> {
         let answer = self.ask_status().await.ok()?;
         Some((Stage::of_message(&answer), answer.start))
     }
@@ -159,18 +159,18 @@ impl Forwarder<'_> {
 
     /// Probes the address. If a server other than the intended member answers, returns the
     /// evidence.
-    pub async fn stranger(&self) -> Option<String> {
+    pub async fn wrong_server(&self) -> Option<String> {
         let request = pb::StatusRequest { sender: self.sender() };
         let mut client = self.client().ok()?;
         let asked = Runtime::timeout(self.deadline, ask!("forward", self.to, client.status(request))).await;
         let status = asked.ok()?.err()?;
-        is_stranger(&status).then(|| self.at(&reason(&status)))
+        is_wrong_server(&status).then(|| self.at(&reason(&status)))
     }
 }
 
 /// Whether the error comes from a server that can't be the intended member.
-fn is_stranger(status: &Status) -> bool {
-    matches!(status.code(), Code::FailedPrecondition | Code::Unimplemented) || keeps_out(status)
+fn is_wrong_server(status: &Status) -> bool {
+    matches!(status.code(), Code::FailedPrecondition | Code::Unimplemented) || is_tls_mismatch(status)
 }
 
 fn admin_error(error: ForwardError) -> AdminError {

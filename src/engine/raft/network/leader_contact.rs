@@ -48,12 +48,12 @@ impl LeaderContact {
     /// Records a message from this leader.
     pub fn note(&self, leader: u64) {
         let now = Instant::now();
-        let is_news = {
+        let is_new = {
             let mut state = self.inner.state.lock();
             let is_another = state.last.replace((leader, now)).is_none_or(|(last, _)| last != leader);
             state.recent.insert(leader, now).is_none() || is_another
         };
-        if is_news {
+        if is_new {
             self.inner.changed.notify_waiters();
         }
     }

@@ -44,7 +44,7 @@ const ROUNDS_CUT_OFF: u32 = 2;
 /// After this many election timeouts without a leader, requests stop waiting for one.
 const ELECTION_TIMEOUTS_MAX: u32 = 10;
 /// How long requests wait for a leader after a start, since members start one after another.
-const START_PATIENCE: Duration = Duration::from_secs(5);
+const START_GRACE: Duration = Duration::from_secs(5);
 
 /// Keeps a [`LeaderContact`] current.
 pub struct LeaderWatch {
@@ -90,20 +90,20 @@ impl LeaderWatch {
             biased;
             () = stopping.wait() => {}
             () = expire => {}
-            () = self.judge() => {}
+            () = self.check_forever() => {}
         }
     }
 
     /// Keeps checking whether this member is cut off. Never returns.
-    async fn judge(&self) {
-        let mut patient_until = Instant::now() + START_PATIENCE;
+    async fn check_forever(&self) {
+        let mut grace_until = Instant::now() + START_GRACE;
         loop {
             match self.leader() {
                 Some(leader) => {
-                    patient_until = Instant::now();
+                    grace_until = Instant::now();
                     self.check_calls_to(leader).await;
                 }
-                None => self.await_leader(patient_until).await,
+                None => self.await_leader(grace_until).await,
             }
             Runtime::sleep(CHECK_EVERY).await;
         }
@@ -134,7 +134,7 @@ impl LeaderWatch {
     }
 
     /// Asks the other voters in rounds, until this member has a leader.
-    async fn await_leader(&self, patient_until: Instant) {
+    async fn await_leader(&self, grace_until: Instant) {
         let round = self.silence.clamp(ROUND_MIN, ROUND_MAX);
         let (mut rounds_cut_off, mut election_began, mut is_removed) = (0, Instant::now(), false);
         loop {
@@ -150,7 +150,7 @@ impl LeaderWatch {
                 () = self.led() => return,
                 answered = join(asked, Runtime::sleep(round)) => answered,
             };
-            let finding = configuration.judge(&answers.into_iter().flatten().collect::<Vec<_>>());
+            let finding = configuration.classify(&answers.into_iter().flatten().collect::<Vec<_>>());
             is_removed |= finding == Finding::Removed;
             if finding == Finding::Election {
                 rounds_cut_off = 0;
@@ -159,7 +159,7 @@ impl LeaderWatch {
             }
             let is_cut_off =
                 rounds_cut_off >= ROUNDS_CUT_OFF || election_began.elapsed() >= self.silence * ELECTION_TIMEOUTS_MAX;
-            let unheard = (is_cut_off && Instant::now() >= patient_until).then_some(Isolation::Unheard);
+            let unheard = (is_cut_off && Instant::now() >= grace_until).then_some(Isolation::Unheard);
             self.report(if is_removed { Some(Isolation::Removed) } else { unheard });
         }
     }
@@ -213,7 +213,7 @@ impl LeaderWatch {
 }
 
 impl Configuration {
-    fn judge(&self, answers: &[(u64, MemberStatus)]) -> Finding {
+    fn classify(&self, answers: &[(u64, MemberStatus)]) -> Finding {
         // A voter that lags may not know yet that this member was added. Earlier versions list no
         // members.
         let omits_this_member = |status: &MemberStatus| {
@@ -242,14 +242,14 @@ mod tests {
         let says = |leader, committed_index, ids: &[u64]| {
             [(2, MemberStatus { leader, committed_index, member_ids: ids.to_vec(), ..MemberStatus::default() })]
         };
-        assert_eq!(own.judge(&says(0, 20, &[1, 2, 3])), Finding::Election);
-        assert_eq!(own.judge(&[]), Finding::CutOff);
-        assert_eq!(own.judge(&says(3, 20, &[1, 2, 3])), Finding::CutOff);
-        assert_eq!(own.judge(&says(3, 20, &[2, 3])), Finding::Removed);
-        assert_eq!(own.judge(&says(3, 9, &[2, 3])), Finding::CutOff, "it hasn't heard of this member yet");
-        assert_eq!(own.judge(&says(3, 20, &[])), Finding::CutOff, "it is of an earlier version");
+        assert_eq!(own.classify(&says(0, 20, &[1, 2, 3])), Finding::Election);
+        assert_eq!(own.classify(&[]), Finding::CutOff);
+        assert_eq!(own.classify(&says(3, 20, &[1, 2, 3])), Finding::CutOff);
+        assert_eq!(own.classify(&says(3, 20, &[2, 3])), Finding::Removed);
+        assert_eq!(own.classify(&says(3, 9, &[2, 3])), Finding::CutOff, "it hasn't heard of this member yet");
+        assert_eq!(own.classify(&says(3, 20, &[])), Finding::CutOff, "it is of an earlier version");
         let empty = MemberStatus { waits_for: "its disk is empty".to_owned(), ..MemberStatus::default() };
-        assert_eq!(own.judge(&[(2, empty)]), Finding::CutOff, "it can't vote");
-        assert_eq!(Configuration { is_member: false, ..own }.judge(&[]), Finding::Removed);
+        assert_eq!(own.classify(&[(2, empty)]), Finding::CutOff, "it can't vote");
+        assert_eq!(Configuration { is_member: false, ..own }.classify(&[]), Finding::Removed);
     }
 }

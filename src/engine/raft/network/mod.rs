@@ -3,7 +3,7 @@
 //! openraft reaches a member through [`client`]. [`append`] pipelines the log's stream, and
 //! [`commit_notice`] times the commit notices in it. [`forward`] sends the requests of the rest of
 //! the server. [`service`] answers all of them, once [`admission`] has checked the sender. [`pool`]
-//! holds the connections, [`gate`] paces connection attempts, [`trouble`] explains their failures,
+//! holds the connections, [`retry_limiter`] paces connection attempts, [`trouble`] explains their failures,
 //! and [`listen`] opens the port. `link` carries frequent messages in our own frames.
 //! [`dead_leader`] detects a dead leader, and [`leader_contact`] records when a leader last spoke.
 
@@ -34,7 +34,6 @@ pub mod convert;
 pub mod dead_leader;
 mod foreign_history;
 pub mod forward;
-pub mod gate;
 pub mod leader_contact;
 pub mod leader_watch;
 #[cfg(not(madsim))]
@@ -42,6 +41,7 @@ pub mod link;
 pub mod listen;
 pub mod peers;
 pub mod pool;
+pub mod retry_limiter;
 pub mod service;
 pub mod trouble;
 

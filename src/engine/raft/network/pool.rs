@@ -14,7 +14,7 @@ use tonic::{
 
 #[cfg(not(madsim))]
 use super::link;
-use super::{MESSAGE_BYTES_MAX, append::Way, gate::Gate, trouble::Troubles};
+use super::{MESSAGE_BYTES_MAX, append::Transport, retry_limiter::RetryLimiter, trouble::Troubles};
 use crate::{identity::InstanceId, runtime::Runtime};
 
 /// The timeout for opening a connection.
@@ -23,17 +23,17 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 #[cfg(not(madsim))]
 const TLS_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for probing a port. A live machine refuses a closed port at once.
-const KNOCK_TIMEOUT: Duration = Duration::from_millis(200);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 /// The keepalive interval of a connection in use.
 #[cfg(not(madsim))]
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 
 /// The client for frequent calls.
 #[cfg(not(madsim))]
-pub use link::asks::Asking;
+pub use link::asks::CallClient;
 /// The client for frequent calls. The simulation has no links, because its messages cost nothing.
 #[cfg(madsim)]
-pub type Asking = PeerClient<Channel>;
+pub type CallClient = PeerClient<Channel>;
 
 /// The kind of traffic on a connection. Each lane has its own connection, so that snapshots don't
 /// delay replication, and replication doesn't delay heartbeats.
@@ -59,8 +59,8 @@ pub struct Pool {
 struct Inner {
     cluster: u64,
     node: u64,
-    reached: Mutex<HashMap<(String, Lane), Asking>>,
-    gate: Gate,
+    reached: Mutex<HashMap<(String, Lane), CallClient>>,
+    limiter: RetryLimiter,
     troubles: Troubles,
     #[cfg(not(madsim))]
     tls: Option<ringfence_tls::Connector>,
@@ -74,7 +74,7 @@ impl Pool {
             cluster,
             node,
             reached: Mutex::default(),
-            gate: Gate::new(pause),
+            limiter: RetryLimiter::new(pause),
             troubles: Troubles::default(),
             #[cfg(not(madsim))]
             tls: None,
@@ -85,8 +85,8 @@ impl Pool {
     /// Like [`Pool::new`], but all connections use TLS.
     #[cfg(not(madsim))]
     pub fn with_tls(cluster: u64, node: u64, pause: Duration, connector: ringfence_tls::Connector) -> Self {
-        let (reached, gate, troubles) = (Mutex::default(), Gate::new(pause), Troubles::default());
-        let inner = Inner { cluster, node, reached, gate, troubles, tls: Some(connector) };
+        let (reached, limiter, troubles) = (Mutex::default(), RetryLimiter::new(pause), Troubles::default());
+        let inner = Inner { cluster, node, reached, limiter, troubles, tls: Some(connector) };
         Self { inner: Arc::new(inner), instance: InstanceId::default() }
     }
 
@@ -97,8 +97,8 @@ impl Pool {
     }
 
     /// Paces attempts to reach members.
-    pub fn gate(&self) -> &Gate {
-        &self.inner.gate
+    pub fn limiter(&self) -> &RetryLimiter {
+        &self.inner.limiter
     }
 
     /// Decides when to log that a member is unreachable.
@@ -116,15 +116,15 @@ impl Pool {
         // A TCP connection shows whether the port is open, so skip the TLS handshake.
         #[cfg(not(madsim))]
         if self.inner.tls.is_some() {
-            let knocked = Runtime::timeout(KNOCK_TIMEOUT, tokio::net::TcpStream::connect(address)).await;
-            return matches!(knocked, Ok(Err(error)) if is_refused(&error));
+            let probed = Runtime::timeout(PROBE_TIMEOUT, tokio::net::TcpStream::connect(address)).await;
+            return matches!(probed, Ok(Err(error)) if is_refused(&error));
         }
         let Ok(endpoint) = Endpoint::from_shared(format!("http://{address}")) else { return false };
         #[cfg(madsim)]
         if !ringfence_probes::messages::reaches("knock", address) {
             return false;
         }
-        match Runtime::timeout(KNOCK_TIMEOUT, endpoint.connect()).await {
+        match Runtime::timeout(PROBE_TIMEOUT, endpoint.connect()).await {
             Ok(Err(error)) => is_refused(&error),
             Ok(Ok(_)) | Err(_) => false,
         }
@@ -135,10 +135,10 @@ impl Pool {
     /// # Errors
     /// If the address is invalid.
     pub fn client(&self, address: &str, lane: Lane) -> Result<PeerClient<Channel>, Status> {
-        let asking = self.asking(address, lane)?;
+        let call_client = self.call_client(address, lane)?;
         #[cfg(not(madsim))]
-        let asking = asking.client;
-        Ok(asking)
+        let call_client = call_client.client;
+        Ok(call_client)
     }
 
     /// Returns a client that uses a link if the member supports links. It connects at the first
@@ -146,19 +146,19 @@ impl Pool {
     ///
     /// # Errors
     /// If the address is invalid.
-    pub fn asking(&self, address: &str, lane: Lane) -> Result<Asking, Status> {
+    pub fn call_client(&self, address: &str, lane: Lane) -> Result<CallClient, Status> {
         let mut reached = self.inner.reached.lock();
         let key = (address.to_owned(), lane);
-        if let Some(asking) = reached.get(&key) {
-            return Ok(asking.clone());
+        if let Some(call_client) = reached.get(&key) {
+            return Ok(call_client.clone());
         }
-        let asking = PeerClient::new(self.connect(address)?)
+        let call_client = PeerClient::new(self.connect(address)?)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         #[cfg(not(madsim))]
-        let asking = Asking { line: link::asks::Line::new(self.port(address)), client: asking };
-        reached.insert(key, asking.clone());
-        Ok(asking)
+        let call_client = CallClient { call_link: link::asks::CallLink::new(self.port(address)), client: call_client };
+        reached.insert(key, call_client.clone());
+        Ok(call_client)
     }
 
     /// Opens the transport for a replication stream: a link if the member supports links, or else
@@ -167,12 +167,12 @@ impl Pool {
     /// # Errors
     /// If the member isn't reached in time, or the address is invalid.
     #[cfg_attr(madsim, expect(clippy::unused_async, reason = "as on real sockets"))]
-    pub async fn way_for_the_log(&self, address: &str) -> Result<Way, Status> {
+    pub async fn log_transport(&self, address: &str) -> Result<Transport, Status> {
         #[cfg(not(madsim))]
         if let Some(wire) = ringfence_link::dial(&self.port(address), Kind::Log).await? {
-            return Ok(Way::Link(wire));
+            return Ok(Transport::Link(wire));
         }
-        Ok(Way::Grpc(self.client(address, Lane::Log)?))
+        Ok(Transport::Grpc(self.client(address, Lane::Log)?))
     }
 
     #[cfg(not(madsim))]

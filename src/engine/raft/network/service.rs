@@ -38,7 +38,7 @@ pub struct PeerService {
     /// Answers questions about the state's hash.
     pub comparison: Comparison,
     /// Whether this member takes part in Raft. If not, it refuses all Raft messages.
-    pub standing: Participation,
+    pub participation: Participation,
     /// This member's Raft instance.
     pub raft: Raft,
     /// Stores received snapshots.
@@ -100,16 +100,16 @@ impl PeerService {
         let (admission, metrics) = (self.admission.clone(), self.raft.data_metrics());
         let refused: Arc<Mutex<Option<Status>>> = Arc::default();
         let refusal = refused.clone();
-        let mut breaking = Breaking { leader: None, dead_leader: self.dead_leader.clone() };
+        let mut breaking = StreamEndGuard { leader: None, dead_leader: self.dead_leader.clone() };
         let heard = self.heard.clone();
-        let (free_space, standing) = (self.free_space.clone(), self.standing.clone());
+        let (free_space, participation) = (self.free_space.clone(), self.participation.clone());
         let convert = move |message: pb::AppendRequest| {
             admission.check(message.sender.as_ref())?;
-            standing.expect_follows(message.sender.as_ref())?;
+            participation.expect_follows(message.sender.as_ref())?;
             let leader = message.sender.map(|sender| sender.node);
             breaking.is_of(leader);
             leader.inspect(|leader| heard.note(*leader));
-            has_room(!free_space.is_full() || message.records.is_empty())?;
+            expect_space(!free_space.is_full() || message.records.is_empty())?;
             let mut request = convert::append_request_from(message).map_err(|error| invalid(&error))?;
             let committed = metrics.borrow_watched().local_committed;
             foreign_history::check(&mut request, committed)?;
@@ -146,9 +146,9 @@ impl pb::peer_server::Peer for PeerService {
     async fn append(&self, request: Request<pb::AppendRequest>) -> Result<Response<pb::AppendResponse>, Status> {
         let message = request.into_inner();
         self.check(message.sender.as_ref())?;
-        self.standing.expect_follows(message.sender.as_ref())?;
+        self.participation.expect_follows(message.sender.as_ref())?;
         message.sender.inspect(|sender| self.heard.note(sender.node));
-        has_room(!self.free_space.is_full() || message.records.is_empty())?;
+        expect_space(!self.free_space.is_full() || message.records.is_empty())?;
         let request = convert::append_request_from(message).map_err(|error| invalid(&error))?;
         let answer = self.append_entries(request).await?;
         Ok(Response::new(convert::append_response_to(&answer)))
@@ -157,7 +157,7 @@ impl pb::peer_server::Peer for PeerService {
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
         let message = request.into_inner();
         self.check(message.sender.as_ref())?;
-        self.standing.expect_takes_part(message.sender.as_ref())?;
+        self.participation.expect_takes_part(message.sender.as_ref())?;
         let vote = codec::vote_from(message.vote.as_ref()).map_err(|error| invalid(&error))?;
         let mut request = VoteRequest::<TypeConfig>::new(vote, message.last.as_ref().map(codec::log_id_from));
         request.leadership_transfer = message.leadership_transfer;
@@ -180,11 +180,11 @@ impl pb::peer_server::Peer for PeerService {
         let mut chunks = request.into_inner();
         let first = chunks.message().await?.and_then(|first| first.chunk);
         let Some(pb::snapshot_chunk::Chunk::Start(start)) = first else {
-            return Err(Status::invalid_argument("a snapshot begins with its start"));
+            return Err(Status::invalid_argument("a snapshot stream must begin with a start message"));
         };
         self.check(start.sender.as_ref())?;
-        let readmitted = self.standing.expect_readmission(&start)?;
-        has_room(self.free_space.holds(start.bytes))?;
+        let readmitted = self.participation.expect_readmission(&start)?;
+        expect_space(self.free_space.holds(start.bytes))?;
         let vote = codec::vote_from(start.vote.as_ref()).map_err(|error| invalid(&error))?;
         let unfinished = receive(&self.snapshots, &mut chunks, start.bytes).await?;
         #[cfg(madsim)]
@@ -195,8 +195,8 @@ impl pb::peer_server::Peer for PeerService {
         let answer = self.install(vote, snapshot).await?;
         // The vote was synced before the snapshot was installed.
         if readmitted && answer == vote {
-            self.standing.take_part().await.map_err(|error| disk(&error))?;
-            tracing::info!("everything is on the disk again; this member takes part");
+            self.participation.take_part().await.map_err(|error| disk(&error))?;
+            tracing::info!("the leader's snapshot is installed; this member takes part");
         }
         Ok(Response::new(pb::SnapshotResponse { vote: Some(codec::vote_to(&answer)) }))
     }
@@ -207,7 +207,7 @@ impl pb::peer_server::Peer for PeerService {
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
         let message = request.into_inner();
         self.check(message.sender.as_ref())?;
-        self.standing.expect_takes_part(message.sender.as_ref())?;
+        self.participation.expect_takes_part(message.sender.as_ref())?;
         if message.to == self.admission.node && !self.eligibility.may_stand() {
             return Err(Status::resource_exhausted("the member's disk is full, or stalls"));
         }
@@ -266,7 +266,7 @@ impl pb::peer_server::Peer for PeerService {
         if self.stopping.is_stopping() {
             return Err(Status::unavailable("this member is stopping"));
         }
-        let (stage, start) = (self.standing.stage().to_message(), self.standing.start());
+        let (stage, start) = (self.participation.stage().to_message(), self.participation.start());
         let status = Some(self.forwards.status().await);
         Ok(Response::new(pb::StatusResponse { status, stage: stage.into(), start }))
     }
@@ -286,18 +286,18 @@ impl pb::peer_server::Peer for PeerService {
 }
 
 /// A guard that reports the end of the leader's stream.
-struct Breaking {
+struct StreamEndGuard {
     leader: Option<u64>,
     dead_leader: DeadLeaderDetector,
 }
 
-impl Breaking {
+impl StreamEndGuard {
     fn is_of(&mut self, leader: Option<u64>) {
         self.leader = leader;
     }
 }
 
-impl Drop for Breaking {
+impl Drop for StreamEndGuard {
     fn drop(&mut self) {
         if let Some(leader) = self.leader {
             self.dead_leader.broke_off(leader);
@@ -328,10 +328,10 @@ async fn receive(
     let mut unfinished = blocking(move || snapshots.begin()).await.map_err(|error| disk(&error))?;
     while let Some(chunk) = chunks.message().await? {
         let Some(pb::snapshot_chunk::Chunk::Data(data)) = chunk.chunk else {
-            return Err(Status::invalid_argument("a snapshot goes on with its data"));
+            return Err(Status::invalid_argument("a snapshot stream must continue with data messages"));
         };
         if unfinished.bytes() + data.len() as u64 > bytes {
-            return Err(Status::invalid_argument("the snapshot is longer than it said"));
+            return Err(Status::invalid_argument("the snapshot is longer than announced"));
         }
         #[cfg(madsim)]
         if unfinished.bytes() < bytes / 2 && unfinished.bytes() + data.len() as u64 >= bytes / 2 {
@@ -341,7 +341,7 @@ async fn receive(
         unfinished = added.map_err(|error| disk(&error))?;
     }
     if unfinished.bytes() != bytes {
-        return Err(Status::invalid_argument("the snapshot is shorter than it said"));
+        return Err(Status::invalid_argument("the snapshot is shorter than announced"));
     }
     Ok(unfinished)
 }
@@ -352,8 +352,8 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
 
 /// Refuses if the disk is full. The code differs from a broken connection's, so the caller retries
 /// at its usual pace.
-fn has_room(it_has: bool) -> Result<(), Status> {
-    if it_has { Ok(()) } else { Err(Status::resource_exhausted("the member's disk is full")) }
+fn expect_space(has_space: bool) -> Result<(), Status> {
+    if has_space { Ok(()) } else { Err(Status::resource_exhausted("the member's disk is full")) }
 }
 
 fn invalid(error: &DecodeError) -> Status {

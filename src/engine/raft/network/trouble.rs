@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 
 /// How long a failure must last before it is logged. The member may be restarting, or starting
 /// later than the others.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LOG_AFTER: Duration = Duration::from_secs(5);
 /// The minimum time between two log messages with the same reason.
 const PAUSE: Duration = Duration::from_secs(60);
 
@@ -29,10 +29,10 @@ pub fn reason(status: &Status) -> String {
     match (status.code(), status.message()) {
         // This is how HTTP/2 reports a response in an older protocol.
         _ if cause.contains("frame with invalid size") => {
-            "what answers there speaks no gRPC, and is no member's peer port".to_owned()
+            "the server at that address speaks no gRPC, so it is no member's peer port".to_owned()
         }
         (Code::Unimplemented, "") => {
-            "what answers there is no member's peer port; is it the client port, or another service?".to_owned()
+            "that address is no member's peer port; is it the client port, or another service?".to_owned()
         }
         (_, "") if cause.is_empty() => format!("it answers {:?}, and nothing else", status.code()),
         (_, "") => cause,
@@ -48,7 +48,7 @@ fn sources(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
 /// Whether a server answered, but TLS doesn't match: only one side uses it, or the certificate
 /// isn't trusted.
 #[cfg(not(madsim))]
-pub fn keeps_out(status: &Status) -> bool {
+pub fn is_tls_mismatch(status: &Status) -> bool {
     use ringfence_tls::{ConnectFailure, TLS_ALONE};
     sources(status).any(|error| {
         matches!(error.downcast_ref(), Some(ConnectFailure::Untrusted(_))) || error.to_string().contains(TLS_ALONE)
@@ -57,7 +57,7 @@ pub fn keeps_out(status: &Status) -> bool {
 
 /// There is no TLS in simulation.
 #[cfg(madsim)]
-pub fn keeps_out(_status: &Status) -> bool {
+pub fn is_tls_mismatch(_status: &Status) -> bool {
     false
 }
 
@@ -84,9 +84,11 @@ fn of_system(error: &io::Error) -> String {
     use io::ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable, TimedOut, UnexpectedEof};
     match error.kind() {
         ConnectionRefused => "nobody listens there (connection refused)".to_owned(),
-        HostUnreachable | NetworkUnreachable => format!("there is no way to that host ({error})"),
-        TimedOut => "no connection in time: the host is down, or something drops what is sent to it".to_owned(),
-        UnexpectedEof => "it closes the connection without a word: it stops, or is no member's peer port".to_owned(),
+        HostUnreachable | NetworkUnreachable => format!("there is no route to that host ({error})"),
+        TimedOut => "no connection in time: the host is down, or packets to it are dropped".to_owned(),
+        UnexpectedEof => {
+            "it closes the connection without an answer: it is stopping, or is no member's peer port".to_owned()
+        }
         _ if error.to_string().contains("lookup address") => format!("the name can't be resolved ({error})"),
         _ => error.to_string(),
     }
@@ -103,29 +105,29 @@ pub struct Troubles {
 struct Trouble {
     since: Instant,
     /// The last logged reason, and its time.
-    told: Option<(String, Instant)>,
+    logged: Option<(String, Instant)>,
 }
 
 impl Troubles {
     /// Records a failed call. Returns the reason if it should be logged now.
     pub fn failed(&self, address: &str, status: &Status, now: Instant) -> Option<String> {
         let mut open = self.open.lock();
-        let trouble = open.entry(address.to_owned()).or_insert(Trouble { since: now, told: None });
-        if now.duration_since(trouble.since) < PATIENCE {
+        let trouble = open.entry(address.to_owned()).or_insert(Trouble { since: now, logged: None });
+        if now.duration_since(trouble.since) < LOG_AFTER {
             return None;
         }
         let why = reason(status);
-        let pause = |told: &str| if told == why { PAUSE } else { PATIENCE };
-        if trouble.told.as_ref().is_some_and(|(told, at)| now.duration_since(*at) < pause(told)) {
+        let pause = |logged: &str| if logged == why { PAUSE } else { LOG_AFTER };
+        if trouble.logged.as_ref().is_some_and(|(logged, at)| now.duration_since(*at) < pause(logged)) {
             return None;
         }
-        trouble.told = Some((why.clone(), now));
+        trouble.logged = Some((why.clone(), now));
         Some(why)
     }
 
     /// Records a successful call. Returns true if it ends a failure that was logged.
     pub fn over(&self, address: &str) -> bool {
-        self.open.lock().remove(address).is_some_and(|trouble| trouble.told.is_some())
+        self.open.lock().remove(address).is_some_and(|trouble| trouble.logged.is_some())
     }
 }
 
@@ -163,10 +165,10 @@ mod tests {
         assert_eq!(fails(Duration::ZERO, io::ErrorKind::ConnectionRefused), None);
         assert!(!troubles.over("a:1"), "it was brief");
         assert_eq!(fails(Duration::ZERO, io::ErrorKind::ConnectionRefused), None);
-        assert!(fails(PATIENCE, io::ErrorKind::ConnectionRefused).is_some());
-        assert_eq!(fails(PATIENCE * 2, io::ErrorKind::ConnectionRefused), None, "that was said");
-        assert!(fails(PATIENCE * 2, io::ErrorKind::TimedOut).is_some(), "that wasn't");
-        assert!(fails(PATIENCE * 2 + PAUSE, io::ErrorKind::TimedOut).is_some());
+        assert!(fails(LOG_AFTER, io::ErrorKind::ConnectionRefused).is_some());
+        assert_eq!(fails(LOG_AFTER * 2, io::ErrorKind::ConnectionRefused), None, "that was said");
+        assert!(fails(LOG_AFTER * 2, io::ErrorKind::TimedOut).is_some(), "that wasn't");
+        assert!(fails(LOG_AFTER * 2 + PAUSE, io::ErrorKind::TimedOut).is_some());
         assert!(troubles.over("a:1") && !troubles.over("a:1"));
     }
 }

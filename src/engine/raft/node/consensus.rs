@@ -97,15 +97,17 @@ impl Consensus for Node {
         let (eligibility, metrics) = (&self.inner.eligibility, self.inner.raft.server_metrics());
         let metrics = metrics.borrow_watched();
         let term = metrics.vote.leader_id.term;
-        if self.inner.standing.stage() == Stage::Quarantined {
+        if self.inner.participation.stage() == Stage::Quarantined {
             return Leadership { term, leader: None, is_me: false, cut_off: true };
         }
         if metrics.state != ServerState::Leader || metrics.current_leader != Some(metrics.id) {
-            let (leader, isolation) = self.inner.heard.usable(eligibility.heard_meanwhile().or(metrics.current_leader));
+            let (leader, isolation) =
+                self.inner.heard.usable(eligibility.leader_heard_during_stall().or(metrics.current_leader));
             return Leadership { term, leader, is_me: false, cut_off: isolation.is_some() };
         }
         let is_me = eligibility.may_lead();
-        let leader = if is_me { Some(metrics.id) } else { self.inner.heard.usable(eligibility.heard_meanwhile()).0 };
+        let leader =
+            if is_me { Some(metrics.id) } else { self.inner.heard.usable(eligibility.leader_heard_during_stall()).0 };
         Leadership { term, leader, is_me, cut_off: eligibility.is_cut_off() }
     }
 
@@ -127,11 +129,11 @@ impl Consensus for Node {
     }
 
     fn is_apart(&self) -> bool {
-        self.inner.standing.stage() != Stage::TakesPart
+        self.inner.participation.stage() != Stage::TakesPart
     }
 
     async fn takes_part(&self) -> Result<(), String> {
-        self.inner.standing.taking_part(self.inner.settings.quorum_timeout).await
+        self.inner.participation.taking_part(self.inner.settings.quorum_timeout).await
     }
 
     fn differs(&self) -> bool {
@@ -164,7 +166,7 @@ impl Membership for Node {
             disk_free_bytes: self.inner.free_space.free_bytes(),
             disk_full: self.inner.free_space.is_full(),
             disk_stalled: self.inner.stall.is_unsteady(),
-            waits_for: self.inner.standing.waits_for(),
+            waits_for: self.inner.participation.waits_for(),
             lags: self.lags(server.id, data.last_log.map_or(0, |id| id.index)),
             alarms,
             removed: self.inner.heard.usable(leader).1 == Some(Isolation::Removed),

@@ -45,7 +45,7 @@ use super::{
     state_machine::StateMachine,
     types::{Addresses, TypeConfig},
     unsafe_founding::FoundingCheck,
-    upkeep::{self, Kept},
+    upkeep::{self, Retention},
 };
 
 /// Longest pause between attempts to reach a member, and so the time to notice its return. The
@@ -67,7 +67,7 @@ struct Inner {
     stall: Stall,
     quorum: Quorum,
     eligibility: Eligibility,
-    standing: Participation,
+    participation: Participation,
     comparison: Comparison,
     founding_check: FoundingCheck,
     pool: Pool,
@@ -94,13 +94,13 @@ struct Opened {
 
 impl Inner {
     /// Starts the maintenance tasks for the disk, leadership and membership.
-    fn watch_over_itself(&self, growth: Arc<Growth>, network: Network) {
+    fn start_maintenance(&self, growth: Arc<Growth>, network: Network) {
         let (settings, raft, stopping) = (&self.settings, || self.raft.clone(), || self.stopping.clone());
         Runtime::spawn(self.administrator.clone().finish_changes());
         Runtime::spawn(crate::promotion::promote_restored(self.administrator.clone()));
         let (administrator, silence) = (self.administrator.clone(), settings.silence_max());
         Runtime::spawn(Readmission { administrator, network, silence, stopping: stopping() }.run());
-        let kept = Kept { entries: settings.keep_entries, bytes: settings.snapshot_bytes };
+        let kept = Retention { entries: settings.keep_entries, bytes: settings.snapshot_bytes };
         let (log, snapshots) = (self.log.clone(), self.snapshots.clone());
         Runtime::spawn(upkeep::keep_short(growth, kept, raft(), log, snapshots, stopping()));
         if self.free_space.is_bounded() {
@@ -148,10 +148,15 @@ impl Node {
         };
         let pool = pool.of_instance(disk.identity.instance().clone());
         let patience = (settings.silence_max() * 2).max(Duration::from_secs(1));
-        let standing = Participation::open(&disk, settings.joins).await.map_err(raft_error)?;
+        let participation = Participation::open(&disk, settings.joins).await.map_err(raft_error)?;
         let (snapshots, alarms) = (disk.snapshots.clone(), Alarms::default());
-        let network =
-            Network { pool: pool.clone(), snapshots, standing: standing.clone(), reply_timeout: patience, alarms };
+        let network = Network {
+            pool: pool.clone(),
+            snapshots,
+            participation: participation.clone(),
+            reply_timeout: patience,
+            alarms,
+        };
         let machine = StateMachine::new(replica.clone(), &disk, settings.level);
         let checkpoints = machine.checkpoints();
         let raft = Raft::new(settings.id, Arc::new(config), network.clone(), disk.log.clone(), machine).await;
@@ -165,7 +170,7 @@ impl Node {
     /// Serves the peer port, and starts the tasks beside Raft.
     fn serve(settings: NodeSettings, opened: Opened, replica: Arc<Replica>, forwards: Arc<dyn Forwards>) -> Self {
         let Opened { disk, raft, network, checkpoints, listener, failure } = opened;
-        let Network { pool, standing, reply_timeout: patience, alarms, .. } = network.clone();
+        let Network { pool, participation, reply_timeout: patience, alarms, .. } = network.clone();
         let stopping = Stopping::new();
         let administrator = Administrator {
             raft: raft.clone(),
@@ -183,7 +188,7 @@ impl Node {
             cluster: settings.cluster,
             node: settings.id,
             instance: disk.identity.instance().clone(),
-            participation: standing.clone(),
+            participation: participation.clone(),
             alarms: alarms.clone(),
         };
         let comparison = Comparison::new(administrator.clone(), admission.clone(), replica, checkpoints);
@@ -197,7 +202,7 @@ impl Node {
         let service = PeerService {
             admission,
             comparison: comparison.clone(),
-            standing: standing.clone(),
+            participation: participation.clone(),
             raft: raft.clone(),
             snapshots: disk.snapshots.clone(),
             free_space: disk.free_space.clone(),
@@ -219,7 +224,7 @@ impl Node {
             stall: disk.stall,
             quorum,
             eligibility,
-            standing,
+            participation,
             comparison,
             founding_check,
             pool,
@@ -232,7 +237,7 @@ impl Node {
             lock: Mutex::new(disk.lock),
             stopped: tokio::sync::Mutex::new(false),
         };
-        inner.watch_over_itself(disk.growth, network);
+        inner.start_maintenance(disk.growth, network);
         Self { inner: Arc::new(inner) }
     }
 
@@ -250,7 +255,7 @@ impl Node {
             check_member(&member).map_err(|error| BootstrapError::Members(error.to_string()))?;
             let addresses = Addresses { client: member.client_address, peer: member.peer_address, promote: false };
             if nodes.insert(member.id, addresses).is_some() {
-                return Err(BootstrapError::Members(format!("node {} is there twice", member.id)));
+                return Err(BootstrapError::Members(format!("node {} is listed twice", member.id)));
             }
         }
         if !nodes.contains_key(&self.inner.settings.id) {
@@ -264,7 +269,7 @@ impl Node {
         let founder = Founder {
             raft: self.inner.raft.clone(),
             pool: self.inner.pool.clone(),
-            standing: self.inner.standing.clone(),
+            participation: self.inner.participation.clone(),
             founders: nodes,
             listens: self.inner.settings.listens_before_founding,
             without: self.inner.settings.found_without.clone(),
@@ -340,7 +345,7 @@ impl Node {
     /// Makes the member take part, as if a leader had readmitted it.
     #[cfg(test)]
     pub(super) async fn take_part(&self) {
-        self.inner.standing.take_part().await.expect("the disk works");
+        self.inner.participation.take_part().await.expect("the disk works");
     }
 
     /// Starts an election now, as in a leadership transfer, so the other members' leader leases
@@ -375,11 +380,11 @@ fn raft_error(error: impl ToString) -> StartError {
 /// Fails the node when openraft fails: storage errors arrive through openraft as well as through
 /// the log.
 fn watch_for_failure(raft: &Raft, failure: Arc<Failure>, free_space: FreeSpace) {
-    // `metrics` changes with each entry, `seldom` only with members and leaders. Both end when
+    // `metrics` changes with each entry, `server_metrics` only with members and leaders. Both end when
     // openraft does.
-    let (metrics, mut seldom) = (raft.metrics(), raft.server_metrics());
+    let (metrics, mut server_metrics) = (raft.metrics(), raft.server_metrics());
     Runtime::spawn(async move {
-        while seldom.changed().await.is_ok() {}
+        while server_metrics.changed().await.is_ok() {}
         let ended = metrics.borrow_watched().running_state.clone();
         match ended {
             Ok(()) | Err(Fatal::<TypeConfig>::Stopped) => {}

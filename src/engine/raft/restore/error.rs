@@ -18,7 +18,7 @@ pub enum RestoreError {
         error: io::Error,
     },
     /// The backup is damaged or incomplete.
-    #[error("{file} is no whole backup: {error}; take another copy, or an earlier backup", file = .file.display())]
+    #[error("{file} is not an intact backup: {error}; take another copy, or an earlier backup", file = .file.display())]
     Damaged {
         /// The backup.
         file: PathBuf,
@@ -57,15 +57,15 @@ pub enum RestoreError {
     },
     /// The backup comes from a cluster with the same name as the new one.
     #[error(
-        "the backup is of the cluster {0:?} itself; name the new one otherwise, for example {0}-2: members of the old one that \
-         still run, or come back, would take it for their own"
+        "the backup is of the cluster {0:?} itself; give the new one another name, for example {0}-2: members of the old one that \
+         still run, or come back, would mistake it for their own"
     )]
     SameCluster(String),
     /// The revision jump is invalid.
     #[error("{0}; give another --revision-jump")]
     Jump(#[from] BadJump),
     /// The target directory isn't empty.
-    #[error("{path} is not empty: it has {found}; name a directory that is, or isn't there yet", path = .path.display())]
+    #[error("{path} is not empty: it has {found}; choose a directory that is empty or doesn't exist yet", path = .path.display())]
     NotEmpty {
         /// The directory.
         path: PathBuf,
@@ -73,7 +73,7 @@ pub enum RestoreError {
         found: String,
     },
     /// The new member's data can't be written.
-    #[error("{path}: {error}; remove what was begun there, and try again", path = .path.display())]
+    #[error("{path}: {error}; remove the partly restored files, and try again", path = .path.display())]
     Io {
         /// The path that couldn't be written.
         path: PathBuf,

@@ -88,12 +88,12 @@ impl RealFiles {
 
 /// Syncs a file in pieces while it is written. The log's syncs wait for all pending disk writes, so
 /// syncing a whole snapshot at once would block them until it is done.
-struct Steady {
+struct IncrementalSync {
     file: File,
     unsynced: usize,
 }
 
-impl Write for Steady {
+impl Write for IncrementalSync {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.file.write(bytes)?;
         self.unsynced += written;
@@ -109,7 +109,7 @@ impl Write for Steady {
     }
 }
 
-impl FileWriter for io::BufWriter<Steady> {
+impl FileWriter for io::BufWriter<IncrementalSync> {
     fn sync(&mut self) -> io::Result<()> {
         self.flush()?;
         self.get_ref().file.sync_all()
@@ -135,7 +135,7 @@ impl Files for RealFiles {
         let path = self.directory.join(name);
         let file = File::create(&path)?;
         give_to_owner(&path)?;
-        Ok(Box::new(io::BufWriter::new(Steady { file, unsynced: 0 })))
+        Ok(Box::new(io::BufWriter::new(IncrementalSync { file, unsynced: 0 })))
     }
 
     fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)> {

@@ -165,7 +165,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.growth.snapshot_tried();
         let bytes = self.replica.read(&Stats).map_or(0, |stats| stats.bytes);
         if !force && !self.free_space.holds(bytes) {
-            tracing::warn!(bytes, "a snapshot is put off: there is too little room for it on the disk");
+            tracing::warn!(bytes, "a snapshot is postponed: the disk has too little free space for it");
             return None;
         }
         Some(self.get_snapshot_builder().await)

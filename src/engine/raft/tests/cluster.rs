@@ -211,9 +211,9 @@ async fn a_transfer_without_a_target_returns_the_new_leader() {
     let follower = &nodes[(at + 1) % 3];
     until("the follower knows the leader", || follower.node.leadership().leader == Some(leads)).await;
     let done = follower.node.forward_admin(leads, Admin::TransferLeader { id: 0 }, PATIENCE).await.unwrap();
-    let heir = done.leader.expect("it doesn't say who leads");
-    assert_ne!(heir, leads);
-    until("the heir leads", || nodes[heir as usize - 1].node.leadership().is_me).await;
+    let successor_id = done.leader.expect("it doesn't say who leads");
+    assert_ne!(successor_id, leads);
+    until("the heir leads", || nodes[successor_id as usize - 1].node.leadership().is_me).await;
     stop_all(nodes).await;
 }
 

@@ -121,7 +121,7 @@ async fn a_snapshot_that_was_put_off_is_due_again_after_as_many_bytes() {
     }
     assert_eq!(nodes[0].node.status().snapshot, 0);
     plan.disks.disk(1).set_room(PLENTY);
-    until("it knows that there is room", || nodes[0].node.status().disk_free_bytes == PLENTY).await;
+    until("it sees the free space", || nodes[0].node.status().disk_free_bytes == PLENTY).await;
     for n in 0..30 {
         propose(&nodes, vec![put(&format!("b{n}"), vec![0; 100])]).await;
     }

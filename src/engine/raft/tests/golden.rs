@@ -116,7 +116,7 @@ fn log_records_match_the_golden_file() {
     let then = golden("format-1.log", &now);
     let read: Vec<LogEntry> = (0..).zip(&then).map(|(index, part)| record::open_entry(index, part).unwrap()).collect();
     assert_eq!(read, entries());
-    assert_eq!(now, then, "what is written now, an older version must read");
+    assert_eq!(now, then, "older versions must be able to read what this one writes");
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn marks_match_the_golden_file() {
     assert_eq!(record::open_mark::<pb::Vote>(Mark::Vote, &then[1]).unwrap(), vote);
     assert_eq!(record::open_mark::<pb::LogId>(Mark::Committed, &then[2]).unwrap(), id);
     assert_eq!(record::open_mark::<pb::LogId>(Mark::Purged, &then[3]).unwrap(), id);
-    assert_eq!(then, now, "what is written now, an older version must read");
+    assert_eq!(then, now, "older versions must be able to read what this one writes");
 }
 
 #[test]
@@ -201,7 +201,7 @@ pub fn goes_through<M: Message + Default + PartialEq + std::fmt::Debug>(what: &'
 #[test]
 fn peer_messages_match_the_golden_file() {
     let then = golden("format-1.peer", &peer_messages());
-    assert_eq!(then, peer_messages(), "what is sent now, an older version must read");
+    assert_eq!(then, peer_messages(), "older versions must be able to read what this one sends");
     goes_through::<peer::AppendRequest>("append", &then[0]);
     goes_through::<peer::VoteRequest>("vote", &then[1]);
     goes_through::<peer::SnapshotChunk>("snapshot chunk", &then[2]);

@@ -114,7 +114,7 @@ fn check_log(level: u32, requests: &[Request]) {
     let now = [record::seal_entry(&entry)];
     let then = golden(&format!("level-{level}.log"), &now);
     assert_eq!(record::open_entry(0, &then[0]).unwrap(), entry);
-    assert_eq!(then, now, "what is written now, an older version must read");
+    assert_eq!(then, now, "older versions must be able to read what this one writes");
 }
 
 fn check_snapshot_and_backup(level: u32, state: &State) {
@@ -157,7 +157,7 @@ fn check_peer_messages(level: u32, requests: &[Request], results: &[Result<Reply
     let proposed = peer::ProposeResponse { result: Some(peer::propose_response::Result::Replies(replies)) };
     let now: [Bytes; 2] = [propose.encode_to_vec().into(), proposed.encode_to_vec().into()];
     let then = golden(&format!("level-{level}.peer"), &now);
-    assert_eq!(then, now, "what is sent now, an older version must read");
+    assert_eq!(then, now, "older versions must be able to read what this one sends");
     goes_through::<peer::ProposeRequest>("propose", &then[0]);
     goes_through::<peer::ProposeResponse>("replies", &then[1]);
 }

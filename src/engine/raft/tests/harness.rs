@@ -36,18 +36,18 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Stands in for the rest of the server: passes forwarded requests to the node.
 #[derive(Default)]
-pub struct Rest {
+pub struct FakeService {
     node: parking_lot::Mutex<Option<Node>>,
 }
 
-impl Rest {
+impl FakeService {
     fn node(&self) -> Option<Node> {
         self.node.lock().clone()
     }
 }
 
 #[async_trait::async_trait]
-impl Forwards for Rest {
+impl Forwards for FakeService {
     async fn propose(
         &self,
         requests: Vec<Request>,
@@ -78,14 +78,14 @@ impl Forwards for Rest {
 pub struct Running {
     pub node: Node,
     pub replica: Arc<Replica>,
-    rest: Arc<Rest>,
+    service: Arc<FakeService>,
 }
 
 impl Running {
     pub async fn stop(self) {
         self.node.stop().await;
-        // Break the reference cycle between the node and `rest`.
-        self.rest.node.lock().take();
+        // Break the reference cycle between the node and `service`.
+        self.service.node.lock().take();
     }
 }
 
@@ -202,10 +202,10 @@ impl Plan {
 
 pub async fn start(settings: NodeSettings) -> Result<Running, StartError> {
     let replica = Replica::new();
-    let rest = Arc::new(Rest::default());
-    let node = Node::start(settings, replica.clone(), rest.clone()).await?;
-    *rest.node.lock() = Some(node.clone());
-    Ok(Running { node, replica, rest })
+    let service = Arc::new(FakeService::default());
+    let node = Node::start(settings, replica.clone(), service.clone()).await?;
+    *service.node.lock() = Some(node.clone());
+    Ok(Running { node, replica, service })
 }
 
 /// Waits until one of the nodes leads, and returns its position in `nodes`.
@@ -312,12 +312,12 @@ pub async fn network(pause: Duration) -> Network {
     let address = SocketAddr::from(([127, 0, 0, 1], 0));
     let settings = NodeSettings::new(CLUSTER, 1, address, DataPlace::Memory(MemoryDisk::new()));
     let disk = disk::open(&settings, Arc::default()).unwrap();
-    let standing = Participation::open(&disk, false).await.unwrap();
+    let participation = Participation::open(&disk, false).await.unwrap();
     Network {
         alarms: crate::alarms::Alarms::default(),
         pool: Pool::new(CLUSTER, 1, pause),
         snapshots: disk.snapshots,
-        standing,
+        participation,
         reply_timeout: PATIENCE,
     }
 }

@@ -27,24 +27,24 @@ async fn a_leader_whose_disk_stalls_gives_up_leading_and_comes_back() {
     plan.disks.disk(stalled).hold_syncs(true);
     // The write stalls on the leader's disk, and the others commit it.
     propose(&nodes, vec![put("b", "2")]).await;
-    let mut heir = None;
+    let mut successor_id = None;
     until("another one leads", || {
-        heir = nodes.iter().map(|running| &running.node).find(|other| {
+        successor_id = nodes.iter().map(|running| &running.node).find(|other| {
             let status = other.status();
             status.id != stalled && other.leadership().is_me
         });
-        heir.is_some()
+        successor_id.is_some()
     })
     .await;
-    let heir = heir.expect("it was found").status().id;
+    let successor_id = successor_id.expect("it was found").status().id;
     let status = node.status();
     assert!(status.disk_stalled && status.leader != Some(stalled), "{status:?}");
 
     // The stalled node points to the new leader, although its raft still waits to save its vote.
     tokio::time::timeout(PATIENCE, node.held_up()).await.expect("raft doesn't wait for the disk");
-    until("it hears who leads", || node.leadership().leader == Some(heir)).await;
+    until("it hears who leads", || node.leadership().leader == Some(successor_id)).await;
     let refused = node.propose(ringfence_core::Entry::default()).await;
-    assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(heir) }));
+    assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(successor_id) }));
     let index = propose(&nodes, vec![put("c", "3")]).await;
     assert_eq!(value(of(&nodes, stalled), "c"), None);
 
@@ -52,7 +52,7 @@ async fn a_leader_whose_disk_stalls_gives_up_leading_and_comes_back() {
     same_everywhere(&nodes, index).await;
     assert_eq!(value(of(&nodes, stalled), "c"), Some(Bytes::from("3")));
     until("its disk is steady", || !node.status().disk_stalled).await;
-    let back = of(&nodes, heir).node.admin(Admin::TransferLeader { id: stalled }).await;
+    let back = of(&nodes, successor_id).node.admin(Admin::TransferLeader { id: stalled }).await;
     assert_eq!(back, Ok(AdminDone { leader: Some(stalled) }));
     let index = propose(&nodes, vec![put("d", "4")]).await;
     same_everywhere(&nodes, index).await;

@@ -37,12 +37,12 @@ pub struct Pause {
 
 /// The clients' successes since the last `clear`, and their stop flag. Clones share both.
 #[derive(Clone, Default)]
-pub struct Board {
+pub struct Successes {
     done: Arc<Mutex<Vec<(Kind, Instant)>>>,
     over: Arc<AtomicBool>,
 }
 
-impl Board {
+impl Successes {
     /// Forgets all successes, and returns how many there were of each kind.
     pub fn clear(&self) -> [usize; 3] {
         let done = std::mem::take(&mut *self.all());
@@ -78,7 +78,7 @@ impl Board {
 
 /// Running clients, which stop when they are ended or dropped.
 pub struct Clients {
-    pub board: Board,
+    pub successes: Successes,
     working: JoinSet<()>,
 }
 
@@ -86,43 +86,43 @@ impl Clients {
     /// Starts `count` writers, `count` clients that take their own locks, and one watcher. Each
     /// waits for `pause` between its calls.
     pub async fn start(cluster: &Cluster, count: usize, pause: Duration) -> Result<Self> {
-        let (board, mut working) = (Board::default(), JoinSet::new());
+        let (successes, mut working) = (Successes::default(), JoinSet::new());
         for number in 0..count {
-            working.spawn(write(Client::connect(cluster.endpoints()).await?, number, pause, board.clone()));
-            working.spawn(take(Client::connect(cluster.endpoints()).await?, number, pause, board.clone()));
+            working.spawn(write(Client::connect(cluster.endpoints()).await?, number, pause, successes.clone()));
+            working.spawn(take(Client::connect(cluster.endpoints()).await?, number, pause, successes.clone()));
         }
-        working.spawn(watch(Client::connect(cluster.endpoints()).await?, board.clone()));
-        Ok(Self { board, working })
+        working.spawn(watch(Client::connect(cluster.endpoints()).await?, successes.clone()));
+        Ok(Self { successes, working })
     }
 
     pub async fn end(mut self) {
-        self.board.over.store(true, Ordering::Relaxed);
+        self.successes.over.store(true, Ordering::Relaxed);
         self.working.shutdown().await;
     }
 }
 
-async fn write(client: Client, number: usize, pause: Duration, board: Board) {
+async fn write(client: Client, number: usize, pause: Duration, successes: Successes) {
     let key = format!("{KEYS}{number}");
-    while !board.is_over() {
+    while !successes.is_over() {
         if client.kv().put(&key, [0x5a; 256]).await.is_ok() {
-            board.note(Kind::Write);
+            successes.note(Kind::Write);
         }
         tokio::time::sleep(pause).await;
     }
 }
 
-async fn take(client: Client, number: usize, pause: Duration, board: Board) {
+async fn take(client: Client, number: usize, pause: Duration, successes: Successes) {
     let name = format!("failover-{number}");
     let options = || SessionOptions::new().ttl(Duration::from_secs(30));
     let mut session = None;
-    while !board.is_over() {
+    while !successes.is_over() {
         let Some(open) = &session else {
             session = client.open_session(options()).await.ok();
             continue;
         };
         match client.lock(&name).session(open).acquire().await {
             Ok(guard) => {
-                board.note(Kind::Grant);
+                successes.note(Kind::Grant);
                 let _ = guard.release().await;
             }
             Err(_) => session = None,
@@ -132,11 +132,11 @@ async fn take(client: Client, number: usize, pause: Duration, board: Board) {
 }
 
 /// Watches the writers' keys.
-async fn watch(client: Client, board: Board) {
+async fn watch(client: Client, successes: Successes) {
     let Ok(mut watcher) = client.watch(WatchOptions::prefix(KEYS)).await else { return };
     while let Some(Ok(item)) = watcher.next().await {
         if let WatchItem::Events(_) = item {
-            board.note(Kind::Event);
+            successes.note(Kind::Event);
         }
     }
 }

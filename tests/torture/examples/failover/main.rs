@@ -43,18 +43,18 @@ const CLIENTS: usize = 8;
 /// The pause between a client's calls, so that the CPU isn't the bottleneck.
 const REST: Duration = Duration::from_millis(5);
 /// The time for the cluster to settle before each failover.
-const CALM: Duration = Duration::from_secs(2);
+const SETTLE_FOR: Duration = Duration::from_secs(2);
 /// How long each failover is observed.
-const LOOK: Duration = Duration::from_secs(8);
+const OBSERVE_FOR: Duration = Duration::from_secs(8);
 /// The clients' host when the servers have their own networks. No fault cuts it off.
 const CLIENTS_HOST: Host = Host::Machine(Machine::Client(1));
 /// The exit code after Ctrl-C or TERM.
 const INTERRUPTED: u8 = 130;
 
 /// Removes the named run's networks when it is dropped.
-struct Made(String);
+struct CleanupGuard(String);
 
-impl Drop for Made {
+impl Drop for CleanupGuard {
     fn drop(&mut self) {
         clean::networks(&self.0);
     }
@@ -92,7 +92,7 @@ async fn run(arguments: Arguments) -> Result<()> {
     if let Some(why) = net::why_not() {
         bail!("networks can't be made here ({why}): it needs root, ip, tc and iptables");
     }
-    let _made = Made(arguments.name.clone());
+    let _made = CleanupGuard(arguments.name.clone());
     let net = Net::make(&arguments.name, NODES, 1)?;
     let servers: Vec<u64> = (1..=u64::from(NODES)).collect();
     cluster = cluster.members(net::members(NODES));
@@ -113,17 +113,17 @@ async fn run(arguments: Arguments) -> Result<()> {
 /// Measures the requested number of failovers.
 async fn measure(arguments: &Arguments, loss: Loss) -> Result<()> {
     let clients = Clients::start(loss.cluster(), CLIENTS, REST).await?;
-    let board = &clients.board;
+    let successes = &clients.successes;
     let disk = Disk::watch(loss.cluster().directory())?;
     let mut all = [const { Vec::new() }; 3];
     for number in 1..=arguments.times {
-        tokio::time::sleep(CALM).await;
+        tokio::time::sleep(SETTLE_FOR).await;
         let leader = loss.cluster().leader().await?;
-        board.clear();
+        successes.clear();
         let begun = Instant::now();
         loss.strike(leader).await?;
-        tokio::time::sleep_until((begun + LOOK).into()).await;
-        let took = Kind::ALL.map(|(kind, _)| board.longest_without(kind, begun));
+        tokio::time::sleep_until((begun + OBSERVE_FOR).into()).await;
+        let took = Kind::ALL.map(|(kind, _)| successes.longest_without(kind, begun));
         all.iter_mut().zip(took).for_each(|(all, pause)| all.push(pause.took));
         let written = begun + took[0].after;
         print(number, leader, took, disk.slow_within(written, written + took[0].took), arguments);

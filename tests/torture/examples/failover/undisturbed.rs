@@ -20,7 +20,7 @@ pub async fn watch(cluster: &Cluster, minutes: u64, arguments: &Arguments) -> Re
     let mut done = [0; 3];
     while begun.elapsed() < whole {
         tokio::time::sleep(PERIOD).await;
-        done.iter_mut().zip(clients.board.clear()).for_each(|(done, more)| *done += more);
+        done.iter_mut().zip(clients.successes.clear()).for_each(|(done, more)| *done += more);
     }
     clients.end().await;
     let elections = term(cluster).await?.saturating_sub(before);

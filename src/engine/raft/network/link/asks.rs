@@ -32,7 +32,7 @@ use crate::runtime::Runtime;
 pub const OPEN_MAX: usize = 1024;
 
 /// How long to wait before offering a link again to a member that didn't support links.
-const WITHOUT: Duration = Duration::from_secs(10);
+const UNSUPPORTED_RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// A call, and the channel for its answer.
 type Open = (Ask, oneshot::Sender<Result<Reply, Status>>);
@@ -40,7 +40,7 @@ type Open = (Ask, oneshot::Sender<Result<Reply, Status>>);
 /// A link for calls to one member. It connects on first use, and reconnects after a failure. Clones
 /// share their state.
 #[derive(Clone)]
-pub struct Line {
+pub struct CallLink {
     inner: Arc<Inner>,
 }
 
@@ -54,7 +54,7 @@ struct Inner {
 type Dialled = Result<Option<mpsc::Sender<Open>>, Status>;
 type Dialling = Shared<BoxFuture<'static, Dialled>>;
 
-impl Line {
+impl CallLink {
     /// Creates a line to this port.
     pub fn new(port: Port) -> Self {
         Self { inner: Arc::new(Inner { port, tried: Mutex::default() }) }
@@ -67,7 +67,7 @@ impl Line {
             match tried.as_ref().map(|(since, dialling)| (since, dialling, dialling.peek())) {
                 Some((_, dialling, None)) => dialling.clone(),
                 Some((_, _, Some(Ok(Some(calling))))) if !calling.is_closed() => return Ok(Some(calling.clone())),
-                Some((since, _, Some(Ok(None)))) if since.elapsed() < WITHOUT => return Ok(None),
+                Some((since, _, Some(Ok(None)))) if since.elapsed() < UNSUPPORTED_RETRY_AFTER => return Ok(None),
                 _ => {
                     let dialling = self.dial();
                     *tried = Some((Instant::now(), dialling.clone()));
@@ -86,7 +86,12 @@ impl Line {
             let wire = dial(&inner.port, Kind::Asks).await?;
             Ok(wire.map(|wire| {
                 let (calling, calls) = mpsc::channel(OPEN_MAX);
-                Runtime::spawn(Calling { wire: Framed::new(wire, frames()), calls, owed: HashMap::new(), last: 0 });
+                Runtime::spawn(CallerEnd {
+                    wire: Framed::new(wire, frames()),
+                    calls,
+                    in_flight: HashMap::new(),
+                    last: 0,
+                });
                 calling
             }))
         });
@@ -112,9 +117,9 @@ impl Line {
 
 /// Calls a member like [`PeerClient`], but over a link if the member supports links.
 #[derive(Clone)]
-pub struct Asking {
+pub struct CallClient {
     /// The link to the member.
-    pub line: Line,
+    pub call_link: CallLink,
     /// The gRPC fallback for a member without links.
     pub client: PeerClient<Channel>,
 }
@@ -124,9 +129,9 @@ macro_rules! on_links {
     ($(#[$doc:meta])* $method:ident, $kind:ident, $request:ty, $answer:ty) => {
         $(#[$doc])*
         pub async fn $method(&mut self, request: Request<$request>) -> Result<Response<$answer>, Status> {
-            match self.line.ask(Ask::$kind(request.into_inner())).await {
+            match self.call_link.ask(Ask::$kind(request.into_inner())).await {
                 Ok(Ok(Reply::$kind(answer))) => Ok(Response::new(answer)),
-                Ok(Ok(_)) => Err(Status::internal("the answer is one to another call")),
+                Ok(Ok(_)) => Err(Status::internal("the answer belongs to another kind of call")),
                 Ok(Err(status)) => Err(status),
                 Err(Ask::$kind(request)) => self.client.$method(Request::new(request)).await,
                 Err(_) => Err(Status::internal("another call came back")),
@@ -135,7 +140,7 @@ macro_rules! on_links {
     };
 }
 
-impl Asking {
+impl CallClient {
     on_links!(
         /// Sends a heartbeat.
         append, Append, pb::AppendRequest, pb::AppendResponse
@@ -151,28 +156,28 @@ impl Asking {
 }
 
 /// The caller's end of a link. It ends when the connection does, or the last sender is dropped.
-struct Calling {
+struct CallerEnd {
     wire: Framed<Box<dyn Wire>, Frames<pb::LinkAsk, pb::LinkReply>>,
     calls: mpsc::Receiver<Open>,
     /// The callers that wait for answers, by call number.
-    owed: HashMap<u64, oneshot::Sender<Result<Reply, Status>>>,
+    in_flight: HashMap<u64, oneshot::Sender<Result<Reply, Status>>>,
     /// The number of the last call.
     last: u64,
 }
 
-impl Calling {
+impl CallerEnd {
     fn settle(&mut self, reply: pb::LinkReply) {
-        let Some(owed) = self.owed.remove(&reply.call) else { return };
+        let Some(in_flight) = self.in_flight.remove(&reply.call) else { return };
         // The caller may have stopped waiting.
-        let _ = owed.send(match reply.reply {
+        let _ = in_flight.send(match reply.reply {
             Some(Reply::End(end)) => Err(status(end)),
             Some(reply) => Ok(reply),
-            None => Err(Status::unimplemented("the answer is of a newer version")),
+            None => Err(Status::unimplemented("the answer comes from a newer version")),
         });
     }
 }
 
-impl Calling {
+impl CallerEnd {
     /// Delivers replies and sends queued calls. Ready when the link ends.
     fn poll_on(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         while let Poll::Ready(reply) = self.wire.poll_next_unpin(context) {
@@ -189,7 +194,7 @@ impl Calling {
                     self.last += 1;
                     let ask = pb::LinkAsk { call: self.last, ask: Some(ask) };
                     match Pin::new(&mut self.wire).start_send(ask) {
-                        Ok(()) => drop(self.owed.insert(self.last, answers)),
+                        Ok(()) => drop(self.in_flight.insert(self.last, answers)),
                         // An oversized call fails without affecting the others.
                         Err(status) => drop(answers.send(Err(status))),
                     }
@@ -203,16 +208,16 @@ impl Calling {
     }
 }
 
-impl Future for Calling {
+impl Future for CallerEnd {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        self.poll_on(context).map(told)
+        self.poll_on(context).map(log_end)
     }
 }
 
 /// Logs how a link ended.
-fn told(ended: Result<(), Status>) {
+fn log_end(ended: Result<(), Status>) {
     if let Err(error) = ended {
         tracing::debug!(%error, "a link for calls broke off");
     }
@@ -224,16 +229,16 @@ where
     W: Wire,
     F: FnMut(pb::LinkAsk) -> BoxFuture<'static, pb::LinkReply> + Send + Unpin,
 {
-    Answering { wire: Framed::new(wire, frames()), answer, open: FuturesUnordered::new() }
+    ResponderEnd { wire: Framed::new(wire, frames()), answer, open: FuturesUnordered::new() }
 }
 
-struct Answering<W, F> {
+struct ResponderEnd<W, F> {
     wire: Framed<W, Frames<pb::LinkReply, pb::LinkAsk>>,
     answer: F,
     open: FuturesUnordered<BoxFuture<'static, pb::LinkReply>>,
 }
 
-impl<W: Wire, F: FnMut(pb::LinkAsk) -> BoxFuture<'static, pb::LinkReply> + Unpin> Answering<W, F> {
+impl<W: Wire, F: FnMut(pb::LinkAsk) -> BoxFuture<'static, pb::LinkReply> + Unpin> ResponderEnd<W, F> {
     /// Reads calls and sends their replies. Ready when the link ends.
     fn poll_on(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         loop {
@@ -260,10 +265,10 @@ impl<W: Wire, F: FnMut(pb::LinkAsk) -> BoxFuture<'static, pb::LinkReply> + Unpin
     }
 }
 
-impl<W: Wire, F: FnMut(pb::LinkAsk) -> BoxFuture<'static, pb::LinkReply> + Unpin> Future for Answering<W, F> {
+impl<W: Wire, F: FnMut(pb::LinkAsk) -> BoxFuture<'static, pb::LinkReply> + Unpin> Future for ResponderEnd<W, F> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        self.poll_on(context).map(told)
+        self.poll_on(context).map(log_end)
     }
 }

@@ -20,6 +20,6 @@ pub fn carry<W: Wire>(
     ringfence_link::carry(wire, frames(), messages).map(|answer: Result<pb::LinkAnswer, Status>| match answer?.answer {
         Some(Answer::Response(response)) => Ok(response),
         Some(Answer::End(end)) => Err(status(end)),
-        None => Err(Status::unimplemented("the answer is of a newer version")),
+        None => Err(Status::unimplemented("the answer comes from a newer version")),
     })
 }

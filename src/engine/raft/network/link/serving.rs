@@ -44,9 +44,9 @@ async fn serve(mut connection: Connection, service: Arc<PeerService>) {
     match Runtime::timeout(HANDSHAKE_TIMEOUT, agreed).await {
         Ok(Ok(Some(Kind::Log))) => serve_log(connection, service).await,
         Ok(Ok(Some(_))) => answering(connection, move |ask| answer(service.clone(), ask).boxed()).await,
-        Ok(Ok(None)) => tracing::debug!("a link of a kind that members have none of was refused"),
-        Ok(Err(error)) => tracing::debug!(%error, "a link didn't come about"),
-        Err(_) => tracing::debug!("a link didn't come about in time"),
+        Ok(Ok(None)) => tracing::debug!("refused a link of a kind that members don't use"),
+        Ok(Err(error)) => tracing::debug!(%error, "the link's handshake failed"),
+        Err(_) => tracing::debug!("the link's handshake timed out"),
     }
 }
 
@@ -63,7 +63,7 @@ async fn serve_log(wire: impl Wire + 'static, service: Arc<PeerService>) {
     });
     let writing = FramedWrite::new(writing, frames::<pb::LinkAnswer, pb::AppendRequest>());
     if let Err(error) = answers.forward(writing).await {
-        tracing::debug!(%error, "a link of the log broke off");
+        tracing::debug!(%error, "a replication link broke off");
     }
 }
 
@@ -72,7 +72,7 @@ async fn answer(service: Arc<PeerService>, ask: pb::LinkAsk) -> pb::LinkReply {
         Some(Ask::Append(request)) => reply(service.append(Request::new(request)).await, Reply::Append),
         Some(Ask::Propose(request)) => reply(service.propose(Request::new(request)).await, Reply::Propose),
         Some(Ask::ReadIndex(request)) => reply(service.read_index(Request::new(request)).await, Reply::ReadIndex),
-        None => Reply::End(end(&Status::unimplemented("the call is of a newer version"))),
+        None => Reply::End(end(&Status::unimplemented("the call comes from a newer version"))),
     };
     pb::LinkReply { call: ask.call, reply: Some(reply) }
 }

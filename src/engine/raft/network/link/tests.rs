@@ -74,7 +74,7 @@ async fn taken(listener: &TcpListener) -> Called {
 }
 
 /// Builds a reply that echoes the number in the call.
-fn told(ask: &pb::LinkAsk) -> pb::LinkReply {
+fn echo_reply(ask: &pb::LinkAsk) -> pb::LinkReply {
     let Some(pb::link_ask::Ask::ReadIndex(request)) = &ask.ask else { panic!("{ask:?}") };
     let index = pb::read_index_response::Result::Index(request.sender.unwrap().node);
     let answer = pb::ReadIndexResponse { result: Some(index) };
@@ -87,31 +87,31 @@ fn plain(address: &str) -> Port {
 }
 
 /// A member's port, and a client for it. The port doesn't serve gRPC.
-async fn port() -> (TcpListener, asks::Asking) {
+async fn port() -> (TcpListener, asks::CallClient) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let line = asks::Line::new(plain(&address));
+    let call_link = asks::CallLink::new(plain(&address));
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
-    (listener, asks::Asking { line, client: pb::peer_client::PeerClient::new(channel) })
+    (listener, asks::CallClient { call_link, client: pb::peer_client::PeerClient::new(channel) })
 }
 
-async fn ask(mut asking: asks::Asking, number: u64) -> Result<u64, Status> {
-    let answer = asking.read_index(tonic::Request::new(read(number))).await?.into_inner();
+async fn ask(mut call_client: asks::CallClient, number: u64) -> Result<u64, Status> {
+    let answer = call_client.read_index(tonic::Request::new(read(number))).await?.into_inner();
     let Some(pb::read_index_response::Result::Index(index)) = answer.result else { panic!("{answer:?}") };
     Ok(index)
 }
 
 #[tokio::test]
 async fn replies_reach_their_callers_in_any_order() {
-    let (listener, asking) = port().await;
-    let asked: Vec<_> = (0..100).map(|number| tokio::spawn(ask(asking.clone(), number))).collect();
+    let (listener, call_client) = port().await;
+    let asked: Vec<_> = (0..100).map(|number| tokio::spawn(ask(call_client.clone(), number))).collect();
     let mut called = taken(&listener).await;
     let mut asks = Vec::new();
     while asks.len() < asked.len() {
         asks.push(called.next().await.unwrap().unwrap());
     }
     for ask in asks.iter().rev() {
-        called.send(told(ask)).await.unwrap();
+        called.send(echo_reply(ask)).await.unwrap();
     }
     for (number, asked) in (0..).zip(asked) {
         assert_eq!(asked.await.unwrap().unwrap(), number);
@@ -120,41 +120,41 @@ async fn replies_reach_their_callers_in_any_order() {
 
 #[tokio::test]
 async fn a_broken_link_fails_open_calls_and_the_next_call_reconnects() {
-    let (listener, asking) = port().await;
-    let asked = tokio::spawn(ask(asking.clone(), 7));
+    let (listener, call_client) = port().await;
+    let asked = tokio::spawn(ask(call_client.clone(), 7));
     let mut called = taken(&listener).await;
     called.next().await.unwrap().unwrap();
     drop(called);
     let broken = asked.await.unwrap().unwrap_err();
     assert!(broken.code() == Code::Unavailable && !surely_not_sent(&broken), "it may be done: {broken:?}");
 
-    let asked = tokio::spawn(ask(asking, 8));
+    let asked = tokio::spawn(ask(call_client, 8));
     let mut called = taken(&listener).await;
     let call = called.next().await.unwrap().unwrap();
-    called.send(told(&call)).await.unwrap();
+    called.send(echo_reply(&call)).await.unwrap();
     assert_eq!(asked.await.unwrap().unwrap(), 8);
 }
 
 #[tokio::test]
 async fn callers_share_one_connection_attempt_even_if_some_give_up() {
-    let (listener, asking) = port().await;
+    let (listener, call_client) = port().await;
     // These callers give up before the member answers the handshake.
     for number in 0..10 {
-        let given_up = std::pin::pin!(ask(asking.clone(), number));
+        let given_up = std::pin::pin!(ask(call_client.clone(), number));
         assert!(futures::poll!(given_up).is_pending());
     }
     let mut called = taken(&listener).await;
-    let asked = tokio::spawn(ask(asking.clone(), 7));
+    let asked = tokio::spawn(ask(call_client.clone(), 7));
     let call = called.next().await.unwrap().unwrap();
-    called.send(told(&call)).await.unwrap();
+    called.send(echo_reply(&call)).await.unwrap();
     assert_eq!(asked.await.unwrap().unwrap(), 7);
     assert!(listener.accept().now_or_never().is_none(), "one connection");
 }
 
 #[tokio::test]
 async fn a_failed_call_keeps_its_status_and_an_oversized_call_fails_alone() {
-    let (listener, mut asking) = port().await;
-    let asked = tokio::spawn(ask(asking.clone(), 7));
+    let (listener, mut call_client) = port().await;
+    let asked = tokio::spawn(ask(call_client.clone(), 7));
     let mut called = taken(&listener).await;
     let call = called.next().await.unwrap().unwrap();
 
@@ -166,9 +166,9 @@ async fn a_failed_call_keeps_its_status_and_an_oversized_call_fails_alone() {
         ..Default::default()
     };
     let large = pb::ProposeRequest { requests: vec![request], ..Default::default() };
-    assert_eq!(asking.propose(tonic::Request::new(large)).await.unwrap_err().code(), Code::OutOfRange);
+    assert_eq!(call_client.propose(tonic::Request::new(large)).await.unwrap_err().code(), Code::OutOfRange);
 
-    let other = Status::failed_precondition("this is node 2, and the request means node 3");
+    let other = Status::failed_precondition("this is node 2, and the request is for node 3");
     let reply = Some(pb::link_reply::Reply::End(end(&other)));
     called.send(pb::LinkReply { call: call.call, reply }).await.unwrap();
     let failed = asked.await.unwrap().unwrap_err();
@@ -184,13 +184,13 @@ async fn a_member_reads_no_more_calls_than_it_may_have_open() {
         begun.send(open).unwrap();
         async move {
             let _ = may_end.await;
-            told(&ask)
+            echo_reply(&ask)
         }
         .boxed()
     }));
     let here: Framed<_, Frames<pb::LinkAsk, pb::LinkReply>> = Framed::new(here, frames());
     let (mut asks, mut replies) = here.split();
-    let asking = tokio::spawn(async move {
+    let call_client = tokio::spawn(async move {
         for call in 0..2 * asks::OPEN_MAX as u64 {
             let ask = pb::LinkAsk { call, ask: Some(pb::link_ask::Ask::ReadIndex(read(call))) };
             asks.send(ask).await.unwrap();
@@ -215,7 +215,7 @@ async fn a_member_reads_no_more_calls_than_it_may_have_open() {
     idle().await;
     assert!(beginnings.try_recv().is_err());
     answering.abort();
-    asking.abort();
+    call_client.abort();
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ use openraft::{
 
 use super::harness::{CLUSTER, Disks, Plan, network, stop_all};
 use crate::{
-    network::{append::Way, pool::Pool},
+    network::{append::Transport, pool::Pool},
     types::{Addresses, LeaderId, TypeConfig, Vote},
 };
 
@@ -93,12 +93,12 @@ async fn a_founder_asks_for_no_vote_until_it_takes_part() {
     let request = || VoteRequest::<TypeConfig>::new(Vote::new(1, 1), None);
     let option = || RPCOption::new(Duration::from_secs(60));
 
-    network.standing.founds();
+    network.participation.founds();
     assert!(link.pre_vote(request(), option()).await.is_err());
     assert!(link.vote(request(), option()).await.is_err());
     assert_eq!(port.connections().await, 0);
 
-    network.standing.take_part().await.unwrap();
+    network.participation.take_part().await.unwrap();
     assert!(link.vote(request(), option()).await.is_err());
     assert!(port.connections().await > 0);
 }
@@ -108,7 +108,7 @@ async fn replication_uses_a_link_if_the_member_supports_links() {
     let plan = Plan::new(1, Disks::memory(1));
     let nodes = plan.start_cluster().await;
     let pool = Pool::new(CLUSTER, 2, Duration::from_secs(1));
-    let way = pool.way_for_the_log(&plan.member(1).peer_address).await.unwrap();
-    assert!(matches!(way, Way::Link(_)));
+    let transport = pool.log_transport(&plan.member(1).peer_address).await.unwrap();
+    assert!(matches!(transport, Transport::Link(_)));
     stop_all(nodes).await;
 }

@@ -17,13 +17,13 @@ use tonic::{Code, Status};
 
 /// The rate limiter for attempts to reach members, which it identifies by address.
 #[derive(Debug)]
-pub struct Gate {
+pub struct RetryLimiter {
     pause: Duration,
     /// The earliest time of the next attempt, for each address whose last attempt failed.
     closed: Mutex<HashMap<String, Instant>>,
 }
 
-impl Gate {
+impl RetryLimiter {
     /// Creates a gate that keeps attempts `pause` apart.
     pub fn new(pause: Duration) -> Self {
         Self { pause, closed: Mutex::default() }
@@ -73,16 +73,16 @@ mod tests {
 
     #[test]
     fn all_callers_share_one_attempt_per_pause() {
-        let gate = Gate::new(PAUSE);
+        let limiter = RetryLimiter::new(PAUSE);
         let began = Instant::now();
         let mut tries = 0;
         // Three callers try every millisecond for ten seconds.
         for ms in 0..10_000 {
             let now = began + Duration::from_millis(ms);
             for _ in 0..3 {
-                if gate.enter(ADDRESS, now).is_ok() {
+                if limiter.enter(ADDRESS, now).is_ok() {
                     tries += 1;
-                    gate.failed(ADDRESS, &refused(), now);
+                    limiter.failed(ADDRESS, &refused(), now);
                 }
             }
         }
@@ -91,35 +91,35 @@ mod tests {
 
     #[test]
     fn a_caller_is_admitted_after_the_pause() {
-        let gate = Gate::new(PAUSE);
+        let limiter = RetryLimiter::new(PAUSE);
         let now = Instant::now();
-        gate.failed(ADDRESS, &refused(), now);
-        let left = gate.enter(ADDRESS, now).unwrap_err();
+        limiter.failed(ADDRESS, &refused(), now);
+        let left = limiter.enter(ADDRESS, now).unwrap_err();
         assert_eq!(left, PAUSE);
-        assert_eq!(gate.enter(ADDRESS, now + left), Ok(()));
+        assert_eq!(limiter.enter(ADDRESS, now + left), Ok(()));
         // During this attempt, other callers must wait.
-        assert_eq!(gate.enter(ADDRESS, now + left), Err(PAUSE));
-        assert_eq!(gate.enter("other:1", now), Ok(()));
+        assert_eq!(limiter.enter(ADDRESS, now + left), Err(PAUSE));
+        assert_eq!(limiter.enter("other:1", now), Ok(()));
     }
 
     #[test]
     fn a_success_lifts_the_limit_at_once() {
-        let gate = Gate::new(PAUSE);
+        let limiter = RetryLimiter::new(PAUSE);
         let now = Instant::now();
-        gate.failed(ADDRESS, &refused(), now);
-        gate.reached(ADDRESS);
+        limiter.failed(ADDRESS, &refused(), now);
+        limiter.reached(ADDRESS);
         for _ in 0..10 {
-            assert_eq!(gate.enter(ADDRESS, now), Ok(()));
+            assert_eq!(limiter.enter(ADDRESS, now), Ok(()));
         }
     }
 
     #[test]
     fn timeouts_and_refusals_cause_no_pause() {
-        let gate = Gate::new(PAUSE);
+        let limiter = RetryLimiter::new(PAUSE);
         let now = Instant::now();
         for code in [Code::DeadlineExceeded, Code::FailedPrecondition, Code::InvalidArgument] {
-            gate.failed(ADDRESS, &Status::new(code, ""), now);
-            assert_eq!(gate.enter(ADDRESS, now), Ok(()), "{code:?}");
+            limiter.failed(ADDRESS, &Status::new(code, ""), now);
+            assert_eq!(limiter.enter(ADDRESS, now), Ok(()), "{code:?}");
         }
     }
 }

@@ -37,7 +37,7 @@ async fn a_removal_that_leaves_no_live_majority_is_refused() {
     assert_eq!(follower, refusal(living));
     assert_eq!(itself, refusal(id));
     assert_eq!(members(&leads.node), before);
-    assert!(leads.node.leadership().is_me, "it leads on where it can't go");
+    assert!(leads.node.leadership().is_me, "it stays leader when its removal is refused");
 
     // The dead member can be removed, and then either of the two live ones.
     remove(&leads.node, dead).await.unwrap();
@@ -73,14 +73,14 @@ async fn a_forced_removal_completes_once_the_remaining_voters_are_back() {
 async fn a_leader_hands_over_before_it_is_removed() {
     let plan = Plan::new(3, Disks::memory(3));
     let (leads, id, others) = three(&plan).await;
-    let told = remove(&leads.node, id).await;
-    let Err(AdminError::NotLeader { leader: Some(heir) }) = told else { panic!("{told:?}") };
-    assert_ne!(heir, id);
+    let result = remove(&leads.node, id).await;
+    let Err(AdminError::NotLeader { leader: Some(successor_id) }) = result else { panic!("{result:?}") };
+    assert_ne!(successor_id, id);
     assert_eq!(members(&leads.node).len(), 3, "nothing was done");
 
-    let asked = || leads.node.forward_admin(heir, Admin::Remove { id, force: false }, PATIENCE);
+    let asked = || leads.node.forward_admin(successor_id, Admin::Remove { id, force: false }, PATIENCE);
     assert_eq!(once_ready(asked).await, Ok(AdminDone::default()));
-    let next = others.iter().find(|running| running.node.status().id == heir).unwrap();
+    let next = others.iter().find(|running| running.node.status().id == successor_id).unwrap();
     let left: Vec<(u64, bool)> = (1..=3).filter(|other| *other != id).map(|id| (id, true)).collect();
     assert_eq!(members(&next.node), left);
     propose(&others, vec![put("b", "2")]).await;

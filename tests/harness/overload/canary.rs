@@ -51,12 +51,12 @@ pub struct Seen {
 }
 
 /// A running witness.
-pub struct Witness {
+pub struct Canary {
     end: Arc<AtomicBool>,
     work: JoinHandle<anyhow::Result<(Seen, Vec<String>)>>,
 }
 
-impl Witness {
+impl Canary {
     /// Starts the witness.
     ///
     /// # Errors
@@ -66,7 +66,7 @@ impl Witness {
         let work = work(cluster.client_builder().deadline(TTL).build()?, end.clone());
         // It gets its own runtime, so that the load's tasks can't delay it.
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let work = thread::Builder::new().name("witness".to_owned()).spawn(move || runtime.block_on(work))?;
+        let work = thread::Builder::new().name("canary".to_owned()).spawn(move || runtime.block_on(work))?;
         Ok(Self { end, work })
     }
 
@@ -77,7 +77,7 @@ impl Witness {
     pub async fn end(self) -> anyhow::Result<(Seen, Vec<String>)> {
         self.end.store(true, Ordering::Relaxed);
         let ended = tokio::task::spawn_blocking(|| self.work.join()).await?;
-        ended.unwrap_or_else(|_| bail!("the client beside it panicked"))
+        ended.unwrap_or_else(|_| bail!("the canary client panicked"))
     }
 }
 
@@ -85,7 +85,7 @@ async fn work(client: Client, end: Arc<AtomicBool>) -> anyhow::Result<(Seen, Vec
     let session = client.open_session(SessionOptions::new().ttl(TTL)).await?;
     let ((locks, mut broken), (writes, reads)) = tokio::join!(locking(&client, &session, &end), using(&client, &end));
     if locks.count() == 0 {
-        broken.push("the client beside it never got its lock".to_owned());
+        broken.push("the canary client never got its lock".to_owned());
     }
     // The session may be lost, which is already reported.
     drop(session.close().await);
@@ -104,7 +104,7 @@ async fn locking(client: &Client, session: &Session, end: &AtomicBool) -> (Times
             Err(error) => broken.push(format!("a lock within {} s: {error}", TTL.as_secs())),
         }
         if !session.is_valid() {
-            broken.push("a session was lost whose client was there".to_owned());
+            broken.push("a session was lost although its client was alive".to_owned());
         }
         // Three reports of a failure are enough.
         if broken.len() >= 3 {

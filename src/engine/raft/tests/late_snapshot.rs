@@ -81,7 +81,7 @@ async fn a_follower_whose_log_goes_beyond_a_snapshot_applies_what_is_committed()
     // The leader sends no new entries, only the commit index.
     leader.append(1, Some(at(1, 9)), 9, 9).await;
     applied(&follower, 9).await;
-    until("the status to say so", || follower.node.status().last_log == 9).await;
+    until("the status to be updated", || follower.node.status().last_log == 9).await;
     follower.stop().await;
 }
 
@@ -90,14 +90,14 @@ async fn a_snapshot_replaces_a_log_that_is_shorter_or_another_leaders() {
     let (_plan, follower, mut leader) = follower().await;
     leader.append(1, None, 3, 3).await;
     leader.send_snapshot(1, 5).await;
-    until("the status to say so", || follower.node.status().snapshot == 5).await;
+    until("the status to be updated", || follower.node.status().snapshot == 5).await;
     applied(&follower, 5).await;
     // These entries never commit: the next leader doesn't have them.
     leader.append(1, Some(at(1, 5)), 9, 5).await;
     leader.send_snapshot(2, 7).await;
-    until("the status to say so", || follower.node.status().snapshot == 7).await;
+    until("the status to be updated", || follower.node.status().snapshot == 7).await;
     leader.append(2, Some(at(2, 7)), 8, 8).await;
     applied(&follower, 8).await;
-    until("the status to say so", || follower.node.status().last_log == 8).await;
+    until("the status to be updated", || follower.node.status().last_log == 8).await;
     follower.stop().await;
 }

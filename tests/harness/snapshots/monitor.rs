@@ -25,10 +25,10 @@ const UNFINISHED: &str = ".tmp";
 const WHOLE: &str = ".snapshot";
 
 /// Polls the directories of all members until it is ended or dropped.
-pub struct Lookout {
+pub struct Monitor {
     seen: Arc<Mutex<Seen>>,
     over: Arc<AtomicBool>,
-    looking: Option<JoinHandle<()>>,
+    poller: Option<JoinHandle<()>>,
 }
 
 /// The snapshots observed so far.
@@ -42,7 +42,7 @@ struct Seen {
 /// A member's directory at the last poll.
 #[derive(Debug, Default)]
 struct Directory {
-    looked: Duration,
+    polled_at: Duration,
     /// Each temporary file, with the time of the last poll before it appeared.
     unfinished: BTreeMap<String, Duration>,
     whole: BTreeSet<String>,
@@ -51,25 +51,25 @@ struct Directory {
 impl Directory {
     /// Compares the names with the last poll. Returns the periods of the newly finished snapshots,
     /// and the number of abandoned ones.
-    fn look(&mut self, now: Duration, names: Vec<String>) -> (Vec<Span>, usize) {
+    fn poll(&mut self, now: Duration, names: Vec<String>) -> (Vec<Span>, usize) {
         let unfinished: BTreeSet<&String> = names.iter().filter(|name| name.ends_with(UNFINISHED)).collect();
         let whole: BTreeSet<String> = names.iter().filter(|name| name.ends_with(WHOLE)).cloned().collect();
         let gone = self.unfinished.extract_if(.., |name, _| !unfinished.contains(name));
         let mut ended: Vec<Span> = gone.map(|(_, from)| Span { from, to: now }).collect();
         for name in unfinished {
-            self.unfinished.entry(name.clone()).or_insert(self.looked);
+            self.unfinished.entry(name.clone()).or_insert(self.polled_at);
         }
-        let stand = whole.difference(&self.whole).count();
-        let given_up = ended.len().saturating_sub(stand);
-        ended.truncate(stand);
+        let finished = whole.difference(&self.whole).count();
+        let given_up = ended.len().saturating_sub(finished);
+        ended.truncate(finished);
         // A snapshot may begin and end between two polls.
-        ended.resize(stand, Span { from: self.looked, to: now });
-        (self.looked, self.whole) = (now, whole);
+        ended.resize(finished, Span { from: self.polled_at, to: now });
+        (self.polled_at, self.whole) = (now, whole);
         (ended, given_up)
     }
 }
 
-impl Lookout {
+impl Monitor {
     /// Starts polling. All times count from `begun`.
     ///
     /// # Errors
@@ -80,29 +80,29 @@ impl Lookout {
         for path in paths {
             let mut directory = Directory::default();
             let names = names(&path).map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?;
-            directory.look(begun.elapsed(), names);
+            directory.poll(begun.elapsed(), names);
             directories.push((path, directory));
         }
         let (seen, over) = (Arc::<Mutex<Seen>>::default(), Arc::<AtomicBool>::default());
-        let (tell, is_over) = (seen.clone(), over.clone());
-        let look = move || {
+        let (shared, is_over) = (seen.clone(), over.clone());
+        let poll = move || {
             while !is_over.load(Ordering::Relaxed) {
                 let mut under_way = false;
                 for (path, directory) in &mut directories {
                     // The directory exists as long as the cluster does.
                     let Ok(names) = names(path) else { continue };
-                    let (written, given_up) = directory.look(begun.elapsed(), names);
+                    let (written, given_up) = directory.poll(begun.elapsed(), names);
                     under_way |= !directory.unfinished.is_empty();
-                    let mut seen = lock(&tell);
+                    let mut seen = lock(&shared);
                     seen.written.extend(written);
                     seen.given_up += given_up;
                 }
-                lock(&tell).under_way = under_way;
+                lock(&shared).under_way = under_way;
                 thread::sleep(PAUSE);
             }
         };
-        let looking = thread::Builder::new().name("lookout".to_owned()).spawn(look)?;
-        Ok(Self { seen, over, looking: Some(looking) })
+        let poller = thread::Builder::new().name("snapshot-monitor".to_owned()).spawn(poll)?;
+        Ok(Self { seen, over, poller: Some(poller) })
     }
 
     /// The periods of all finished snapshots.
@@ -111,7 +111,7 @@ impl Lookout {
     }
 
     /// Whether a snapshot is being written.
-    pub fn sees_one(&self) -> bool {
+    pub fn is_writing(&self) -> bool {
         lock(&self.seen).under_way
     }
 
@@ -122,12 +122,12 @@ impl Lookout {
     }
 }
 
-impl Drop for Lookout {
+impl Drop for Monitor {
     fn drop(&mut self) {
         self.over.store(true, Ordering::Relaxed);
-        if let Some(looking) = self.looking.take() {
+        if let Some(poller) = self.poller.take() {
             // Joining fails only after a panic, which is already printed.
-            drop(looking.join());
+            drop(poller.join());
         }
     }
 }
@@ -155,20 +155,20 @@ mod tests {
     #[test]
     fn a_snapshot_lasts_from_the_poll_before_its_file_until_the_rename() {
         let mut directory = Directory::default();
-        let mut look =
-            |at, names: &[&str]| directory.look(ms(at), names.iter().map(|name| (*name).to_owned()).collect());
+        let mut poll =
+            |at, names: &[&str]| directory.poll(ms(at), names.iter().map(|name| (*name).to_owned()).collect());
         assert_eq!(
-            look(10, &["1.snapshot"]),
+            poll(10, &["1.snapshot"]),
             (vec![Span { from: ms(0), to: ms(10) }], 0),
             "those that were there before"
         );
-        assert_eq!(look(12, &["1.snapshot"]), (Vec::new(), 0));
-        assert_eq!(look(14, &["1.snapshot", "7.tmp"]), (Vec::new(), 0));
-        assert_eq!(look(16, &["1.snapshot", "7.tmp"]), (Vec::new(), 0));
+        assert_eq!(poll(12, &["1.snapshot"]), (Vec::new(), 0));
+        assert_eq!(poll(14, &["1.snapshot", "7.tmp"]), (Vec::new(), 0));
+        assert_eq!(poll(16, &["1.snapshot", "7.tmp"]), (Vec::new(), 0));
         let written = vec![Span { from: ms(12), to: ms(18) }];
-        assert_eq!(look(18, &["1.snapshot", "2.snapshot"]), (written, 0));
+        assert_eq!(poll(18, &["1.snapshot", "2.snapshot"]), (written, 0));
         let between_looks = vec![Span { from: ms(18), to: ms(20) }];
-        assert_eq!(look(20, &["2.snapshot", "3.snapshot", "8.tmp"]), (between_looks, 0));
-        assert_eq!(look(22, &["2.snapshot", "3.snapshot"]), (Vec::new(), 1), "it was given up");
+        assert_eq!(poll(20, &["2.snapshot", "3.snapshot", "8.tmp"]), (between_looks, 0));
+        assert_eq!(poll(22, &["2.snapshot", "3.snapshot"]), (Vec::new(), 1), "it was given up");
     }
 }

@@ -6,7 +6,7 @@ use ringfence_simulation::{checkers, history::History};
 ///
 /// # Panics
 /// If a guarantee was violated.
-pub fn judge(history: &History) {
+pub fn check_history(history: &History) {
     let broken = checkers::check(history).broken;
     let all: Vec<String> = broken.iter().map(|broken| format!("{}: {}", broken.checker, broken.what)).collect();
     assert!(all.is_empty(), "{}", all.join("\n"));

@@ -11,7 +11,7 @@ use openraft::{RaftLogReader, storage::RaftLogStorage};
 use super::conformance::build;
 use crate::{
     DataPlace, MemoryDisk,
-    log_store::{LogStore, PURGED_UNDER},
+    log_store::{LogStore, NEXT_ENTRY_PURGED},
     types::{Flushed, LeaderId, LogEntry, LogId, Payload},
 };
 
@@ -36,12 +36,12 @@ fn indexes(entries: &[LogEntry]) -> Vec<u64> {
 async fn replication_never_skips_purged_entries() {
     let mut log = purged().await;
     assert_eq!(indexes(&log.limited_get_log_entries(5, 10).await.unwrap()), [5, 6, 7, 8, 9]);
-    let told = Arc::new(AtomicBool::new(false));
-    let found = PURGED_UNDER.scope(told.clone(), log.limited_get_log_entries(5, 10)).await.unwrap();
-    assert_eq!((found.len(), told.load(Ordering::Acquire)), (5, false));
-    let found = PURGED_UNDER.scope(told.clone(), log.limited_get_log_entries(4, 10)).await.unwrap();
+    let purged_flag = Arc::new(AtomicBool::new(false));
+    let found = NEXT_ENTRY_PURGED.scope(purged_flag.clone(), log.limited_get_log_entries(5, 10)).await.unwrap();
+    assert_eq!((found.len(), purged_flag.load(Ordering::Acquire)), (5, false));
+    let found = NEXT_ENTRY_PURGED.scope(purged_flag.clone(), log.limited_get_log_entries(4, 10)).await.unwrap();
     assert_eq!(indexes(&found), [0; 0], "entry 4 is gone, and 5 isn't the next one after 3");
-    assert!(told.load(Ordering::Acquire), "the stream hears that it can't go on");
+    assert!(purged_flag.load(Ordering::Acquire), "the stream is notified that it can't continue");
 }
 
 #[tokio::test]

@@ -1,0 +1,37 @@
+//! Planted mistakes that need more than one line. The simulation switches them on to prove that its
+//! checkers find them.
+
+use openraft::ChangeMembers;
+
+use super::{
+    admin::Administrator,
+    readmission::Readmission,
+    types::{Addresses, Vote},
+};
+
+impl Administrator {
+    /// Returns a change that promotes `id` and also drops another voter, though never this node.
+    /// `one_step` then makes the change skip the joint configuration.
+    pub fn swap_voter(&self, id: u64) -> ChangeMembers<u64, Addresses> {
+        let mut voters = self.voters();
+        let other = voters.iter().copied().find(|voter| voter != self.raft.node_id());
+        voters.retain(|voter| Some(*voter) != other);
+        voters.insert(id);
+        ChangeMembers::ReplaceAllVoters(voters)
+    }
+}
+
+impl Readmission {
+    /// Readmits a member with the newest snapshot, without committing a barrier first. Returns
+    /// false if there is no snapshot.
+    pub async fn readmit_at_once(
+        &self,
+        id: u64,
+        addresses: &Addresses,
+        (vote, start): (Vote, u64),
+    ) -> Result<bool, String> {
+        let Ok(Some(newest)) = self.administrator.raft.get_snapshot().await else { return Ok(false) };
+        self.network.readmit(id, addresses, vote, newest, start).await?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,64 @@
+//! The data that log entries carry: a proposal, or the addresses in a membership.
+
+use std::{fmt, sync::Arc};
+
+use bytes::Bytes;
+use ringfence_codec::{self as codec, DecodeError};
+use ringfence_core::Entry;
+
+/// A member's addresses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Addresses {
+    /// `host:port` for clients.
+    pub client: String,
+    /// `host:port` for members.
+    pub peer: String,
+    /// A restore listed this member, so the leader promotes it once it has caught up.
+    pub promote: bool,
+}
+
+/// An entry that raft replicates, with its bytes. It is encoded once for the log and all members.
+#[derive(Clone)]
+pub struct Proposal {
+    /// The entry, decoded from `bytes`.
+    pub entry: Arc<Entry>,
+    /// The encoding, as stored in the log.
+    pub bytes: Bytes,
+}
+
+impl Proposal {
+    /// Encodes the entry and decodes it again, so that the leader applies exactly the same entry as
+    /// its followers.
+    ///
+    /// # Errors
+    /// Only if the codec is inconsistent; no input can cause an error.
+    pub fn new(entry: &Entry) -> Result<Self, DecodeError> {
+        Self::from_bytes(codec::entry_to(entry))
+    }
+
+    /// Decodes bytes from the log or from a member.
+    ///
+    /// # Errors
+    /// If the bytes aren't an entry.
+    pub fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
+        Ok(Self { entry: Arc::new(codec::entry_from(&bytes)?), bytes })
+    }
+}
+
+impl fmt::Debug for Proposal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl fmt::Display for Proposal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} requests in {} bytes", self.entry.requests.len(), self.bytes.len())
+    }
+}
+
+impl PartialEq for Proposal {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes == other.bytes
+    }
+}
